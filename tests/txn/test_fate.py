@@ -1,0 +1,65 @@
+"""The rule that decides a transaction's fate from stored rows."""
+
+import pytest
+
+from flaredb.txn.commands import BatchRollback, Commit, Mutation, Op, PessimisticLock, Prewrite
+from flaredb.txn.decide import decide
+from flaredb.txn.fate import Fate, State, ended, fate_of, settle
+from flaredb.txn.rows import encode_key
+from flaredb.txn.versions import lock_on, value_of
+from flaredb.txn.view import MemoryRows
+
+UNDECIDED = Fate(State.UNDECIDED)
+
+
+def plain(key, value=b"v", **more):
+    return Prewrite([Mutation(Op.PUT, key, value)], b"p", 10, 3_000, **more)
+
+
+def early(key, ts=11):
+    return plain(key, use_async_commit=True, secondaries=[b"s", b"t"], min_commit_ts=ts)
+
+
+def pessimistic(key):
+    return PessimisticLock([Mutation(Op.PESSIMISTIC_LOCK, key)], b"p", 10, 3_000, 10)
+
+
+def rows_after(commands):
+    rows = MemoryRows()
+    for command in commands:
+        rows.apply(decide(command, rows).operations)
+    return rows
+
+
+@pytest.mark.parametrize(
+    ("commands", "absent", "expected"),
+    [
+        ([plain(b"s")], b"", UNDECIDED),
+        ([plain(b"s"), plain(b"p")], b"", UNDECIDED),
+        ([plain(b"s"), plain(b"p"), Commit([b"p"], 10, 20)], b"", ended(20)),
+        ([plain(b"s"), BatchRollback([b"p"], 10)], b"", ended(0)),
+        ([plain(b"s"), plain(b"p")], b"p", Fate(State.UNKNOWN, missing=(b"p",))),
+        ([pessimistic(b"s"), plain(b"p"), Commit([b"p"], 10, 20)], b"p", ended(0)),
+        ([early(b"p"), early(b"s"), early(b"t", 30)], b"", ended(30)),
+        ([early(b"p"), early(b"s"), early(b"t"), Commit([b"t"], 10, 12)], b"s", ended(12)),
+        ([early(b"p"), early(b"s"), early(b"t")], b"t", Fate(State.UNKNOWN, missing=(b"t",))),
+        ([early(b"p"), early(b"s")], b"", UNDECIDED),
+        ([early(b"p"), early(b"s"), plain(b"t")], b"", UNDECIDED),
+        ([early(b"p"), early(b"s"), pessimistic(b"t")], b"", UNDECIDED),
+        ([early(b"p"), early(b"s"), BatchRollback([b"t"], 10)], b"", ended(0)),
+    ],
+)
+def test_fate_of_a_secondary_lock(commands, absent, expected):
+    rows = rows_after(commands)
+    assert fate_of(lock_on(rows, encode_key(b"s")), lambda key: None if key == absent else rows) == expected
+
+
+@pytest.mark.parametrize("value", [b"v", b"long" * 100], ids=["short", "long"])
+@pytest.mark.parametrize("fate", [ended(20), ended(0), UNDECIDED])
+def test_a_settled_lock_leaves_its_value_only_if_committed(value, fate):
+    rows, encoded = rows_after([plain(b"s", value)]), encode_key(b"s")
+    with pytest.raises(ValueError, match="unknown"):
+        settle(encoded, lock_on(rows, encoded), Fate(State.UNKNOWN), rows)
+    rows.apply(settle(encoded, lock_on(rows, encoded), fate, rows))
+    assert lock_on(rows, encoded) is None
+    assert value_of(rows, encoded, rows.get("txn-latest", encoded)) == (value if fate.commit_ts else None)
