@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from flaredb.errors import TimeoutError as TimeoutError
     from flaredb.errors import UndeterminedError as UndeterminedError
 
-__version__ = "0.1.0"
+__version__ = "0.3.0"
 
 _HOMES = {
     "Client": "flaredb.client.sync_client",
