@@ -15,10 +15,10 @@ import pytest
 
 from flaredb.local import fork_client as forked
 from flaredb.local.fork_client import UNKNOWN_STATUS, ForkedProcess, ForkServerClient
-from flaredb.local.parent import REQUEST_BYTES_MAX
 from flaredb.local.ports import PortPicker
 from flaredb.local.processes import Child, ChildFailed, Processes
 from flaredb.local.waiting import wait_until
+from flaredb.parent import REQUEST_BYTES_MAX
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process

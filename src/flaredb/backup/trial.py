@@ -9,8 +9,8 @@ import sys
 
 from flaredb.backup.manifest import backup_ids, new_id
 from flaredb.backup.storage import open_storage
-from flaredb.local.parent import end_with_parent
 from flaredb.model.errors import FlareDBError
+from flaredb.parent import end_with_parent
 
 
 def try_place(place: str) -> None:

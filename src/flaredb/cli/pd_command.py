@@ -51,7 +51,7 @@ def pd(context: click.Context, /, config: Path | None, **flags: Any) -> int:
     from flaredb.cli.flags import tables_of
     from flaredb.cli.serving import serve
     from flaredb.cli.startup import begin_server
-    from flaredb.local.parent import end_with_parent
+    from flaredb.parent import end_with_parent
     from flaredb.server.settings.settings import load_pd_settings
 
     begin_server()

@@ -60,7 +60,7 @@ def server(context: click.Context, /, config: Path | None, processes: int | None
     from flaredb.cli.flags import comma_list, labels, tables_of
     from flaredb.cli.serving import serve
     from flaredb.cli.startup import begin_server
-    from flaredb.local.parent import end_with_parent
+    from flaredb.parent import end_with_parent
     from flaredb.server.settings.settings import load_store_settings
 
     begin_server()

@@ -2,7 +2,7 @@
 
 Each child writes its output to a log file and, once it serves, a ready file (server/ready_file.py). Children have
 process groups of their own, so that Ctrl-C reaches this process only, which then stops them. Through a pipe they notice
-the end of this process (local/parent.py).
+the end of this process (flaredb/parent.py).
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from types import TracebackType
 from typing import IO, Any
 
 from flaredb.local.fork_client import CAN_FORK, ForkedProcess, ForkServerClient
-from flaredb.local.parent import PARENT_FD_VARIABLE
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import FlareDBError
+from flaredb.parent import PARENT_FD_VARIABLE
 
 LOG_LINES_SHOWN = 15
 LOG_BYTES_SHOWN = 64 * 1024

@@ -15,8 +15,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from flaredb.local.parent import PARENT_FD_VARIABLE
 from flaredb.model.errors import ConfigError
+from flaredb.parent import PARENT_FD_VARIABLE
 from flaredb.rpc.log_event import log_event
 from flaredb.server.settings.addresses import check_ports_differ, shifted
 from flaredb.server.settings.settings import StoreSettings
@@ -128,7 +128,7 @@ async def keep_running(commands: Sequence[Sequence[str]]) -> int:
 
 
 class _Group:
-    """The processes that run now. They end with this process, however it ends (local/parent.py)."""
+    """The processes that run now. They end with this process, however it ends (flaredb/parent.py)."""
 
     def __init__(self) -> None:
         self._running: dict[int, asyncio.subprocess.Process] = {}

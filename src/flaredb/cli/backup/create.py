@@ -14,8 +14,8 @@ from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.terminal import echo
-from flaredb.local.parent import end_with_parent
 from flaredb.model.units import parse_size_bytes
+from flaredb.parent import end_with_parent
 from flaredb.status.pd_http import PdRefused, PdUnreachable
 
 

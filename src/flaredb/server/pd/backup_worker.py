@@ -14,8 +14,8 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from flaredb.local.parent import PARENT_FD_VARIABLE
 from flaredb.model.errors import ConfigError
+from flaredb.parent import PARENT_FD_VARIABLE
 from flaredb.pd.cluster.messages import EndBackup
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.rpc.background import Background
@@ -115,7 +115,7 @@ class BackupWorker:
     ) -> tuple[int, str, list[str]] | None:
         """Run a module of FlareDB's. Returns its exit status, its output and its lines of errors.
 
-        Returns None if it was ended because it was wanted no longer. It also ends with this process (local/parent.py).
+        Returns None if it was ended because it was wanted no longer. It also ends with this process (parent.py).
         """
         files = self._tls.files
         parent_fd, lifeline_fd = os.pipe()
