@@ -15,8 +15,8 @@ from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.keys import apply_state_key, region_state_key
 from flaredb.model.limits import MIB
 from flaredb.raft import ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata
-from flaredb.store.bootstrap import load_regions
 from flaredb.store.messages import RaftReceived
+from flaredb.store.replicas.bootstrap import load_regions
 from flaredb.wire.convert import region_from_pb
 from flaredb.wire.entries import EntryCorrupted, decode_entry
 from flaredb.wire.envelopes import Beat, RaftEnvelope

@@ -12,7 +12,7 @@ import pytest
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_mark import MARK_FILE
 from flaredb.local.waiting import wait_until
-from flaredb.store.comparison import REBUILT
+from flaredb.store.replicas.comparison import REBUILT
 from flaredb.testing import Cluster
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]

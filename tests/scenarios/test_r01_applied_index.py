@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 from flaredb.model.commands import DELETE, Split, Write
 from flaredb.model.ids import StoreId
-from flaredb.store.raft_storage import RaftStorage
+from flaredb.store.replication.raft_storage import RaftStorage
 from tests.scenarios.promises import breaks, promise
 from tests.store.harness import Cluster, put, region
 

@@ -8,8 +8,8 @@ import pytest
 
 from flaredb.model.ids import StoreId
 from flaredb.raft import Message, MessageType
-from flaredb.store.incoming import CONTRADICTION
 from flaredb.store.messages import RaftReceived
+from flaredb.store.replication.incoming import CONTRADICTION
 from flaredb.wire.envelopes import RaftEnvelope
 from tests.scenarios.promises import breaks, promise, put_back
 from tests.store.harness import Cluster, put, region

@@ -15,9 +15,10 @@ from flaredb.model.errors import RegionError
 from flaredb.model.orders import TransferLeader
 from flaredb.raft import MessageType
 from flaredb.raft.raft import Raft
-from flaredb.store import reads, ready
+from flaredb.store import ready
 from flaredb.store.messages import RaftReceived, RequestsReceived
-from flaredb.store.read_queue import RoundNames
+from flaredb.store.reads import rounds
+from flaredb.store.reads.queue import RoundNames
 from tests.raft import test_historic
 from tests.scenarios.promises import breaks, promise
 from tests.store.harness import CONFIG, Cluster, Node, region
@@ -146,7 +147,7 @@ def _answers_to(node: Node) -> list[Any]:
 @contextlib.contextmanager
 def later_reads_join_old_rounds() -> Iterator[None]:
     """A read that arrives while a round is under way counts as confirmed by it, and no round is ever given up."""
-    whole = reads.on_read_states
+    whole = rounds.on_read_states
 
     def on_read_states(peer: Any, read_states: Any) -> None:
         if peer.reads.round is not None:
@@ -154,7 +155,7 @@ def later_reads_join_old_rounds() -> Iterator[None]:
             peer.reads.waiting = []
         whole(peer, read_states)
 
-    never = patch.object(reads, "repeat_lost_round", lambda peer, now_ms, patience_ms: False)
+    never = patch.object(rounds, "repeat_lost_round", lambda peer, now_ms, patience_ms: False)
     with never, patch.object(ready, "on_read_states", on_read_states):
         yield
 

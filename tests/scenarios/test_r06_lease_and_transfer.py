@@ -10,8 +10,8 @@ from tests.raft import test_historic
 from tests.raft.group import Group, persist
 from tests.raft.test_historic import LEASES
 from tests.scenarios.promises import breaks, promise
-from tests.store import test_lease
-from tests.store.lease_mutants import MUTANTS
+from tests.store.reads import test_lease
+from tests.store.reads.lease_mutants import MUTANTS
 
 M = MessageType
 

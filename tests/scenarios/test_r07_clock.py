@@ -16,8 +16,8 @@ from flaredb.store.store import Store
 from tests.raft import test_lease
 from tests.raft.test_lease import group_with_lease
 from tests.scenarios.promises import PromiseBroken, breaks, promise
-from tests.store import test_lease as store_leases
-from tests.store.lease_mutants import MUTANTS
+from tests.store.reads import test_lease as store_leases
+from tests.store.reads.lease_mutants import MUTANTS
 
 STALL_TICKS = 100
 """5 s at a tick of 50 ms."""

@@ -21,18 +21,19 @@ from flaredb.raft import (
     StateRole,
     election,
 )
-from flaredb.store import raft_storage
 from flaredb.store.messages import RaftReceived
+from flaredb.store.replication import raft_storage
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.states import ApplyState
 from tests.raft import test_historic
 from tests.raft.group import Group, change, config
 from tests.raft.memory_storage import MemStorage
 from tests.scenarios.promises import breaks, promise
-from tests.store import test_move, test_move_snapshots
 from tests.store.harness import Cluster, put
-from tests.store.move_mutants import MUTANTS
 from tests.store.move_rig import ADD, LEARNER, NEW, cluster, follower_of
+from tests.store.replicas import test_move
+from tests.store.replicas.move_mutants import MUTANTS
+from tests.store.snapshots import test_move_snapshots
 
 M = MessageType
 

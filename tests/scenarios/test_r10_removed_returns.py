@@ -16,7 +16,8 @@ from flaredb.model.keys import tombstone_key
 from flaredb.model.orders import ChangePeers, PeerChange, TransferLeader
 from flaredb.model.region import Peer, PeerRole
 from flaredb.raft import MessageType
-from flaredb.store import incoming, lifecycle
+from flaredb.store.replicas import lifecycle
+from flaredb.store.replication import incoming
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import RaftEnvelope
 from tests.scenarios.promises import breaks, promise, put_back

@@ -13,10 +13,10 @@ from flaredb.raft import Message, MessageType
 from flaredb.store.messages import SendSnapshot, SnapshotReceived
 from flaredb.wire.envelopes import RaftEnvelope
 from tests.scenarios.promises import breaks, promise, put_back
-from tests.store import test_move_snapshots
 from tests.store.harness import CONFIG, Cluster, cut_chunks, region
-from tests.store.move_mutants import MUTANTS
 from tests.store.move_rig import REMOVE, follower_of
+from tests.store.replicas.move_mutants import MUTANTS
+from tests.store.snapshots import test_move_snapshots
 
 NO_OWNERS_LOOKED_UP = put_back("a snapshot over a neighbour")
 SHORT_LOGS = CONFIG.changed(raft_log_gc_count_limit=10, raft_log_gc_threshold=5, install_slice_bytes=40)

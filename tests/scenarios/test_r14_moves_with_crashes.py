@@ -19,8 +19,8 @@ from flaredb.model.orders import ChangePeers, PeerChange, TransferLeader
 from flaredb.model.region import Peer, PeerRole, Region
 from tests.scenarios.promises import breaks, promise, put_back
 from tests.store.harness import Cluster
-from tests.store.move_mutants import MUTANTS
 from tests.store.move_rig import ADD, LEARNER, R1, REMOVE, cluster
+from tests.store.replicas.move_mutants import MUTANTS
 
 MOVES = ((1, 4), (2, 1), (3, 2), (4, 3))
 """From one store to another; in the end the region is where it was."""

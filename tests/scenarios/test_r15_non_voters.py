@@ -26,7 +26,7 @@ from tests.raft import test_historic
 from tests.raft.group import Group, change, config
 from tests.raft.memory_storage import MemStorage
 from tests.scenarios.promises import breaks, promise
-from tests.store import test_move
+from tests.store.replicas import test_move
 
 LEFT, RIGHT = (1, 4, 5), (2, 3)
 

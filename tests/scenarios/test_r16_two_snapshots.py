@@ -14,14 +14,14 @@ from flaredb.model.commands import DELETE, Write
 from flaredb.model.ids import StoreId
 from flaredb.model.orders import ChangePeers, PeerChange
 from flaredb.raft import follower
-from flaredb.store.install import SnapshotInstaller
 from flaredb.store.messages import SnapshotReceived, SnapshotSent
+from flaredb.store.snapshots.install import SnapshotInstaller
 from flaredb.wire.envelopes import RaftEnvelope
 from tests.raft import test_historic
 from tests.scenarios.promises import breaks, promise
 from tests.store.harness import Cluster, cut_chunks
-from tests.store.move_mutants import MUTANTS
 from tests.store.move_rig import LEARNER, NEW, R1, cluster, fill
+from tests.store.replicas.move_mutants import MUTANTS
 
 ROWS = 30
 Taken = tuple[RaftEnvelope, list[bytes]]

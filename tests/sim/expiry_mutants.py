@@ -41,9 +41,9 @@ def _sweep_takes_new_values() -> Patches:
 
 
 def _reads_show_expired_rows() -> Patches:
-    from flaredb.store import read_executor
+    from flaredb.store.reads import executor
 
-    return [(read_executor, "is_expired", lambda *_: False)]
+    return [(executor, "is_expired", lambda *_: False)]
 
 
 def _restart_forgets_expiry() -> Patches:

@@ -19,7 +19,7 @@ def CALM(options: SimOptions) -> SimOptions:
 
 
 def _expectation_taken_for_closing() -> Patches:
-    from flaredb.store import merging
+    from flaredb.store.ranges import merging
 
     def is_closed_for(closed: Any, target_id: Any, merge: Any) -> bool:
         return (closed.region_id, closed.epoch) == (target_id, merge.epoch)
@@ -34,7 +34,7 @@ def _closed_source_serves() -> Patches:
 
 
 def _version_of_the_target_alone() -> Patches:
-    from flaredb.store.commands import merge
+    from flaredb.store.ranges import merge
 
     return [(merge, "merged_version", lambda target, _merge: target.epoch.version + 1)]
 

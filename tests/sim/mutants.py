@@ -94,7 +94,7 @@ def _answer_before_sync() -> Patches:
 
 def _vote_not_persisted() -> Patches:
     from flaredb.raft import HardState
-    from flaredb.store.raft_storage import RaftStorage
+    from flaredb.store.replication.raft_storage import RaftStorage
 
     true = RaftStorage.set_hard_state
 
@@ -107,7 +107,7 @@ def _vote_not_persisted() -> Patches:
 
 def _term_not_persisted() -> Patches:
     from flaredb.raft import HardState
-    from flaredb.store.raft_storage import RaftStorage
+    from flaredb.store.replication.raft_storage import RaftStorage
 
     true = RaftStorage.set_hard_state
 
@@ -131,7 +131,7 @@ def _sync_does_nothing() -> Patches:
 
 def _applied_index_seldom_written() -> Patches:
     """Data is written without the applied index, so that entries are applied again after a restart."""
-    from flaredb.store.raft_storage import RaftStorage
+    from flaredb.store.replication.raft_storage import RaftStorage
 
     true = RaftStorage.set_apply_state
 
@@ -146,7 +146,7 @@ def _applied_index_seldom_written() -> Patches:
 
 
 def _unchecked_local_read() -> Patches:
-    from flaredb.store import reads, store
+    from flaredb.store.reads import rounds
 
     def start_round(peer: Any, now_ms: int) -> bool:
         if peer.reads.waiting and peer.is_leader:
@@ -155,12 +155,12 @@ def _unchecked_local_read() -> Patches:
             return False
         return true(peer, now_ms)
 
-    true = reads.start_round
-    return [(reads, "start_round", start_round), (store.reads, "start_round", start_round)]
+    true = rounds.start_round
+    return [(rounds, "start_round", start_round)]
 
 
 def _follower_reads_without_leader() -> Patches:
-    from flaredb.store import reads
+    from flaredb.store.reads import rounds
 
     def start_round(peer: Any, now_ms: int) -> bool:
         if peer.reads.waiting and not peer.is_leader:
@@ -169,8 +169,8 @@ def _follower_reads_without_leader() -> Patches:
             return False
         return true(peer, now_ms)
 
-    true = reads.start_round
-    return [(reads, "start_round", start_round)]
+    true = rounds.start_round
+    return [(rounds, "start_round", start_round)]
 
 
 def _read_before_own_commit() -> Patches:
@@ -180,7 +180,7 @@ def _read_before_own_commit() -> Patches:
 
 
 def _read_before_apply() -> Patches:
-    from flaredb.store import reads
+    from flaredb.store.reads import rounds
 
     def take_runnable(peer: Any) -> list[Any]:
         runnable: list[Any] = []
@@ -188,7 +188,7 @@ def _read_before_apply() -> Patches:
             runnable += peer.reads.confirmed.popleft()[1]
         return runnable
 
-    return [(reads, "take_runnable", take_runnable)]
+    return [(rounds, "take_runnable", take_runnable)]
 
 
 def _lease_twice_too_long() -> Patches:
@@ -227,7 +227,7 @@ def _delayed_writes_pass_no_gate() -> Patches:
 def _split_metadata_not_atomic() -> Patches:
     """The newcomers' first states are one write, the parent's new state and what is applied another."""
     from flaredb.model.keys import raft_range, region_state_key
-    from flaredb.store.commands.split import SplitApplied
+    from flaredb.store.ranges.split import SplitApplied
     from flaredb.store.ready import ReadyStep
 
     true = ReadyStep.write
@@ -277,7 +277,7 @@ def _pd_does_not_listen() -> Patches:
 
 def _read_of_a_split_region() -> Patches:
     """A read is not checked again when it runs, though its region may have split since it was admitted."""
-    from flaredb.store import serving
+    from flaredb.store.reads import serving
 
     return [(serving, "check_epoch", lambda region, request, regions: None)]
 
@@ -332,7 +332,7 @@ def _log_not_compared_in_votes() -> Patches:
 
 
 def _learner_counts() -> Patches:
-    from flaredb.store import raft_storage, roles
+    from flaredb.store.replication import raft_storage, roles
 
     true = roles.conf_state_of
 
@@ -347,7 +347,8 @@ def _learner_counts() -> Patches:
 
 
 def _tombstone_forgotten() -> Patches:
-    from flaredb.store import incoming, lifecycle
+    from flaredb.store.replicas import lifecycle
+    from flaredb.store.replication import incoming
 
     def forget(engine: Any, region_id: Any) -> None:
         return None
@@ -356,19 +357,19 @@ def _tombstone_forgotten() -> Patches:
 
 
 def _snapshot_over_neighbour() -> Patches:
-    from flaredb.store.region_map import RegionMap
+    from flaredb.store.replicas.region_map import RegionMap
 
     return [(RegionMap, "overlapping", lambda self, start, end: [])]
 
 
 def _snapshot_range_not_wiped() -> Patches:
-    from flaredb.store import install
+    from flaredb.store.snapshots import install
 
     return [(install, "wipe_range", lambda start, end, batch: None)]
 
 
 def _destroyed_range_not_wiped() -> Patches:
-    from flaredb.store import lifecycle
+    from flaredb.store.replicas import lifecycle
 
     return [(lifecycle, "wipe_range", lambda start, end, batch: None)]
 
@@ -381,7 +382,7 @@ def _install_not_resumed() -> Patches:
 
 def _wrong_replica_takes_messages() -> Patches:
     """Messages for an earlier replica on this store are delivered to the later one."""
-    from flaredb.store import incoming
+    from flaredb.store.replication import incoming
 
     true = incoming._receiver
 
@@ -395,7 +396,7 @@ def _wrong_replica_takes_messages() -> Patches:
 def _conf_change_applied_twice() -> Patches:
     """The leader that proposed a membership change increases conf_ver twice for it."""
     from flaredb.store import applier
-    from flaredb.store.bootstrap import write_region
+    from flaredb.store.replicas.bootstrap import write_region
 
     true = applier.apply_change
 
@@ -414,7 +415,7 @@ def _conf_change_applied_twice() -> Patches:
 def _change_at_any_epoch() -> Patches:
     """A leader carries out an order for a membership change even if the region's epoch has changed."""
     from flaredb.model.orders import ChangePeers
-    from flaredb.store import orders
+    from flaredb.store.placement import orders
 
     true = orders.on_order
 
@@ -428,7 +429,7 @@ def _change_at_any_epoch() -> Patches:
 
 
 def _quorum_not_looked_at() -> Patches:
-    from flaredb.store.commands import conf_change
+    from flaredb.store.replication import conf_change
 
     return [
         (conf_change, "_check_quorum_lives", lambda peer, after: None),
@@ -442,9 +443,10 @@ def _quorum_not_looked_at() -> Patches:
 def _old_route_is_served() -> Patches:
     """A former leader still answers reads of clients whose region cache is out of date."""
     from flaredb.model.commands import BatchGet, Get
-    from flaredb.store import admission, checks, reads
+    from flaredb.store import admission, checks
+    from flaredb.store.reads import rounds
 
-    true_check, true_round = checks.check, reads.start_round
+    true_check, true_round = checks.check, rounds.start_round
 
     def check(peer: Any, store_id: Any, request: Any, regions: Any) -> None:
         if peer.is_leader or not isinstance(request.command, Get | BatchGet):
@@ -457,7 +459,7 @@ def _old_route_is_served() -> Patches:
             return False
         return true_round(peer, now_ms)
 
-    return [(admission, "check", check), (reads, "start_round", start_round)]
+    return [(admission, "check", check), (rounds, "start_round", start_round)]
 
 
 def _lease_kept_after_transfer() -> Patches:
@@ -534,7 +536,7 @@ def _pd_answers_unconfirmed() -> Patches:
 
 def _long_write_ends_early() -> Patches:
     """An entry counts as applied with its first part."""
-    from flaredb.store.long_write import BegunWrite
+    from flaredb.store.writes.long_write import BegunWrite
 
     return [(BegunWrite, "is_over", True)]
 

@@ -15,7 +15,7 @@ from flaredb.model.commands import DELETE, PUT, BatchGet, BatchScan, Checksum, C
 from flaredb.model.errors import AnswerTooLarge, ServerIsBusy
 from flaredb.model.limits import KIB, MIB
 from flaredb.store.messages import RequestsReceived
-from flaredb.store.read_executor import STEP_BYTES, ReadExecutor
+from flaredb.store.reads.executor import STEP_BYTES, ReadExecutor
 from flaredb.store.state import Clients
 from tests.store import harness
 from tests.store.harness import CONFIG, Cluster, Node, put, region

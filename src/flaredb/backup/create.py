@@ -1,6 +1,6 @@
 """Creates a backup of one moment of a cluster, while it serves.
 
-All stores hold their writes for some milliseconds (store/write_hold.py). In that time each opens a view of its rows.
+All stores hold their writes for some milliseconds (store/writes/hold.py). In that time each opens a view of its rows.
 Once all have one, writes go on, and each store proves that it has led its regions until then. If any hold ended too
 early, or a region had no leader, the backup tries all of this again. Then it reads the rows from the leaders' views,
 without hurry.

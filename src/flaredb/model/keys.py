@@ -1,7 +1,7 @@
 """Layout of all keys on disk, and the notation of keys for people.
 
 Column families ``default``, ``lock`` and ``write`` hold raw keys unchanged; ``expiry`` those keys of ``default`` that
-expire (store/expiry.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` the rows of transactions
+expire (store/expiry/rows.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` the rows of transactions
 (``flaredb.txn.rows``). ``meta`` holds the store's own records, ``raft`` the state and log of each region:
 
     meta   01                                   store ident

@@ -40,8 +40,8 @@ class RegionEpoch:
 
 
 FORCED_CONF_VER_STEP = 1 << 16
-"""By how much conf_ver jumps when a region that has lost its majority goes on from one replica (store/recovery.py).
-That is more than it grows while some of the members are away."""
+"""By how much conf_ver jumps when a region that has lost its majority goes on from one replica
+(store/replicas/recovery.py). That is more than it grows while some of the members are away."""
 
 
 class MergeRole(IntEnum):
@@ -56,7 +56,7 @@ class MergeRole(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Merge:
-    """A merge that a region takes part in (store/commands/merge.py)."""
+    """A merge that a region takes part in (store/ranges/merge.py)."""
 
     role: MergeRole
     region_id: RegionId

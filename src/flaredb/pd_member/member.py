@@ -34,8 +34,8 @@ from flaredb.pd_member.region_writer import RegionWriter
 from flaredb.pd_member.rows import ReplicatedRows, delete_operation, put_operation
 from flaredb.pd_member.start import REGION_ID, REMOVED
 from flaredb.store import messages as store
-from flaredb.store.lifecycle import read_tombstone
-from flaredb.store.peer import Peer
+from flaredb.store.replicas.lifecycle import read_tombstone
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.store import Store
 from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.records import dump_record

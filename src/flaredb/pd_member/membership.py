@@ -33,8 +33,8 @@ from flaredb.pd_member.region_writer import RegionWriter
 from flaredb.pd_member.rows import delete_operation, put_operation
 from flaredb.pd_member.start import outdated
 from flaredb.store.messages import Input, OrderReceived, RequestsReceived
-from flaredb.store.peer import Peer
-from flaredb.store.transfer_leader import refusal
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.transfer_leader import refusal
 from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.records import dump_record
 

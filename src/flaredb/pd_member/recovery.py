@@ -27,7 +27,7 @@ from flaredb.pd.cluster.state import (
 from flaredb.pd_member.members import member_key, read_members
 from flaredb.pd_member.rows import delete_operation, put_operation
 from flaredb.pd_member.start import REGION_ID, begin_alone, has_unreplicated_rows, read_local_member
-from flaredb.store.bootstrap import is_bootstrapped, write_region
+from flaredb.store.replicas.bootstrap import is_bootstrapped, write_region
 from flaredb.wire import pd_states
 from flaredb.wire.records import dump_record, load_record
 from flaredb.wire.states import decode_region

@@ -11,7 +11,7 @@ from typing import Any
 
 from flaredb.model.commands import Command, Get, Operation, Request, Write
 from flaredb.model.errors import RegionError
-from flaredb.store.peer import Peer
+from flaredb.store.replicas.peer import Peer
 
 REQUEST_BYTES_MAX = 1024 * 1024
 LAZY_MS = 1_000

@@ -18,9 +18,9 @@ from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.keys import BOOTSTRAP_MARKER_KEY, STORE_IDENT_KEY
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.pd.cluster.state import IDENT_KEY, ROWS_END
-from flaredb.store.bootstrap import is_bootstrapped, write_region
-from flaredb.store.lifecycle import read_tombstone
-from flaredb.store.raft_storage import write_initial_state
+from flaredb.store.replicas.bootstrap import is_bootstrapped, write_region
+from flaredb.store.replicas.lifecycle import read_tombstone
+from flaredb.store.replication.raft_storage import write_initial_state
 from flaredb.wire.pd_members import LocalMember, decode_local_member, encode_local_member
 
 REGION_ID = RegionId(1)

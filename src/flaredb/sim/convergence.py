@@ -22,9 +22,9 @@ from flaredb.sim.expiring import ExpiringClient
 from flaredb.sim.history import Outcome
 from flaredb.sim.workload import SimClient
 from flaredb.sim.world import SECOND, Violation
-from flaredb.store.hibernated import Hibernated
+from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.invariants import check_store
-from flaredb.store.peer import Peer
+from flaredb.store.replicas.peer import Peer
 
 if TYPE_CHECKING:
     from flaredb.sim.cluster import SimCluster

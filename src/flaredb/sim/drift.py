@@ -1,7 +1,8 @@
 """Tells when reads by lease may be stale because clock rates differ by more than leases allow.
 
-A leader detects that by the heartbeats of other stores (store/clock_watch.py), which takes some of them. Until it does,
-and as long after that as the last lease can be valid, stale reads are not violations. All other checks stay in force.
+A leader detects that by the heartbeats of other stores (store/reads/clock_watch.py), which takes some of them. Until it
+does, and as long after that as the last lease can be valid, stale reads are not violations. All other checks stay in
+force.
 """
 
 from __future__ import annotations

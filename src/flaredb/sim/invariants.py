@@ -23,7 +23,7 @@ from flaredb.sim.quorum import QuorumRule
 from flaredb.sim.world import Violation, World
 from flaredb.store.invariants import check_members, check_peer, check_store
 from flaredb.store.messages import Effect, SendRaft
-from flaredb.store.peer import Peer
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import Beat, RaftEnvelope
 

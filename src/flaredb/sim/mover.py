@@ -31,7 +31,7 @@ from flaredb.store.messages import OrderReceived
 if TYPE_CHECKING:
     from flaredb.sim.cluster import SimCluster
     from flaredb.sim.store_node import StoreNode
-    from flaredb.store.peer import Replica
+    from flaredb.store.replicas.peer import Replica
 
 JOINT = (PeerRole.INCOMING_VOTER, PeerRole.DEMOTING_VOTER)
 CALL_TIMEOUT_MS = 2_000

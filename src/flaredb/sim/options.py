@@ -76,7 +76,7 @@ class Faults:
     """An admin call asks PD to drain a store, or to cancel that. Drained stores leave the cluster."""
 
     pressure_ms: int = 0
-    """A store's engine has a large backlog for a while, so that the store refuses writes (store/flow.py)."""
+    """A store's engine has a large backlog for a while, so that the store refuses writes (store/writes/flow.py)."""
 
     merge_ms: int = 0
     """A region is ordered to merge into a neighbour."""

@@ -36,7 +36,6 @@ from flaredb.pd.cluster.messages import (
 from flaredb.pd.cluster.messages import ReportRegion as PdReportRegion
 from flaredb.pd.schedule.merges import MERGES_SINCE
 from flaredb.sim.world import MS
-from flaredb.store.bootstrap import is_bootstrapped, read_store_ident, write_store_ident
 from flaredb.store.messages import (
     AskTimestamp,
     HeartbeatsWanted,
@@ -47,6 +46,7 @@ from flaredb.store.messages import (
     SplitIdsGranted,
     TimestampGranted,
 )
+from flaredb.store.replicas.bootstrap import is_bootstrapped, read_store_ident, write_store_ident
 
 if TYPE_CHECKING:
     from flaredb.sim.store_node import StoreNode

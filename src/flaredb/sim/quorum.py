@@ -4,7 +4,7 @@ When a leader appends a membership change, a majority of the new voters must be 
 half). A fit replica has a durable log that the leader can bring up to date from its own, and its store is up, or has
 been down for so short a time that the leader cannot know. Stores that go down later do not count.
 
-Source: Ongaro's dissertation, sections 4.2.1 and 4.2.2. The leader's own check is in store/commands/conf_change.py.
+Source: Ongaro's dissertation, sections 4.2.1 and 4.2.2. The leader's own check is in store/replication/conf_change.py.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from flaredb.model.ids import PeerId, RegionId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.raft import EntryType, decode_conf_change_v2, majority
 from flaredb.sim.world import MS, SECOND, Violation
-from flaredb.store.commands.conf_change import change_region
-from flaredb.store.peer import Peer
-from flaredb.store.roles import conf_state_of
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.conf_change import change_region
+from flaredb.store.replication.roles import conf_state_of
 from flaredb.wire.entries import decode_change_peers
 
 if TYPE_CHECKING:

@@ -18,8 +18,6 @@ from flaredb.sim.pd_link import PdLink
 from flaredb.sim.process import Process
 from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.sim.world import MS, SECOND, WALL_START_MS, Clock
-from flaredb.store.incoming import CONTRADICTION
-from flaredb.store.merging import MERGED
 from flaredb.store.messages import (
     AskSplit,
     AskTimestamp,
@@ -39,6 +37,8 @@ from flaredb.store.messages import (
     Sync,
     SyncDone,
 )
+from flaredb.store.ranges.merging import MERGED
+from flaredb.store.replication.incoming import CONTRADICTION
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import RaftEnvelope
 

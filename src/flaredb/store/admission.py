@@ -25,19 +25,19 @@ from flaredb.model.errors import (
     StoreClosing,
 )
 from flaredb.model.ids import RegionId
-from flaredb.store import reads
 from flaredb.store.checks import LeaderUnknown, check
-from flaredb.store.commands.conf_change import propose_change
-from flaredb.store.commands.split import ask_split, give_up_split
-from flaredb.store.commands.write import check_room, collect_write
 from flaredb.store.config import BUSY_BACKOFF_MS
-from flaredb.store.hibernation import wake
+from flaredb.store.hibernation.sleep import wake
 from flaredb.store.messages import AskTimestamp, RefreshRoutes, TimestampGranted
-from flaredb.store.peer import Peer
+from flaredb.store.ranges.split import ask_split, give_up_split
+from flaredb.store.reads import rounds
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.conf_change import propose_change
 from flaredb.store.state import StoreState, undetermined
 from flaredb.store.txn.admission import answer_as_read, collect_deletion, collect_txn, future_read, take_late_txns
 from flaredb.store.txn.deadlocks import waits_ended
 from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.writes.write import check_room, collect_write
 from flaredb.txn.decide import ts_read
 
 
@@ -231,7 +231,7 @@ def expire(store: StoreState, peer: Peer) -> None:
     """Answer the requests of a replica that have waited too long."""
     if peer.parked:
         peer.parked = refuse_late(store, peer.parked)
-    for request in reads.take_expired(peer, store.now_ms):
+    for request in rounds.take_expired(peer, store.now_ms):
         store.answer(request, ReadIndexNotReady(peer.region.id, "no quorum confirmed the leader in time"))
     if peer.txns is not None:
         _expire_txns(store, peer, peer.txns)

@@ -36,16 +36,16 @@ from flaredb.model.region import Region
 from flaredb.model.watch import Entry as Changed
 from flaredb.model.watch import position_at
 from flaredb.raft import Entry, EntryType
-from flaredb.store.commands.conf_change import ChangeApplied, apply_change
-from flaredb.store.commands.merge import MergeApplied, MergeMarked, SourceNotReady, TakeSource, apply_merge
-from flaredb.store.commands.record import apply_record
-from flaredb.store.commands.split import SplitApplied, apply_split
-from flaredb.store.expiry import decode_expiry, encode_expiry
-from flaredb.store.history import PARTS, History, Recorder, copy_history, drop_outdated
-from flaredb.store.install import InstallBegun
-from flaredb.store.lifecycle import Creation, stage_destruction
-from flaredb.store.long_write import OPERATION_BYTES_MIN, BegunWrite, begin_long_write
-from flaredb.store.peer import Peer, Proposal
+from flaredb.store.expiry.rows import decode_expiry, encode_expiry
+from flaredb.store.ranges.merge import MergeApplied, MergeMarked, SourceNotReady, TakeSource, apply_merge
+from flaredb.store.ranges.split import SplitApplied, apply_split
+from flaredb.store.replicas.lifecycle import Creation, stage_destruction
+from flaredb.store.replicas.peer import Peer, Proposal
+from flaredb.store.replication.conf_change import ChangeApplied, apply_change
+from flaredb.store.snapshots.install import InstallBegun
+from flaredb.store.watches.history import PARTS, History, Recorder, copy_history, drop_outdated
+from flaredb.store.watches.record import apply_record
+from flaredb.store.writes.long_write import OPERATION_BYTES_MIN, BegunWrite, begin_long_write
 from flaredb.wire.entries import (
     COMPACT_LOG,
     COMPARE,

@@ -41,8 +41,8 @@ from flaredb.model.ids import StoreId
 from flaredb.model.keys import format_key, whole_key
 from flaredb.model.region import MergeRole, Region
 from flaredb.model.watch import Watch
-from flaredb.store.peer import Peer
-from flaredb.store.region_map import RegionMap
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replicas.region_map import RegionMap
 from flaredb.txn.commands import KvBatchGet, KvGet
 from flaredb.txn.decide import keys_of
 from flaredb.txn.rows import encode_key

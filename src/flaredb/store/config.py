@@ -73,7 +73,7 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     wait, and only one at a time goes on."""
 
     scan_slice_rows: int = 256
-    """Largest number of rows in a slice of a long read; fewer if they are large (read_slices.py)."""
+    """Largest number of rows in a slice of a long read; fewer if they are large (reads/slices.py)."""
 
     idle_elections: int = 3
     """After this many election timeouts without work a region hibernates."""
@@ -85,7 +85,7 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     """server.concurrent-send-snap-limit: snapshots of the engine held for sending at once."""
 
     sweep_interval_ms: int = 10_000
-    """How often a store looks for expired rows (expiry_sweeps.py)."""
+    """How often a store looks for expired rows (expiry/sweeps.py)."""
 
     snapshot_retry_ms: int = 1_000
     """How long a replica whose snapshot failed waits for the next one."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from flaredb.store.hibernated import Hibernated
-from flaredb.store.peer import Peer
-from flaredb.store.roles import conf_state_of
+from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.roles import conf_state_of
 from flaredb.store.state import StoreState
 
 

@@ -230,7 +230,7 @@ class HeartbeatsWanted:
 
 @dataclass(frozen=True, slots=True)
 class AdminReceived:
-    """A call of an administrator (recovery.py, write_hold.py). ``token`` gets its result or a RegionError."""
+    """A call of an administrator (recovery.py, writes/hold.py). ``token`` gets its result or a RegionError."""
 
     token: Any
     command: Any

@@ -17,8 +17,8 @@ from flaredb.model.keys import (
     log_key,
 )
 from flaredb.model.region import Region
-from flaredb.store.bootstrap import read_store_ident
-from flaredb.store.lifecycle import empty_region, stage_removal
+from flaredb.store.replicas.bootstrap import read_store_ident
+from flaredb.store.replicas.lifecycle import empty_region, stage_removal
 from flaredb.wire.records import StateCorrupted, load_record
 from flaredb.wire.states import ApplyState, decode_hard_state, decode_region
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from flaredb.store.admission import admit, admit_held
 from flaredb.store.applier import CompareReached, Outcome
-from flaredb.store.commands.conf_change import ChangeApplied, on_change_applied
-from flaredb.store.commands.merge import MergeApplied, MergeMarked
-from flaredb.store.commands.split import SplitApplied, finish_split
-from flaredb.store.install import InstallBegun, wipe_unfinished
-from flaredb.store.lifecycle import finish_destruction
-from flaredb.store.merging import finish_mark, finish_merge
-from flaredb.store.peer import Install, Peer
-from flaredb.store.reads import confirm_again, take_unconfirmed
+from flaredb.store.ranges.merge import MergeApplied, MergeMarked
+from flaredb.store.ranges.merging import finish_mark, finish_merge
+from flaredb.store.ranges.split import SplitApplied, finish_split
+from flaredb.store.reads.rounds import confirm_again, take_unconfirmed
+from flaredb.store.replicas.lifecycle import finish_destruction
+from flaredb.store.replicas.peer import Install, Peer
+from flaredb.store.replication.conf_change import ChangeApplied, on_change_applied
+from flaredb.store.snapshots.install import InstallBegun, wipe_unfinished
 from flaredb.store.state import ExpectedMerge, StoreState
 from flaredb.wire.records import StateCorrupted
 

@@ -20,14 +20,14 @@ from flaredb.model.commands import Request
 from flaredb.model.region import Region
 from flaredb.raft import Entry, Ready
 from flaredb.store.applier import Applier
-from flaredb.store.commands.merge import TakeSource
 from flaredb.store.config import StoreConfig
-from flaredb.store.install import begin_install
-from flaredb.store.lifecycle import Creation, stage_destruction
-from flaredb.store.outbox import Outbox
-from flaredb.store.peer import Peer, Unsynced
-from flaredb.store.raft_storage import RaftStorage
-from flaredb.store.reads import on_read_states
+from flaredb.store.ranges.merge import TakeSource
+from flaredb.store.reads.rounds import on_read_states
+from flaredb.store.replicas.lifecycle import Creation, stage_destruction
+from flaredb.store.replicas.peer import Peer, Unsynced
+from flaredb.store.replication.outbox import Outbox
+from flaredb.store.replication.raft_storage import RaftStorage
+from flaredb.store.snapshots.install import begin_install
 
 READYS_PER_STEP_MAX = 8
 """A region with more Readys continues in the next step, so that it does not starve the others."""

@@ -17,27 +17,27 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import Region
 from flaredb.raft import LeaseClock
-from flaredb.store.bootstrap import is_bootstrapped
 from flaredb.store.config import StoreConfig
-from flaredb.store.early_messages import EarlyMessages
-from flaredb.store.flow import FlowControl
-from flaredb.store.heartbeat import make_report
-from flaredb.store.hibernated import Hibernated
-from flaredb.store.history import load_history
-from flaredb.store.install import SnapshotInstaller
+from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.messages import Effect, Note, Reply, ReportRegion, SnapshotFiles
-from flaredb.store.outbox import Outbox
-from flaredb.store.outgoing_snapshots import OutgoingSnapshots
-from flaredb.store.peer import Peer, PeerParts, Traffic
-from flaredb.store.read_queue import ReadCounts, RoundNames
-from flaredb.store.region_map import RegionMap
-from flaredb.store.region_views import RegionViews
-from flaredb.store.routes import RouteCache
-from flaredb.store.split_check import SplitChecks
-from flaredb.store.store_liveness import StoreLiveness
+from flaredb.store.placement.heartbeat import make_report
+from flaredb.store.placement.routes import RouteCache
+from flaredb.store.ranges.split_check import SplitChecks
+from flaredb.store.reads.queue import ReadCounts, RoundNames
+from flaredb.store.replicas.bootstrap import is_bootstrapped
+from flaredb.store.replicas.peer import Peer, PeerParts, Traffic
+from flaredb.store.replicas.region_map import RegionMap
+from flaredb.store.replicas.region_views import RegionViews
+from flaredb.store.replication.early_messages import EarlyMessages
+from flaredb.store.replication.outbox import Outbox
+from flaredb.store.snapshots.install import SnapshotInstaller
+from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.wait_graph import WaitGraph
-from flaredb.store.watch_queue import Watches
+from flaredb.store.watches.history import load_history
+from flaredb.store.watches.queue import Watches
+from flaredb.store.writes.flow import FlowControl
 from flaredb.wire.envelopes import RaftEnvelope
 
 CONTRADICTION_SHOWN_MS = 30_000
@@ -126,7 +126,7 @@ class StoreState:
         self.peers: dict[RegionId, Peer | Hibernated] = {}
         """Every replica of this store."""
         self.awake: dict[RegionId, Peer] = {}
-        """The replicas that do not hibernate (hibernation.py)."""
+        """The replicas that do not hibernate (hibernation/sleep.py)."""
         self.liveness = StoreLiveness(config.raftstore.election_timeout_ticks_min, rng.getrandbits(62) + 1, now_ms)
         self.to_wake: OrderedDict[RegionId, None] = OrderedDict()
         """Hibernating replicas that wake in the next steps, in this order."""
@@ -174,7 +174,7 @@ class StoreState:
         self.delayed_writes: dict[RegionId, WriteDelay] = {}
         """Regions whose writes are delayed (proposing.py), in the order in which the delays end."""
         self.writes_held_until_ms = 0
-        """All writes of the store are delayed until then (write_hold.py)."""
+        """All writes of the store are delayed until then (writes/hold.py)."""
         self.held_txns: set[RegionId] = set()
         """Regions whose transactional commands wait for that."""
         self.awaiting_sync: set[RegionId] = set()

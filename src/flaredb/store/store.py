@@ -18,15 +18,11 @@ from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region
 from flaredb.raft import StateRole
-from flaredb.store import bootstrap, orders, reads
 from flaredb.store.admission import admit, admit_held, expire, expire_held, may_expire, on_timestamp, take_request
 from flaredb.store.checks import epoch_not_match
-from flaredb.store.commands.compact_log import compact_logs
-from flaredb.store.commands.split import give_up_split, on_split_ids, split_request
 from flaredb.store.config import StoreConfig
-from flaredb.store.expiry import has_expiring_rows
-from flaredb.store.heartbeat import pending_peers
-from flaredb.store.hibernation import (
+from flaredb.store.expiry.rows import has_expiring_rows
+from flaredb.store.hibernation.sleep import (
     check_membership,
     count_idle,
     report_all,
@@ -35,17 +31,6 @@ from flaredb.store.hibernation import (
     wake_affected,
     wake_all,
 )
-from flaredb.store.incoming import (
-    collect,
-    on_snapshot_received,
-    on_snapshot_sent,
-    snapshot_refusal,
-    take_envelope,
-)
-from flaredb.store.install import ask_again, unfinished_installs
-from flaredb.store.lease_trust import update_lease_trust
-from flaredb.store.lifecycle import decide_creation
-from flaredb.store.merging import take_source
 from flaredb.store.messages import (
     AdminReceived,
     CheckRegion,
@@ -77,18 +62,35 @@ from flaredb.store.messages import (
     TimestampGranted,
 )
 from flaredb.store.outcomes import continue_installs, finish, report_synced_changes, resume_install
-from flaredb.store.peer import Peer
-from flaredb.store.proposing import propose, release_delayed_writes
-from flaredb.store.read_executor import ReadExecutor
+from flaredb.store.placement import orders
+from flaredb.store.placement.heartbeat import pending_peers
+from flaredb.store.ranges.merging import take_source
+from flaredb.store.ranges.split import give_up_split, on_split_ids, split_request
+from flaredb.store.ranges.split_check import estimate_size, outgrown
+from flaredb.store.reads import rounds
+from flaredb.store.reads.executor import ReadExecutor
+from flaredb.store.reads.lease_trust import update_lease_trust
+from flaredb.store.reads.serving import run_reads
 from flaredb.store.ready import ReadyStep
-from flaredb.store.recovery import on_admin
-from flaredb.store.removal import on_region_checked
-from flaredb.store.serving import run_reads
-from flaredb.store.split_check import estimate_size, outgrown
+from flaredb.store.replicas import bootstrap
+from flaredb.store.replicas.lifecycle import decide_creation
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replicas.recovery import on_admin
+from flaredb.store.replicas.removal import on_region_checked
+from flaredb.store.replication.compact_log import compact_logs
+from flaredb.store.replication.incoming import (
+    collect,
+    on_snapshot_received,
+    on_snapshot_sent,
+    snapshot_refusal,
+    take_envelope,
+)
+from flaredb.store.snapshots.install import ask_again, unfinished_installs
 from flaredb.store.state import LEAVING_PRIORITY, StoreState
 from flaredb.store.txn.deciding import settle
 from flaredb.store.upkeep import Upkeep
-from flaredb.store.watches import close_watches, notify_watches, tend_histories, tick_watches
+from flaredb.store.watches.watching import close_watches, notify_watches, tend_histories, tick_watches
+from flaredb.store.writes.proposing import propose, release_delayed_writes
 from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.records import StateCorrupted
@@ -155,8 +157,8 @@ class Store(StoreState):
 
     def step(self, now_ms: int, inputs: Iterable[Input], wall_ms: int = 0) -> list[Effect]:
         """Process ``inputs`` and return the effects to perform, in order. ``now_ms`` is monotonic and must be read
-        after the inputs were collected, because leases are checked at that time (reads.py). ``wall_ms``: Unix time, by
-        which rows expire; 0: the same as ``now_ms``.
+        after the inputs were collected, because leases are checked at that time (reads/rounds.py). ``wall_ms``: Unix
+        time, by which rows expire; 0: the same as ``now_ms``.
 
         A failed engine or corrupt data returns a single Fatal effect: the process must stop, and sends nothing of this
         step.
@@ -491,7 +493,7 @@ class Store(StoreState):
             if not may_expire(peer):
                 continue
             expire(self, peer)
-            if reads.repeat_lost_round(peer, self.now_ms, self._round_patience_ms):
+            if rounds.repeat_lost_round(peer, self.now_ms, self._round_patience_ms):
                 self.touched.add(peer.region.id)
         expire_held(self)
         for request, error in self._executor.take_expired(self.now_ms):
@@ -587,7 +589,7 @@ class Store(StoreState):
             peer.eager = False
         if leader_id != peer.meta.id:
             give_up_split(self, peer, NotLeader(peer.region.id, peer.leader()))
-        for request in reads.take_unconfirmed(peer) + peer.take_txns():
+        for request in rounds.take_unconfirmed(peer) + peer.take_txns():
             admit(self, request)
         if leader_id:
             admit_held(self, peer)

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from flaredb.engine.base import Engine
 from flaredb.store.admission import take_request
-from flaredb.store.commands.split import split_request, wanted_by_check
-from flaredb.store.expiry_sweeps import Sweeps
+from flaredb.store.expiry.sweeps import Sweeps
 from flaredb.store.messages import PurgeRange
+from flaredb.store.ranges.split import split_request, wanted_by_check
 from flaredb.store.state import StoreState
 from flaredb.store.txn.garbage import GarbageCollection
 

@@ -10,7 +10,7 @@
                                                   values too)
     [COMPARE]                                     every replica opens a view of its rows as of this entry
     [MERGE, step, version, conf_ver, other_region_id, index, source_region]
-                                                  one step of a merge (store/commands/merge.py)
+                                                  one step of a merge (store/ranges/merge.py)
 
 Membership changes are entries of Raft's own type. Their context is:
 
@@ -173,7 +173,7 @@ class EntryCorrupted(Exception):
 
 
 class MergeStep(IntEnum):
-    """The steps of a merge, in the logs of two regions (store/commands/merge.py)."""
+    """The steps of a merge, in the logs of two regions (store/ranges/merge.py)."""
 
     EXPECT = 0
     """In the target's log: wait for the source, and keep range and members until then."""
@@ -243,12 +243,12 @@ def encode_compact_log(compact_index: int) -> bytes:
 
 
 def encode_record(recorded: int) -> bytes:
-    """Payload that starts or ends the recording of changes on every replica (store/history.py)."""
+    """Payload that starts or ends the recording of changes on every replica (store/watches/history.py)."""
     return _encode((RECORD, recorded))
 
 
 def encode_compare() -> bytes:
-    """Payload that lets every replica open a view of its rows (store/comparison.py)."""
+    """Payload that lets every replica open a view of its rows (store/replicas/comparison.py)."""
     return _encode((COMPARE,))
 
 

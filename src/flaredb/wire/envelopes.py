@@ -55,7 +55,7 @@ class Beat(_BeatBase):
     is read, and most receivers do not need it.
 
     Region 0 marks a heartbeat of a store itself. It reuses the fields: ``term`` is a random number that the sender drew
-    at its start, ``index``, ``commit`` and ``version`` are clock readings (store/store_liveness.py).
+    at its start, ``index``, ``commit`` and ``version`` are clock readings (store/hibernation/store_liveness.py).
     """
 
     region_id: Annotated[RegionId, _COUNT]

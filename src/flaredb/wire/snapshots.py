@@ -1,8 +1,8 @@
 """Chunks of a snapshot: rows of one column family in key order, as MessagePack.
 
 A snapshot is a sequence of chunks that holds every row of a region, one column family after the other. If the region is
-watched, its history follows (store/history.py), as rows of the store's own family ``raft``. The stream and the snapshot
-files add the length and checksum of each chunk.
+watched, its history follows (store/watches/history.py), as rows of the store's own family ``raft``. The stream and the
+snapshot files add the length and checksum of each chunk.
 """
 
 from __future__ import annotations

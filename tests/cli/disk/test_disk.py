@@ -11,8 +11,8 @@ from flaredb.engine.base import CF_META, Engine
 from flaredb.engine.rocks import open_rocks
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.model.keys import region_state_key
-from flaredb.store.bootstrap import create_regions, write_store_ident
-from flaredb.store.lifecycle import read_tombstone
+from flaredb.store.replicas.bootstrap import create_regions, write_store_ident
+from flaredb.store.replicas.lifecycle import read_tombstone
 from tests.cli.rig import run
 from tests.store.harness import region
 

@@ -11,7 +11,7 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.model.ids import StoreId
 from flaredb.server.admin.backup import BackupSession
 from flaredb.store.messages import AdminReceived, RequestsReceived
-from flaredb.store.write_hold import HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
+from flaredb.store.writes.hold import HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
 from flaredb.wire.backup_stream import Failed, Held, Hold, Release, Released
 from tests.store.harness import region
 

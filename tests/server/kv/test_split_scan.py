@@ -15,7 +15,7 @@ from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.server.kv import split_scan
 from flaredb.server.kv.client_kind import scan_loses_rows
 from flaredb.store.checks import epoch_not_match
-from flaredb.store.region_map import RegionMap
+from flaredb.store.replicas.region_map import RegionMap
 from tests.server.kv_rig import STORE_ID, Rig, open_channel, serve
 
 OLD_CLIENT = "tonic/0.10.2"

@@ -24,7 +24,7 @@ from flaredb.model.region import INITIAL_EPOCH, Peer, Region, RegionEpoch
 from flaredb.rpc.pd_errors import PdStoreTombstone
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
 from flaredb.server.store.node import StoreNode
-from flaredb.store.bootstrap import read_store_ident, write_store_ident
+from flaredb.store.replicas.bootstrap import read_store_ident, write_store_ident
 from flaredb.wire.convert import epoch_to_pb, peer_to_pb
 from flaredb.wire.pb import kvrpcpb_pb2, metapb_pb2, pdpb_pb2
 from flaredb.wire.services import TIKV_METHODS

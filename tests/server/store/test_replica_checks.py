@@ -10,9 +10,9 @@ import pytest
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import RegionId
 from flaredb.server.store.replica_checks import ReplicaChecks
-from flaredb.store.comparison import StartComparison
+from flaredb.store.replicas.comparison import StartComparison
 from tests.store.harness import Cluster, region
-from tests.store.test_recovery import ask
+from tests.store.replicas.test_recovery import ask
 
 
 async def _nobody(_store_id: Any) -> Any:

@@ -22,7 +22,7 @@ from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.cluster.state import IDENT_KEY
 from flaredb.server.pd.node import _core_config
 from flaredb.server.settings.settings import load_pd_settings
-from flaredb.store.bootstrap import create_regions, write_store_ident
+from flaredb.store.replicas.bootstrap import create_regions, write_store_ident
 from tests.patience import HANG_S
 from tests.server.fake_pd import FakePd
 

@@ -13,7 +13,7 @@ from flaredb.engine.base import Engine, EngineError
 from flaredb.engine.rocks import open_rocks
 from flaredb.model.errors import FlareDBError
 from flaredb.server.data_format import check_format
-from flaredb.store.bootstrap import read_store_ident
+from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.wire.records import StateCorrupted
 
 

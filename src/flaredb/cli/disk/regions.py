@@ -11,8 +11,8 @@ from flaredb.cli.grammar import ID, PrintingCommand, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.model.ids import PeerId, RegionId
 from flaredb.model.keys import format_bounds
-from flaredb.store.bootstrap import read_store_ident
 from flaredb.store.offline import DiskReplica, bury_replica, read_replicas
+from flaredb.store.replicas.bootstrap import read_store_ident
 
 
 @click.command("regions", cls=PrintingCommand)

@@ -16,7 +16,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import rows_range
 from flaredb.model.limits import MIB
 from flaredb.store.messages import AdminReceived, Input, RequestsReceived
-from flaredb.store.write_hold import HoldCommand, HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
+from flaredb.store.writes.hold import HoldCommand, HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
 from flaredb.wire.backup_stream import (
     Answer,
     Done,

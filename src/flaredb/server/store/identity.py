@@ -13,7 +13,7 @@ from flaredb.model.errors import ConfigError
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.rpc.pd import PdClient, PdClusterMismatch, PdUnavailable
 from flaredb.server.observe.logs import log_event
-from flaredb.store.bootstrap import write_store_ident
+from flaredb.store.replicas.bootstrap import write_store_ident
 
 PD_WAIT_MS = 1_000
 PD_TIMEOUT_SECONDS = 3.0

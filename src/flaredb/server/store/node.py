@@ -65,8 +65,6 @@ from flaredb.server.store.status_port import open_status_port
 from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_seconds
 from flaredb.store.admission import refusal_of_write
-from flaredb.store.bootstrap import read_store_ident
-from flaredb.store.incoming import LOST_ENTRIES
 from flaredb.store.messages import (
     AskTimestamp,
     LeadersHandedOver,
@@ -78,6 +76,8 @@ from flaredb.store.messages import (
     StoreReached,
     StoreUnreached,
 )
+from flaredb.store.replicas.bootstrap import read_store_ident
+from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import Beat, RaftEnvelope
 

@@ -1,8 +1,8 @@
 """Reads all replicas in the background and compares them, so that damage is found before a client meets it.
 
 Within ``raftstore.consistency-check-period`` every region led here has its turn: all its replicas sum their rows as of
-one log entry (store/comparison.py), and this store asks the others for their sums. A replica that differs from the
-majority is rebuilt from its leader. Reading also makes the engine verify the checksums of its files.
+one log entry (store/replicas/comparison.py), and this store asks the others for their sums. A replica that differs from
+the majority is rebuilt from its leader. Reading also makes the engine verify the checksums of its files.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from flaredb.rpc.background import Background
 from flaredb.server.observe.counters import add
 from flaredb.server.observe.logs import log_event
 from flaredb.server.peers.snapshot_limits import Pace
-from flaredb.store.comparison import StartComparison, differing_stores
 from flaredb.store.messages import AdminReceived, Input
-from flaredb.store.region_views import RegionView
+from flaredb.store.replicas.comparison import StartComparison, differing_stores
+from flaredb.store.replicas.region_views import RegionView
 from flaredb.store.store import Store
 from flaredb.wire.admin import AskSum, RebuildReplica, RowsSum
 from flaredb.wire.snapshots import encode_chunk

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flaredb.model.commands import Request, TxnWrite
-from flaredb.store.peer import Peer
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import Abort, GetAnswer, PairsAnswer, ReadAnswer, ScanLockAnswer

@@ -16,8 +16,8 @@ import msgspec
 from flaredb.model.ids import PeerId, StoreId
 from flaredb.model.keys import encode_memcomparable
 from flaredb.raft import Message, MessageType
+from flaredb.store.hibernation.store_liveness import NO_REGION
 from flaredb.store.state import StoreState
-from flaredb.store.store_liveness import NO_REGION
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.answers import Deadlock, PessimisticLockAnswer, WaitForEntry

@@ -19,9 +19,8 @@ from flaredb.model.errors import RaftEntryTooLarge, StaleCommand
 from flaredb.model.limits import ENTRY_ROOM_BYTES
 from flaredb.raft import ProposalDropped
 from flaredb.store.admission import hold
-from flaredb.store.commands.write import OPERATION_OVERHEAD_BYTES
 from flaredb.store.messages import AskTimestamp
-from flaredb.store.peer import Peer, Proposal
+from flaredb.store.replicas.peer import Peer, Proposal
 from flaredb.store.state import StoreState
 from flaredb.store.txn.admission import answer_as_read
 from flaredb.store.txn.deadlocks import wait_begins, waits_ended
@@ -29,6 +28,7 @@ from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.read_times import ASK_AGAIN_MS
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.wait_graph import Wait
+from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES
 from flaredb.txn.answers import (
     Locked,
     PessimisticLockAnswer,

@@ -13,11 +13,11 @@ from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import Request, TxnWrite
 from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
-from flaredb.store.expiry_sweeps import is_behind
-from flaredb.store.hibernated import Hibernated
+from flaredb.store.expiry.sweeps import is_behind
+from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
-from flaredb.store.peer import Peer
-from flaredb.store.read_slices import DELETED_MAX, Moment
+from flaredb.store.reads.slices import DELETED_MAX, Moment
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.txn.commands import CollectGarbage
 from flaredb.txn.ranges import next_slice

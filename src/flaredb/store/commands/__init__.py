@@ -1,1 +1,0 @@
-"""What is replicated through a region's log: one file per operation, in the order it happens."""

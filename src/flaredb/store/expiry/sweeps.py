@@ -1,0 +1,111 @@
+"""Deletes expired rows from the disk, through the log of their region. Reads have not shown them since they expired.
+
+At intervals of StoreConfig.sweep_interval_ms a store looks for replicas with rows that may expire. Of the regions that
+it leads it reads the family ``expiry``, a slice per step, and proposes the deletion of what has expired. A write that
+meanwhile gives such a key a new value comes earlier in the log, so the deletion does nothing (applier.py). After a
+region was read, the store leaves it alone for about a hundred times as long as that took.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+
+from flaredb.engine.base import CF_EXPIRY, Engine, TooManyDeleted
+from flaredb.model.commands import DROP_EXPIRED, Request, Write
+from flaredb.model.ids import RegionId
+from flaredb.store.admission import take_request
+from flaredb.store.expiry.rows import encode_expiry
+from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.messages import PurgeRange
+from flaredb.store.reads.slices import DELETED_MAX
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.state import StoreState
+
+SLICE_ROWS = 256
+ROWS_PER_PAUSE_MS = 10
+"""A region rests for one millisecond per so many rows that were read, of which each takes about a microsecond."""
+
+
+class Sweeps:
+    """The regions to be read, one at a time."""
+
+    __slots__ = ("_count", "_cursor", "_engine", "_is_held", "_queue", "_rests_until_ms", "next_look_ms")
+
+    def __init__(self, engine: Engine, next_look_ms: int) -> None:
+        self._engine = engine
+        self.next_look_ms = next_look_ms
+        self._queue: deque[RegionId] = deque()
+        self._rests_until_ms: dict[RegionId, int] = {}
+        self._cursor = b""
+        """Keys of the first region in the queue below this one have been read."""
+        self._count = 0
+        """Rows that have been read of that region."""
+        self._is_held = False
+        """The region has too many writes to be applied for more deletions."""
+
+    def has_work(self) -> bool:
+        """True if the next step could go on."""
+        return bool(self._queue) and not self._is_held
+
+    def run(self, store: StoreState) -> None:
+        """Look for regions if it is time, and read one slice."""
+        if store.now_ms >= self.next_look_ms:
+            self._look(store)
+        if not self._queue:
+            return
+        peer = store.peers.get(self._queue[0])
+        if peer is None or not peer.has_expiring or (isinstance(peer, Peer) and peer.install is not None):
+            self._finish(store)
+        elif not peer.is_leader:
+            self._read(store, peer, 1)
+            self._finish(store)
+        else:
+            self._is_held = is_behind(store, peer)
+            if not self._is_held and self._read(store, peer, SLICE_ROWS) < SLICE_ROWS:
+                self._finish(store)
+
+    def _look(self, store: StoreState) -> None:
+        self.next_look_ms = store.now_ms + store.config.sweep_interval_ms
+        self._rests_until_ms = {at: until for at, until in self._rests_until_ms.items() if until > store.now_ms}
+        known = {*self._rests_until_ms, *self._queue}
+        self._queue += [at for at, peer in store.peers.items() if peer.has_expiring and at not in known]
+
+    def _finish(self, store: StoreState) -> None:
+        region_id = self._queue.popleft()
+        self._rests_until_ms[region_id] = store.now_ms + self._count // ROWS_PER_PAUSE_MS
+        self._cursor, self._count, self._is_held = b"", 0, False
+
+    def _read(self, store: StoreState, peer: Peer | Hibernated, limit: int) -> int:
+        """Read up to ``limit`` rows and propose to delete the expired ones. Returns the number of rows."""
+        region = peer.region
+        start, end = max(self._cursor, region.start_key), region.end_key or None
+        try:
+            rows = list(self._engine.scan(CF_EXPIRY, start, end, limit=limit, deleted_max=DELETED_MAX))
+        except TooManyDeleted:
+            store.emit(PurgeRange(region.id, CF_EXPIRY, region.start_key, end))
+            return 0
+        if not rows:
+            if not self._count:
+                peer.has_expiring = False
+            return 0
+        self._count += len(rows)
+        self._cursor = rows[-1][0] + b"\0"
+        if peer.is_leader:
+            now = encode_expiry(store.wall_ms)
+            _drop(store, peer, [key for key, expiry in rows if expiry <= now])
+        return len(rows)
+
+
+def is_behind(store: StoreState, peer: Peer | Hibernated) -> bool:
+    """True if the region or its store has much to do, so that deletions should wait."""
+    if store.is_busy:
+        return True
+    limit_bytes = store.config.raftstore.region_max_waiting_writes_size_bytes
+    return isinstance(peer, Peer) and 2 * (peer.collected_bytes + peer.proposed_bytes) > limit_bytes
+
+
+def _drop(store: StoreState, peer: Peer | Hibernated, keys: list[bytes]) -> None:
+    if keys:
+        command = Write([(DROP_EXPIRED, 0, key) for key in keys], sum(map(len, keys)))
+        region = peer.region
+        take_request(store, Request(None, command, region.id, region.epoch.version, peer.meta.id, store.store_id))

@@ -1,0 +1,1 @@
+"""Idle regions hibernate: they get no ticks and send no heartbeats."""

@@ -1,0 +1,291 @@
+"""Regions that hibernate: without ticks, heartbeats or steps they cost nothing but a little memory (docs/adr/0017).
+
+How a region begins to hibernate:
+
+1. A leader whose region had nothing to do for ``idle_elections`` election timeouts sets ``hibernate`` in its
+   heartbeats, provided that all members on stores that are alive hold its whole log.
+2. A follower that has nothing to do either, and whose log ends at the leader's commit index, hibernates at once and
+   sets ``hibernate`` in its response.
+3. The leader hibernates once all members on stores that are alive do, if they are a quorum together with it.
+
+What wakes a replica: a request, any Raft message other than those heartbeats and responses, an order or answer of PD,
+the shutdown of its store; and a store that becomes unreachable, comes back or restarts (store_liveness.py), if it is
+the leader's, or for a leader that of any member. A follower that wakes sends its leader a heartbeat response; a leader
+that wakes sends heartbeats at its next tick. So the whole region wakes.
+
+Correctness does not depend on who hibernates. A leader that was replaced meanwhile serves nothing: a request wakes it,
+its lease is over (raft/quiet.py), and its reads need a round. A follower that wakes counts the ticks since its
+leader's store was heard as ticks without a leader, so the region gets a new leader as soon as if it had been awake.
+
+Two duties remain. Hibernating leaders report their regions to PD at PD's interval. And the store asks PD about one
+hibernating replica after the other whether it still is a member: if the message that would have woken it was lost and
+it was removed right afterwards, nobody would ever write to it again.
+"""
+
+from __future__ import annotations
+
+from heapq import heappop, heappush
+
+from flaredb.model.ids import PeerId, StoreId
+from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.messages import CheckRegion
+from flaredb.store.ranges.split_check import outgrown
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.compact_log import is_compactable
+from flaredb.store.state import StoreState
+from flaredb.store.watches.watching import is_unwatched
+from flaredb.wire.envelopes import Beat
+
+REPORTS_PER_TICK_MIN = 16
+
+CHECK_INTERVAL_MS_MIN = 1_000
+"""Between two questions to PD about members."""
+
+WAKES_PER_STEP_MAX = 256
+"""Takes about 20 ms."""
+
+
+# ------------------------------------------------ begin
+
+
+def count_idle(store: StoreState, peer: Peer) -> None:
+    """Count a tick in which this leader had nothing to do."""
+    peer.idle_ticks += 1
+    if peer.idle_ticks >= store.config.idle_elections * store.config.raftstore.election_timeout_ticks_min:
+        peer.wants_hibernate = _can_hibernate(store, peer) and peer.node.is_matched_by(_alive_members(store, peer))
+        _hibernate_if_accepted(store, peer)
+
+
+def accept_hibernate(store: StoreState, peer: Peer, commit: int) -> bool:
+    """Hibernate if this follower can: its leader wants to, and is at commit index ``commit``. False if it cannot."""
+    raft = peer.node.raft
+    if raft.raft_log.tail_index != commit or peer.is_leader or not _can_hibernate(store, peer):
+        return False
+    if store.liveness.is_silent(peer.store_of.get(raft.leader_id)):
+        return False
+    _hibernate(store, peer)
+    return True
+
+
+def on_accepted(store: StoreState, peer: Peer, member: int) -> None:
+    """Hibernate if ``member``, which does, was the last one that this leader waited for."""
+    if peer.wants_hibernate:
+        peer.accepted_by |= {member}
+        _hibernate_if_accepted(store, peer)
+
+
+def _hibernate_if_accepted(store: StoreState, peer: Peer) -> None:
+    if not peer.wants_hibernate:
+        return
+    alive = _alive_members(store, peer)
+    if peer.accepted_by.issuperset(alive) and _can_hibernate(store, peer) and peer.node.is_matched_by(alive):
+        _hibernate(store, peer)
+
+
+def _alive_members(store: StoreState, peer: Peer) -> list[int]:
+    """The other members, except those on stores that are silent."""
+    own = peer.meta.id
+    return [meta.id for meta in peer.region.peers if meta.id != own and not store.liveness.is_silent(meta.store_id)]
+
+
+def _can_hibernate(store: StoreState, peer: Peer) -> bool:
+    """True if nothing here waits for a tick, a message or a sync."""
+    region_id = peer.region.id
+    return (
+        store.config.raftstore.hibernate_regions
+        and not store.is_leaving
+        and peer.is_initialised
+        and peer.region.merge is None
+        and peer.install is None
+        and not peer.blocked_until
+        and not peer.proposals
+        and not peer.writes
+        and not peer.parked
+        and not peer.unsynced
+        and peer.split is None
+        and not peer.transfer_was_running
+        and peer.reads.is_idle()
+        and (peer.txns is None or peer.txns.is_idle())
+        and region_id not in store.touched
+        and region_id not in store.awaiting_sync
+        and region_id not in store.unsaved_changes
+        and peer.node.is_settled()
+        and not (peer.is_leader and (is_compactable(store.config, peer) or outgrown(store.config, peer)))
+    )
+
+
+def _hibernate(store: StoreState, peer: Peer) -> None:
+    region_id = peer.region.id
+    peer.mark_active()
+    keeps_node = peer.is_leader and len(_alive_members(store, peer)) + 1 < len(peer.region.peers)
+    if keeps_node:
+        peer.storage.forget()
+    store.peers[region_id] = hibernated = Hibernated(peer, keeps_node)
+    del store.awake[region_id]
+    if hibernated.is_leader and not hibernated.is_report_queued:
+        hibernated.is_report_queued = True
+        heappush(store.rare_reports, (hibernated.next_report_ms, region_id))
+
+
+# ------------------------------------------------ wake
+
+
+def wake(store: StoreState, replica: Peer | Hibernated, from_peer: int = 0) -> Peer:
+    """Wake a replica if it hibernates; call this before anything is done for it. ``from_peer``: the sender of the
+    message that wakes it, if one does. Errors: StateCorrupted, EngineError.
+    """
+    if isinstance(replica, Peer):
+        return replica
+    peer = replica.make_peer(store.parts)
+    store.peers[peer.region.id] = store.awake[peer.region.id] = peer
+    liveness = store.liveness
+    if peer.is_leader:
+        count_as_heard(store, peer)
+        peer.node.resume(0, [meta.id for meta in peer.region.peers if liveness.is_silent(meta.store_id)])
+        return peer
+    leader_id = peer.node.raft.leader_id
+    leader_store = peer.store_of.get(leader_id)
+    peer.node.resume(liveness.silent_ticks(leader_store))
+    if leader_id != from_peer and leader_store is not None and not liveness.is_silent(leader_store):
+        store.outbox.put(_unsolicited_response(peer, leader_id, leader_store))
+    return peer
+
+
+def _unsolicited_response(peer: Peer, leader_id: int, leader_store: StoreId) -> Beat:
+    """A heartbeat response that tells the leader that this follower is awake."""
+    epoch, meta, raft = peer.region.epoch, peer.meta, peer.node.raft
+    to = (PeerId(leader_id), leader_store)
+    commit = raft.raft_log.committed
+    return Beat(peer.region.id, meta.id, meta.store_id, *to, epoch.conf_ver, epoch.version, True, raft.term, 0, commit)
+
+
+def respond(replica: Peer | Hibernated, beat: Beat, commit: int, hibernate: bool) -> Beat:
+    """The response to a leader's heartbeat. ``hibernate``: this replica does."""
+    epoch = replica.region.epoch
+    return Beat(
+        beat.region_id,
+        beat.to_peer,
+        beat.to_store,
+        beat.from_peer,
+        beat.from_store,
+        epoch.conf_ver,
+        epoch.version,
+        True,
+        beat.term,
+        beat.index,
+        commit,
+        hibernate,
+    )
+
+
+def is_known_to(replica: Hibernated, beat: Beat) -> bool:
+    """True if a beat with ``hibernate`` set says nothing new to a replica that hibernates already."""
+    if beat.term != replica.term or replica.is_leader is not beat.is_answer:
+        return False
+    return beat.is_answer or (beat.from_peer == replica.leader_id and beat.commit == replica.applied_index)
+
+
+def wake_all(store: StoreState) -> None:
+    """Wake every replica."""
+    for replica in list(store.peers.values()):
+        wake(store, replica)
+
+
+def wake_affected(store: StoreState) -> None:
+    """Wake the replicas that depend on a store that became silent, came back or restarted, WAKES_PER_STEP_MAX per step:
+    a store may lead thousands of regions.
+    """
+    changed = set(store.liveness.take_changes())
+    if changed and len(store.awake) < len(store.peers):
+        affected = [region_id for region_id, each in store.peers.items() if _depends_on(each, changed)]
+        store.to_wake.update(dict.fromkeys(affected))
+    for _ in range(min(len(store.to_wake), WAKES_PER_STEP_MAX)):
+        region_id, _ = store.to_wake.popitem(last=False)
+        if region_id in store.peers:
+            wake(store, store.peers[region_id])
+
+
+def _depends_on(replica: Peer | Hibernated, stores: set[StoreId]) -> bool:
+    if isinstance(replica, Peer):
+        return False
+    if replica.is_leader:
+        return any(meta.store_id in stores for meta in replica.region.peers)
+    leader = replica.leader()
+    return leader is not None and leader.store_id in stores
+
+
+# ------------------------------------------------ periodic duties
+
+
+def tick_liveness(store: StoreState) -> None:
+    """Count the silence of other stores."""
+    if store.liveness.is_stale:
+        partners = {meta.store_id for replica in store.peers.values() for meta in replica.region.peers}
+        store.liveness.set_partners(partners - {store.store_id})
+    store.liveness.tick()
+
+
+def count_as_heard(store: StoreState, peer: Peer) -> None:
+    """Members of a hibernating region send nothing themselves: they were heard when their stores were."""
+    for meta in peer.region.peers:
+        if not store.liveness.is_silent(meta.store_id):
+            peer.last_heard_ms[meta.id] = store.now_ms
+        else:
+            silent_ms = store.liveness.silent_ticks(meta.store_id) * store.config.raftstore.raft_base_tick_interval_ms
+            peer.last_heard_ms.setdefault(meta.id, store.now_ms - silent_ms)
+
+
+def report_all(store: StoreState) -> None:
+    """Report every region that is led here to PD."""
+    for replica in store.peers.values():
+        if replica.is_leader:
+            _report(store, replica)
+
+
+def _report(store: StoreState, replica: Peer | Hibernated) -> None:
+    if isinstance(replica, Hibernated) and replica.kept is not None:
+        count_as_heard(store, replica.kept)
+    store.report(replica)
+
+
+def report_hibernated(store: StoreState) -> None:
+    """Report the hibernating regions that are due to PD, a share of them per tick, so that they spread over time."""
+    queue, now_ms, config = store.rare_reports, store.now_ms, store.config.raftstore
+    share = 2 * len(queue) * config.raft_base_tick_interval_ms // config.pd_heartbeat_tick_interval_ms
+    for _ in range(max(share, REPORTS_PER_TICK_MIN)):
+        if not queue or queue[0][0] > now_ms:
+            return
+        _, region_id = heappop(queue)
+        replica = store.peers.get(region_id)
+        if replica is None or not replica.is_report_queued:
+            continue
+        replica.is_report_queued = False
+        if isinstance(replica, Peer) or not replica.is_leader:
+            continue
+        if replica.next_report_ms <= now_ms:
+            _report(store, replica)
+        if is_unwatched(store, replica):
+            store.to_wake[region_id] = None  # to end the recording
+        replica.is_report_queued = True
+        heappush(queue, (replica.next_report_ms, region_id))
+
+
+def check_membership(store: StoreState) -> None:
+    """Ask PD about one hibernating replica after the other whether it still is a member (removal.py). Each has its turn
+    every ``abnormal-leader-missing-duration``; if there are many, one every CHECK_INTERVAL_MS_MIN.
+    """
+    if store.now_ms < store.next_check_ms:
+        return
+    if not store.to_check:
+        store.to_check = [region_id for region_id, replica in store.peers.items() if _could_be_removed(replica)]
+        pause_ms = store.config.raftstore.abnormal_leader_missing_duration_ms // max(len(store.to_check), 1)
+        store.check_interval_ms = max(pause_ms, CHECK_INTERVAL_MS_MIN)
+    store.next_check_ms = store.now_ms + store.check_interval_ms
+    if store.to_check:
+        region_id = store.to_check.pop()
+        if isinstance(store.peers.get(region_id), Hibernated):
+            store.emit(CheckRegion(region_id, store.peers[region_id].region.start_key))
+
+
+def _could_be_removed(replica: Peer | Hibernated) -> bool:
+    return isinstance(replica, Hibernated) and len(replica.region.peers) > 1

@@ -1,0 +1,1 @@
+"""The store's side of placement: reports to PD, its orders, and the routes that it knows."""

@@ -1,0 +1,64 @@
+"""Region heartbeats: what a leader reports to PD about its region."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from flaredb.model.cluster import DownPeer, RegionHeartbeat
+from flaredb.model.region import Peer as PeerMeta
+from flaredb.store.config import StoreConfig
+from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.replicas.peer import Peer
+
+
+def pending_peers(peer: Peer) -> tuple[PeerMeta, ...]:
+    """Other replicas that need a snapshot, or have not answered the leader yet."""
+    progress = peer.node.raft.prs.progress
+    truncated_index = peer.storage.apply_state.truncated_index
+    return tuple(
+        meta
+        for meta in peer.region.peers
+        if meta.id != peer.meta.id and meta.id in progress and progress[meta.id].matched < truncated_index
+    )
+
+
+def _down_peers(config: StoreConfig, peer: Peer, now_ms: int) -> list[DownPeer]:
+    """Other replicas that have been silent for ``max-peer-down-duration``."""
+    down = []
+    for meta in peer.region.peers:
+        if meta.id != peer.meta.id:
+            silent_ms = now_ms - peer.last_heard_ms.setdefault(meta.id, now_ms)
+            if silent_ms >= config.raftstore.max_peer_down_duration_ms:
+                down.append(DownPeer(meta, silent_ms // 1000))
+    return down
+
+
+def make_report(config: StoreConfig, peer: Peer | Hibernated, now_ms: int) -> RegionHeartbeat:
+    """Make the heartbeat of a region and reset its traffic counters.
+
+    Pre: the replica leads (PD accepts reports from leaders only, wire facts 4.4).
+    """
+    traffic = peer.traffic.take(now_ms // 1000)
+    node = peer.kept if isinstance(peer, Hibernated) else peer
+    # A leader hibernates without its node only if all members hold its log and are alive.
+    down = _down_peers(config, node, now_ms) if node is not None else []
+    pending = pending_peers(node) if node is not None else ()
+    peer.reported_pending = pending
+    peer.has_pending = bool(pending)
+    peer.next_report_ms = now_ms + config.raftstore.pd_heartbeat_tick_interval_ms
+    region = peer.region
+    return RegionHeartbeat(
+        region=region if region.merge is None else replace(region, merge=None),
+        leader=peer.meta,
+        term=peer.term,
+        down_peers=down,
+        pending_peers=list(pending),
+        bytes_written=traffic.bytes_written,
+        keys_written=traffic.keys_written,
+        bytes_read=traffic.bytes_read,
+        keys_read=traffic.keys_read,
+        approximate_size_bytes=max(peer.approximate_size_bytes, 1),
+        approximate_keys=peer.approximate_keys,
+        interval_start_s=traffic.since_s,
+        interval_end_s=now_ms // 1000,
+    )

@@ -1,0 +1,1 @@
+"""Splits and merges: what changes the range of a region."""

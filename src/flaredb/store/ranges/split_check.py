@@ -1,0 +1,325 @@
+"""Split checks: find the regions that are too large, and the keys at which to split them.
+
+The size of a region is counted while writes are applied; how much overwrites and deletes remove is estimated from
+samples (applier.py). Once the count exceeds the maximum, or a range was deleted, the region's rows are read from a
+snapshot, a slice per step. This gives the exact size and the split keys. To limit the work, a region is read again only
+after it has grown by a sixteenth of the split size, or after another range was deleted.
+
+A split key is always the first key of a piece other than the region's first, so it is never empty or the region's
+start. All rows of a transactional key stay in one piece.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from heapq import merge
+
+from flaredb.engine.base import CF_EXPIRY, Engine, Snapshot, TooManyDeleted
+from flaredb.model.commands import DATA_CFS
+from flaredb.model.ids import RegionId
+from flaredb.model.keys import whole_key
+from flaredb.model.region import Region
+from flaredb.store.config import StoreConfig
+from flaredb.store.messages import PurgeRange
+from flaredb.store.reads.slices import DELETED_MAX
+from flaredb.store.replicas.peer import Peer
+
+SLICE_BYTES = 256 * 1024
+SLICE_ROWS_MAX = 512
+FIRST_SLICE_ROWS = 8
+"""Rows in the first slice, before their size is known: they may be large."""
+
+GROWTH_SHARE = 16
+SAMPLED_ROWS = 16
+
+Rows = list[tuple[bytes, bytes]]
+
+
+def outgrown(config: StoreConfig, peer: Peer) -> bool:
+    """True if the region should be checked for a split."""
+    if not config.coprocessor.region_split_size_bytes or not peer.is_leader or peer.split is not None:
+        return False
+    if peer.is_miscounted:
+        return True
+    if peer.grown_bytes < config.coprocessor.region_split_size_bytes // GROWTH_SHARE:
+        return False
+    return (
+        peer.approximate_size_bytes >= config.coprocessor.max_size_bytes
+        or peer.approximate_keys >= config.coprocessor.max_keys
+    )
+
+
+def estimate_size(engine: Engine, region: Region) -> tuple[int, int]:
+    """Estimate the bytes and keys of a region that was loaded from disk."""
+    end = region.end_key or None
+    size_bytes = keys = 0
+    for cf in DATA_CFS:
+        cf_bytes = engine.approximate_size_bytes(cf, region.start_key, end)
+        sample = [len(key) + len(value) for key, value in engine.scan(cf, region.start_key, end, limit=SAMPLED_ROWS)]
+        size_bytes += cf_bytes
+        if cf == CF_EXPIRY:  # its keys are counted in another family
+            continue
+        keys += max(cf_bytes * len(sample) // max(sum(sample), 1), len(sample))
+    return size_bytes, keys
+
+
+@dataclass(slots=True)
+class CheckDone:
+    """The result of a check. ``keys`` is empty if the region is not to be split, or cannot be."""
+
+    region: Region
+    keys: tuple[bytes, ...]
+    size_bytes: int
+    key_count: int
+    is_whole: bool
+    """False if the check ended early with enough split keys. The sizes are those of the part that was read."""
+
+    reason: str = "size"
+    """Why the region was checked: size, order."""
+
+    pieces: tuple[tuple[int, int], ...] = ()
+    """(bytes, keys) of each resulting region; empty if unknown."""
+
+
+class Cutter:
+    """Takes rows in key order and decides where pieces begin.
+
+    Invariants: ``cuts`` ascend strictly; each is the key of a row that is not the first.
+    """
+
+    __slots__ = (
+        "_last_key",
+        "_limits",
+        "_piece_bytes",
+        "_piece_keys",
+        "_pieces",
+        "_split_keys",
+        "cuts",
+        "key_count",
+        "size_bytes",
+    )
+
+    def __init__(self, config: StoreConfig) -> None:
+        self._limits = config.coprocessor
+        self._split_keys = config.coprocessor.split_keys
+        self._last_key: bytes | None = None
+        self._piece_bytes = 0
+        self._piece_keys = 0
+        self._pieces: list[tuple[int, int]] = []
+        self.cuts: list[bytes] = []
+        self.size_bytes = 0
+        self.key_count = 0
+
+    def take(self, key: bytes, size_bytes: int) -> bool:
+        """Count a row; rows of equal key, from several column families, stay together. False: enough cuts."""
+        if key != self._last_key:
+            if self._piece_bytes >= self._limits.region_split_size_bytes or self._piece_keys >= self._split_keys:
+                if len(self.cuts) == self._limits.batch_split_limit:
+                    return False
+                cut = whole_key(key)
+                if self._last_key is not None and self._last_key < cut:
+                    self.cuts.append(cut)
+                    self._pieces.append((self._piece_bytes, self._piece_keys))
+                    self._piece_bytes = self._piece_keys = 0
+            self._last_key = key
+            self._piece_keys += 1
+            self.key_count += 1
+        self._piece_bytes += size_bytes
+        self.size_bytes += size_bytes
+        return True
+
+    def pieces(self, cut_count: int) -> tuple[tuple[int, int], ...]:
+        """(bytes, keys) of the pieces that the first ``cut_count`` cuts make, once all rows are taken."""
+        before = self._pieces[:cut_count]
+        last_bytes = self.size_bytes - sum(size_bytes for size_bytes, _ in before)
+        return (*before, (last_bytes, self.key_count - sum(keys for _, keys in before)))
+
+    def finish(self) -> tuple[bytes, ...]:
+        """The cuts, once all rows are taken: none for a region within its maximum, and no last piece that is so
+        small that it and its neighbour fit one region.
+        """
+        limits = self._limits
+        if self.size_bytes <= limits.max_size_bytes and self.key_count <= limits.max_keys:
+            return ()
+        is_small = (
+            self._piece_bytes + limits.region_split_size_bytes <= limits.max_size_bytes
+            and self._piece_keys + limits.split_keys <= limits.max_keys
+        )
+        return tuple(self.cuts[:-1] if is_small else self.cuts)
+
+
+class HalfCutter:
+    """Takes rows in key order and finds the one key that leaves half of the bytes on each side, as PD may order.
+
+    It remembers keys at even distances in bytes, at most MARKS_MAX of them: when there are more, every other one goes
+    and the distance doubles.
+    """
+
+    MARKS_MAX = 512
+
+    __slots__ = ("_every_bytes", "_last_key", "_marks", "cuts", "key_count", "size_bytes")
+
+    def __init__(self) -> None:
+        self._every_bytes = 1
+        self._last_key: bytes | None = None
+        self._marks: list[tuple[int, int, bytes]] = []
+        """(bytes before, keys before, key)"""
+        self.cuts: list[bytes] = []
+        self.size_bytes = 0
+        self.key_count = 0
+
+    def take(self, key: bytes, size_bytes: int) -> bool:
+        """Count a row. Always True: all rows are wanted."""
+        if key != self._last_key:
+            if self.key_count and self.size_bytes >= (self._marks[-1][0] if self._marks else 0) + self._every_bytes:
+                cut = whole_key(key)
+                if self._last_key is not None and self._last_key < cut:
+                    self._marks.append((self.size_bytes, self.key_count, cut))
+                if len(self._marks) > self.MARKS_MAX:
+                    del self._marks[::2]
+                    self._every_bytes = max(self._every_bytes * 2, self.size_bytes // self.MARKS_MAX)
+            self._last_key = key
+            self.key_count += 1
+        self.size_bytes += size_bytes
+        return True
+
+    def _half(self) -> tuple[int, int, bytes] | None:
+        return min(self._marks, key=lambda mark: abs(2 * mark[0] - self.size_bytes), default=None)
+
+    def finish(self) -> tuple[bytes, ...]:
+        """The cut, if there are two keys at all."""
+        half = self._half()
+        return (half[2],) if half is not None else ()
+
+    def pieces(self, cut_count: int) -> tuple[tuple[int, int], ...]:
+        """(bytes, keys) on each side of the cut."""
+        half = self._half() if cut_count else None
+        if half is None:
+            return ((self.size_bytes, self.key_count),)
+        return (half[:2], (self.size_bytes - half[0], self.key_count - half[1]))
+
+
+@dataclass(slots=True)
+class _Job:
+    region: Region
+    cutter: Cutter | HalfCutter
+    reason: str
+    cf: str = ""
+    """The column family that is being read."""
+
+    snapshot: Snapshot | None = None
+    """Taken with the first slice."""
+
+    cursor: bytes = b""
+    rows: int = field(default=FIRST_SLICE_ROWS)
+    waits: bool = False
+    """The region is being purged of deleted rows, and will be read from its first row again."""
+
+
+class SplitChecks:
+    """Regions being read, one at a time and a slice per step, so that at most one snapshot is held."""
+
+    __slots__ = ("_config", "_engine", "_jobs", "_queued")
+
+    def __init__(self, config: StoreConfig, engine: Engine) -> None:
+        self._config = config
+        self._engine = engine
+        self._jobs: deque[_Job] = deque()
+        self._queued: set[RegionId] = set()
+
+    def has_work(self) -> bool:
+        """True while a region is being read."""
+        return bool(self._jobs) and not self._jobs[0].waits
+
+    def start(self, region: Region, *, halve: bool = False) -> bool:
+        """Queue a region for a check. False if it is queued already. ``halve``: split it in half, whatever its size."""
+        if region.id in self._queued:
+            return False
+        self._queued.add(region.id)
+        self._jobs.append(self._job(region, halve))
+        return True
+
+    def _job(self, region: Region, halve: bool) -> _Job:
+        cutter = HalfCutter() if halve else Cutter(self._config)
+        return _Job(region, cutter, "order" if halve else "size", cursor=region.start_key)
+
+    def purged(self, region_id: RegionId) -> None:
+        """Continue the check that waited for the purge of deleted rows."""
+        if self._jobs and self._jobs[0].region.id == region_id:
+            self._jobs[0].waits = False
+
+    def run_slice(self) -> CheckDone | PurgeRange | None:
+        """Read one slice. Returns the result after the last slice, or a purge that has to be done first."""
+        if not self.has_work():
+            return None
+        job = self._jobs[0]
+        if job.snapshot is None:
+            job.snapshot = self._engine.snapshot(DELETED_MAX)
+        try:
+            state = self._read(job, job.snapshot)
+        except TooManyDeleted:
+            job.snapshot.close()
+            again = self._jobs[0] = self._job(job.region, isinstance(job.cutter, HalfCutter))
+            again.waits = True
+            return PurgeRange(job.region.id, job.cf, job.region.start_key, job.region.end_key or None)
+        if state is None:
+            return None
+        self._jobs.popleft()
+        self._queued.discard(job.region.id)
+        job.snapshot.close()
+        cutter = job.cutter
+        keys = cutter.finish() if state else tuple(cutter.cuts)
+        pieces = cutter.pieces(len(keys)) if state else ()
+        return CheckDone(job.region, keys, cutter.size_bytes, cutter.key_count, state, job.reason, pieces)
+
+    def close(self) -> None:
+        """Release the snapshot and drop all checks."""
+        for job in self._jobs:
+            if job.snapshot is not None:
+                job.snapshot.close()
+        self._jobs.clear()
+        self._queued.clear()
+
+    def _read(self, job: _Job, snapshot: Snapshot) -> bool | None:
+        """Read one slice. True: it was the last. False: there are enough split keys. None: there is more to read.
+
+        Each column family gives its next rows; only those up to the horizon, the least last key of a family that may
+        have more, are known to be complete.
+        """
+        end = job.region.end_key or None
+        parts: list[Rows] = []
+        unfinished = []
+        for job.cf in DATA_CFS:
+            rows, is_over = _take(snapshot.scan(job.cf, job.cursor, end), job.rows)
+            parts.append(rows)
+            if not is_over:
+                unfinished.append(rows[-1][0])
+        horizon = min(unfinished) if unfinished else None
+        taken_bytes = taken_rows = 0
+        for key, value in merge(*parts):
+            if horizon is not None and key > horizon:
+                break
+            size_bytes = len(key) + len(value)
+            if not job.cutter.take(key, size_bytes):
+                return False
+            taken_bytes += size_bytes
+            taken_rows += 1
+        if horizon is None:
+            return True
+        job.cursor = horizon + b"\x00"
+        job.rows = max(1, min(SLICE_ROWS_MAX, SLICE_BYTES * taken_rows // max(taken_bytes, 1)))
+        return None
+
+
+def _take(rows: Iterator[tuple[bytes, bytes]], count: int) -> tuple[Rows, bool]:
+    """The first rows, ``count`` or SLICE_BYTES of them at most, and whether these are all."""
+    taken: Rows = []
+    left_bytes = SLICE_BYTES
+    for row in rows:
+        taken.append(row)
+        left_bytes -= len(row[1])
+        if len(taken) == count or left_bytes <= 0:
+            return taken, False
+    return taken, True

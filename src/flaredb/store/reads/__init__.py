@@ -1,0 +1,1 @@
+"""Reads: when they are consistent, and how they run."""

@@ -1,0 +1,94 @@
+"""Answers reads at the end of a step: those that became consistent in it, and unfinished ones of earlier steps."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flaredb.model.commands import Request, TxnRead
+from flaredb.model.errors import RegionError
+from flaredb.model.ids import RegionId
+from flaredb.model.watch import Watch
+from flaredb.store.admission import admit
+from flaredb.store.checks import check_epoch
+from flaredb.store.messages import AskTimestamp
+from flaredb.store.reads import rounds
+from flaredb.store.reads.executor import ReadExecutor
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.state import StoreState
+from flaredb.store.watches.watching import run_watch
+from flaredb.txn.commands import ReadCommand
+from flaredb.txn.decide import ts_read
+from flaredb.txn.reads import refuse_old
+
+
+def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[RegionId]) -> None:
+    """Run the reads that became consistent in this step. Pre: the batch is written, so they see what was applied."""
+    executor.start_step(store.now_ms, store.wall_ms)
+    for region_id in handled:
+        peer = store.awake.get(region_id)
+        if peer is None or peer.install is not None:
+            continue
+        if peer.txns is not None and peer.txns.released_reads:
+            again, peer.txns.released_reads = peer.txns.released_reads, []
+            for request in again:
+                _run(store, executor, peer, request)
+        if not peer.reads.confirmed and not peer.reads.waiting:
+            continue
+        if peer.long_write is None:
+            for request in rounds.take_runnable(peer):
+                _run(store, executor, peer, request)
+        if rounds.start_round(peer, store.now_ms):
+            store.touched.add(region_id)
+    if executor.has_work():
+        for request in executor.take_late():
+            _run_late(store, executor, request)
+        executor.run_slices(others_wait=store.has_effects())
+
+
+def _run_late(store: StoreState, executor: ReadExecutor, request: Request) -> None:
+    """Run a read that became consistent in an earlier step. It still is, with the writes applied since."""
+    peer = store.awake.get(request.region_id)
+    if peer is None or peer.install is not None:
+        admit(store, request)
+    elif peer.long_write is not None:
+        rounds.await_next_entry(peer, request)
+    else:
+        _run(store, executor, peer, request)
+
+
+def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request) -> None:
+    """Run a read if it still fits its region, which may have been split since the read was admitted.
+
+    Its keys were checked then. They are in the region as long as its version is the same.
+    """
+    try:
+        check_epoch(peer.region, request, store.region_map)
+    except RegionError as error:
+        store.answer(request, error)
+        return
+    command = request.command
+    if type(command) is Watch:
+        run_watch(store, peer, request)
+        return
+    if type(command) is TxnRead:
+        if not _can_see_versions(store, peer, request, command.command):
+            return
+        store.read_times.note(ts_read(command.command), store.now_ms)
+        if peer.txns is not None and peer.txns.bars(request):
+            return
+    executor.run(peer, request)
+
+
+def _can_see_versions(store: StoreState, peer: Peer, request: Request, command: ReadCommand) -> bool:
+    """False if garbage collection may have removed what the read needs. Then it is refused, or waits for PD."""
+    times = store.read_times
+    if not times.knows_garbage(peer.region.id, peer.leadership):
+        if times.must_ask(peer.region.id, peer.leadership, store.now_ms):
+            store.emit(AskTimestamp(peer.region.id, peer.leadership))
+        request.deadline_ms = store.now_ms + store.config.read_timeout_ms
+        times.early.append(request)
+        return False
+    refusal = refuse_old(command, times.safe_point)
+    if refusal is not None:
+        store.answer(request, refusal)
+    return refusal is None

@@ -1,0 +1,326 @@
+"""Long reads in slices that take about a millisecond each, whatever the size of the rows."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Sequence
+from typing import Any
+
+from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, Reader, Snapshot
+from flaredb.model.commands import (
+    DATA_CFS,
+    BatchGet,
+    BatchScan,
+    Checksum,
+    ChecksumResult,
+    Command,
+    Request,
+    Scan,
+    TxnRead,
+)
+from flaredb.model.errors import AnswerTooLarge
+from flaredb.model.limits import KIB
+from flaredb.model.region import Region
+from flaredb.store.config import StoreConfig
+from flaredb.store.expiry.rows import is_expired, without_expired
+from flaredb.store.reads.empty_ranges import EmptyRanges
+from flaredb.store.replicas.peer import Peer
+from flaredb.txn.reads import read_slices
+from flaredb.wire.crc64 import crc64_xz
+
+Row = tuple[bytes, bytes]
+Rows = list[Row]
+
+SLICE_BYTES = 128 * KIB
+"""Size of a slice: the bytes of its keys and values, plus a fixed cost per row (StoreConfig.scan_slice_rows)."""
+
+GET_BYTES = 512
+"""Cost of looking up a key, in addition to its bytes."""
+
+SCAN_BYTES = 8 * KIB
+"""Cost of starting a scan, in bytes."""
+
+KEYS_PER_GET = 8
+"""How many keys of a batch are looked up at once, if their values are short. More would not be faster."""
+
+DELETED_MAX = 16_384
+"""How many deleted rows a scan may skip in a row, which takes one or two milliseconds."""
+
+PAGE_ROWS_MIN, PAGE_ROWS_MAX = 64, 512
+"""Rows that a scan looks up at once to see whether they have expired. After expired rows it reads at least the first
+number, however few it still needs."""
+
+_ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
+
+
+class Moment:
+    """The engine's state when a read began: the engine itself within that step, a snapshot afterwards."""
+
+    __slots__ = ("_engine", "_snapshot", "deleted_max", "scanned_cf")
+
+    def __init__(self, engine: Engine, deleted_max: int) -> None:
+        self._engine = engine
+        self._snapshot: Snapshot | None = None
+        self.deleted_max = deleted_max
+        self.scanned_cf = DATA_CFS[0]
+        """The column family of the last scan, which may meet too many deleted rows."""
+
+    @property
+    def reader(self) -> Reader:
+        """The engine or the snapshot to read from."""
+        return self._snapshot or self._engine
+
+    def get(self, cf: str, key: bytes) -> bytes | None:
+        """As Reader.get."""
+        return self.reader.get(cf, key)
+
+    def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
+        """As Reader.multi_get."""
+        return self.reader.multi_get(cf, keys)
+
+    def scan(
+        self,
+        cf: str,
+        start: bytes,
+        end: bytes | None,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+    ) -> Iterator[Row]:
+        """As Reader.scan, with the limit for deleted rows."""
+        self.scanned_cf = cf
+        return self.reader.scan(
+            cf, start, end, reverse=reverse, limit=limit, keys_only=keys_only, deleted_max=self.deleted_max
+        )
+
+    def keep(self) -> None:
+        """Take a snapshot, so that the read can go on in later steps. Pre: nothing was written since it began."""
+        self._snapshot = self._snapshot or self._engine.snapshot(DELETED_MAX)
+
+    def close(self) -> None:
+        """Release the snapshot."""
+        if self._snapshot is not None:
+            self._snapshot.close()
+
+
+class ReadJob:
+    """A read of many rows under way. ``slices`` yields after every slice and returns the result.
+
+    Errors of a slice: AnswerTooLarge, TooManyDeleted.
+    """
+
+    __slots__ = (
+        "_config",
+        "_empty_ranges",
+        "_engine",
+        "_wall_ms",
+        "has_expired",
+        "is_new",
+        "is_single_scan",
+        "left_bytes",
+        "moment",
+        "number",
+        "peer",
+        "region",
+        "request",
+        "result",
+        "row_bytes",
+        "rows",
+        "size_bytes",
+        "slices",
+    )
+
+    def __init__(
+        self,
+        engine: Engine,
+        config: StoreConfig,
+        empty_ranges: EmptyRanges,
+        peer: Peer,
+        request: Request,
+        deleted_max: int,
+        wall_ms: int,
+    ) -> None:
+        """``wall_ms``: Unix time when the read began; rows that had expired by then are left out."""
+        self._engine = engine
+        self._config = config
+        self._wall_ms = wall_ms if peer.has_expiring else 0
+        self._empty_ranges = empty_ranges
+        self.row_bytes = max(SLICE_BYTES // config.scan_slice_rows, 1)
+        self.request = request
+        self.peer = peer
+        self.region = peer.region
+        """As it was when the read began."""
+        self.moment = Moment(engine, deleted_max)
+        self.has_expired = False
+        """True once a row was left out because it had expired."""
+        self.is_single_scan = isinstance(request.command, Scan) and not self._wall_ms
+        """True if one iterator reads everything. It keeps the moment itself."""
+        self.is_new = True
+        """True during the step in which the read began."""
+        self.number = 0
+        """Reads that take several steps are numbered in the order in which they began."""
+        self.rows: Rows = []
+        self.size_bytes = 0
+        """Of keys and values that were read."""
+        self.left_bytes = SLICE_BYTES
+        """Of the slice under way."""
+        self.result: Any = None
+        """The answer, while it waits to leave."""
+        self.slices = self._run(request.command)
+
+    def close(self) -> None:
+        """Release the iterator and the snapshot."""
+        self.slices.close()
+        self.moment.close()
+
+    def _run(self, command: Command) -> Generator[None, None, Any]:
+        if isinstance(command, Checksum):
+            return (yield from self._checksum(command))
+        if isinstance(command, TxnRead):
+            return (yield from self._read_versions(command))
+        if isinstance(command, BatchGet):
+            yield from self._batch_get(command)
+        elif isinstance(command, Scan):
+            yield from self._scan(command)
+        else:
+            assert isinstance(command, BatchScan)
+            for scan in command.scans:
+                yield from self._scan(scan)
+        return self.rows
+
+    def _read_versions(self, command: TxnRead) -> Generator[None, None, Any]:
+        bounds = (self.region.start_key, self.region.end_key)
+        slices = read_slices(command.command, self.moment, bounds)
+        while True:
+            try:
+                size_bytes = next(slices)
+            except StopIteration as done:
+                return done.value
+            self.size_bytes += size_bytes
+            self.left_bytes -= size_bytes + SLICE_BYTES // 2
+            if self.left_bytes <= 0:
+                self._check_size()
+                yield
+
+    def _scan(self, scan: Scan) -> Generator[None, None, None]:
+        start, end = clip(self.region, scan.start, scan.end)
+        moment, found, row_bytes, unread_bytes = self.moment, self.rows, self.row_bytes, -1
+        if self._empty_ranges and moment.reader is self._engine:
+            start, end = self._empty_ranges.narrow(scan.cf, start, end)
+        self.left_bytes -= SCAN_BYTES
+        if self.left_bytes <= 0:
+            yield
+        if self._wall_ms and not scan.cf:
+            yield from self._scan_live(scan, start, end)
+            return
+        for row in moment.scan(
+            DATA_CFS[scan.cf], start, end, reverse=scan.reverse, limit=scan.limit, keys_only=scan.keys_only
+        ):
+            found.append(row)
+            size_bytes = len(row[0]) + len(row[1])
+            self.size_bytes += size_bytes
+            if unread_bytes < 0:
+                unread_bytes = self._unread_bytes(scan, row[0])
+            self.left_bytes -= size_bytes + row_bytes + unread_bytes
+            if self.left_bytes <= 0:
+                self._check_size()
+                yield
+                unread_bytes = -1
+
+    def _unread_bytes(self, scan: Scan, key: bytes) -> int:
+        """Size of the key's value if the scan returns keys only. The engine reads it from disk all the same, so in each
+        slice the first one counts for all.
+        """
+        return len(self.moment.get(DATA_CFS[scan.cf], key) or b"") if scan.keys_only else 0
+
+    def _scan_live(self, scan: Scan, start: bytes, end: bytes) -> Generator[None, None, None]:
+        """Read up to ``scan.limit`` rows that have not expired."""
+        left, wanted = scan.limit, scan.limit
+        page: Rows = []
+        last = b""
+        while left > 0:
+            count, unread_bytes = 0, -1
+            for row in self.moment.scan(
+                DATA_CFS[0], start, end, reverse=scan.reverse, limit=wanted, keys_only=scan.keys_only
+            ):
+                count += 1
+                last = row[0]
+                page.append(row)
+                if unread_bytes < 0:
+                    unread_bytes = self._unread_bytes(scan, last)
+                self.left_bytes -= len(last) + len(row[1]) + 2 * self.row_bytes + unread_bytes
+                if len(page) == PAGE_ROWS_MAX or self.left_bytes <= 0:
+                    left -= self._take_live(page, left)
+                    if left <= 0:
+                        return
+                    if self.left_bytes <= 0:
+                        self._check_size()
+                        yield
+                        unread_bytes = -1
+            left -= self._take_live(page, left)
+            if count < wanted:
+                return
+            start, end = (start, last) if scan.reverse else (last + b"\0", end)
+            wanted = max(left, PAGE_ROWS_MIN)
+
+    def _take_live(self, page: Rows, limit: int) -> int:
+        """Add the page's rows that have not expired to the result, at most ``limit``, and empty it."""
+        live = without_expired(self.moment.reader, page, self._wall_ms)
+        self.has_expired |= len(live) < len(page)
+        page.clear()
+        del live[limit:]
+        self.rows += live
+        self.size_bytes += sum([len(key) + len(value) for key, value in live])
+        return len(live)
+
+    def _batch_get(self, command: BatchGet) -> Generator[None, None, None]:
+        cf, keys = DATA_CFS[command.cf], command.keys
+        at, count = 0, 1
+        while at < len(keys):
+            some = keys[at : at + count]
+            at += count
+            values = self.moment.reader.multi_get(cf, some)
+            rows = [(key, value) for key, value in zip(some, values, strict=True) if value is not None]
+            if self._wall_ms and not command.cf:
+                rows = without_expired(self.moment.reader, rows, self._wall_ms)
+            self.rows += rows
+            size_bytes = sum([len(key) + len(value) for key, value in rows])
+            self.size_bytes += size_bytes
+            self.left_bytes -= size_bytes + GET_BYTES * len(some)
+            count = KEYS_PER_GET if size_bytes * KEYS_PER_GET <= SLICE_BYTES * len(some) else 1
+            if self.left_bytes <= 0:
+                self._check_size()
+                yield
+
+    def _check_size(self) -> None:
+        if self.size_bytes > self._config.answer_bytes_max:
+            raise AnswerTooLarge(self.region.id, self.size_bytes, self._config.answer_bytes_max)
+
+    def _checksum(self, command: Checksum) -> Generator[None, None, ChecksumResult]:
+        checksum = total_kvs = total_bytes = 0
+        moment = self.moment
+        for range_start, range_end in command.ranges:
+            start, end = clip(self.region, range_start, range_end)
+            self.left_bytes -= SCAN_BYTES
+            for key, value in moment.scan(DATA_CFS[0], start, end):
+                if self._wall_ms and is_expired(moment.reader, key, self._wall_ms):
+                    self.left_bytes -= GET_BYTES
+                    continue
+                checksum ^= crc64_xz(key, value)
+                total_kvs += 1
+                size_bytes = len(key) + len(value)
+                total_bytes += size_bytes
+                self.left_bytes -= size_bytes + self.row_bytes
+                if self.left_bytes <= 0:
+                    yield
+            if self.left_bytes <= 0:
+                yield
+        return ChecksumResult(checksum, total_kvs, total_bytes)
+
+
+def clip(region: Region, start: bytes, end: bytes) -> tuple[bytes, bytes]:
+    """The part of [start, end) inside the region; an empty end is no bound."""
+    lower = max(start, region.start_key)
+    if not end or (region.end_key and end > region.end_key):
+        return lower, region.end_key or _ABOVE_EVERY_KEY
+    return lower, end

@@ -1,0 +1,456 @@
+"""One replica of one region on this store: its Raft node, its storage, and the requests that wait for it.
+
+A replica that has nothing to do is a Hibernated instead of a Peer (hibernated.py). What both have is in Replica.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from random import Random
+from typing import Any, Final
+
+from flaredb.engine.base import Engine
+from flaredb.model.commands import Operation, Request
+from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.region import Peer as PeerMeta
+from flaredb.model.region import Region
+from flaredb.raft import Config, HardState, LeaseClock, Message, RawNode, ReadOnlyOption, Rest, StateRole
+from flaredb.store.config import StoreConfig
+from flaredb.store.messages import ReceivedSnapshot
+from flaredb.store.reads.queue import ReadCounts, ReadQueue, RoundNames
+from flaredb.store.replication.raft_storage import RaftStorage
+from flaredb.store.snapshots.outgoing import OutgoingSnapshots
+from flaredb.store.txn.latches import Pending
+from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.watches.history import History
+from flaredb.store.writes.long_write import BegunWrite
+
+_LEADER: Final = StateRole.Leader
+NOBODY: frozenset[int] = frozenset()
+NEVER: Final = -(1 << 62)
+"""Earlier than any tick."""
+
+
+@dataclass(slots=True)
+class Proposal:
+    """A log entry that this peer proposed, and the requests in it. They are answered when its index is applied."""
+
+    index: int
+    term: int
+    version: int
+    """The region's epoch version when the entry was proposed. It is compared again when the entry is applied."""
+
+    proposed_ms: int
+    operations: list[Operation]
+    requests: list[Request]
+    """In the order of their operations in ``operations``."""
+
+    size_bytes: int = 0
+    """Size of the writes among the requests."""
+
+    wall_ms: int = 0
+    """Unix time in the entry, if its operations depend on the time."""
+
+    txns: list[Pending] | None = None
+    """The commands of transactions in the entry, which has nothing else then. They keep their latches until it is
+    applied or replaced, whether or not their requests still wait."""
+
+
+@dataclass(slots=True)
+class SplitUnderWay:
+    """A split of this region that this leader has begun; at most one at a time."""
+
+    request: Request
+    asked_ms: int
+    is_proposed: bool = False
+    """True once it is in the log. From then on ``Peer.proposals`` contains the request and answers it."""
+
+    pieces: tuple[tuple[int, int], ...] = ()
+    """(bytes, keys) of each resulting region, if a split check has counted them. Not replicated."""
+
+
+@dataclass(slots=True)
+class Install:
+    """The installation of a received snapshot: its rows are being written."""
+
+    file: ReceivedSnapshot | None
+    """None: the file was damaged or lost, and the replica waits for another snapshot."""
+
+    size_bytes: int = 0
+    keys: int = 0
+    has_expiring: bool = False
+
+
+@dataclass(slots=True)
+class Traffic:
+    """Bytes and keys that a replica has read and written since its last report to PD."""
+
+    bytes_written: int = 0
+    keys_written: int = 0
+    bytes_read: int = 0
+    keys_read: int = 0
+    since_s: int = 0
+
+    def add(self, bytes_written: int, keys_written: int, bytes_read: int, keys_read: int) -> None:
+        """Add to the counts."""
+        self.bytes_written += bytes_written
+        self.keys_written += keys_written
+        self.bytes_read += bytes_read
+        self.keys_read += keys_read
+
+    def take(self, now_s: int) -> Traffic:
+        """Return the counts and start again from zero."""
+        taken = replace(self)
+        self.bytes_written = self.keys_written = self.bytes_read = self.keys_read = 0
+        self.since_s = now_s
+        return taken
+
+
+@dataclass(slots=True)
+class Unsynced:
+    """A Ready whose contents are written but not durable yet, and the messages that must wait for that."""
+
+    sequence: int
+    ready_number: int
+    applied_index: int
+    messages: list[Message] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class PeerParts:
+    """What all peers of a store have in common."""
+
+    config: StoreConfig
+    engine: Engine
+    rng: Random
+    outgoing_snapshots: OutgoingSnapshots
+    round_names: RoundNames
+    clock: LeaseClock
+    counts: ReadCounts
+    check_txns: Callable[[list[Pending]], None] | None = None
+    """Called for the commands of transactions in an entry that this store decided, just before they are applied. The
+    simulator decides them again."""
+
+
+class Replica:
+    """What is known of a replica whether it hibernates or not. Plain values: reading them has no side effect."""
+
+    __slots__ = (
+        "applied_index",
+        "approximate_keys",
+        "approximate_size_bytes",
+        "asked_pd_ms",
+        "grown_bytes",
+        "has_expiring",
+        "has_pending",
+        "heard_conf_ver",
+        "history",
+        "is_miscounted",
+        "is_report_queued",
+        "leader_id",
+        "merges",
+        "meta",
+        "next_report_ms",
+        "region",
+        "reported_pending",
+        "synced_applied_index",
+        "traffic",
+        "unsampled",
+        "unsampled_bytes",
+    )
+
+    def __init__(self, meta: PeerMeta, region: Region) -> None:
+        self.meta = meta
+        self.region = region
+        self.applied_index = 0
+        self.synced_applied_index = 0
+        self.leader_id = 0
+        """As of the last Ready handled; 0: unknown."""
+        self.heard_conf_ver = 0
+        """Highest conf_ver in messages to this replica. Their senders regarded it as a member at that epoch."""
+        self.merges = 0
+        """How many regions were merged into this one since the replica was loaded."""
+        self.history: History | None = None
+        """What is recorded for watches; None: the region is not watched."""
+        self.asked_pd_ms = 0
+        """When PD was last asked whether this replica is still a member, or when the replica was loaded."""
+        self.next_report_ms = 0
+        self.is_report_queued = False
+        """True while StoreState.rare_reports has an entry for this replica."""
+        self.has_pending = False
+        """True if the last report to PD named replicas that lag, or members have changed since."""
+        self.reported_pending: tuple[PeerMeta, ...] = ()
+        """The lagging replicas that the last report to PD named."""
+        self.traffic = Traffic()
+        """The same object for as long as the replica is on this store."""
+        self.approximate_size_bytes = 0
+        self.approximate_keys = 0
+        self.unsampled = 0
+        self.unsampled_bytes = 0
+        """Puts and deletes, and their bytes, since the applier last looked up how much one of them replaces."""
+        self.has_expiring = False
+        """Whether rows of the region may expire. If False, the family ``expiry`` has no row in its range."""
+        self.is_miscounted = False
+        """True once a range was deleted. The size is unknown until the rows are counted again."""
+        self.grown_bytes = 0
+        """Bytes written since the last split check of the region."""
+
+    def take_facts(self, other: Replica) -> None:
+        """Copy everything from ``other``: the same replica before it began to hibernate, or before it woke up."""
+        for name in Replica.__slots__:
+            setattr(self, name, getattr(other, name))
+
+    @property
+    def is_initialised(self) -> bool:
+        """False for an empty replica: no range, no members, no data."""
+        return bool(self.region.peers)
+
+    def was_removed_by(self, region: Region) -> bool:
+        """True if ``region`` is later than anything known here and does not include this replica.
+
+        An empty replica has no epoch of its own, but messages to it contain one: an older region proves nothing.
+        """
+        known = max(self.region.epoch.conf_ver, self.heard_conf_ver)
+        return region.epoch.conf_ver > known and region.peer(self.meta.id) is None
+
+    def describe(self, role: StateRole, hard_state: HardState, last_index: int, truncated_index: int) -> dict[str, Any]:
+        """What the status server shows of a replica (plain values; keys as text)."""
+        region = self.region
+        return {
+            "region_id": region.id,
+            "start_key": region.start_key,
+            "end_key": region.end_key,
+            "epoch": {"conf_ver": region.epoch.conf_ver, "version": region.epoch.version},
+            "peers": [{"id": p.id, "store_id": p.store_id, "role": p.role.name.lower()} for p in region.peers],
+            "peer_id": self.meta.id,
+            "role": role.name,
+            "leader_id": self.leader_id,
+            "term": hard_state.term,
+            "raft_state": {
+                "last_index": last_index,
+                "hard_state": {"term": hard_state.term, "vote": hard_state.vote, "commit": hard_state.commit},
+            },
+            "apply_state": {"applied_index": self.applied_index, "truncated_index": truncated_index},
+            "approximate_size": self.approximate_size_bytes,
+            "approximate_keys": self.approximate_keys,
+        }
+
+
+class Peer(Replica):
+    """A replica with its Raft node. State only; the steps that change it are in the folders of the features.
+
+    Invariants: ``unsynced`` ascends by sequence and Ready number; ``applied_index`` equals the storage's apply state;
+    ``synced_applied_index <= applied_index``; requests in ``writes`` have passed the checks of checks.py; an empty
+    replica, which waits for a snapshot, has a region without peers; while ``install`` is set nothing is applied or
+    served.
+    """
+
+    __slots__ = (
+        "accepted_by",
+        "blocked_until",
+        "collected_bytes",
+        "eager",
+        "expiring_proposal",
+        "idle_ticks",
+        "install",
+        "is_destroyed",
+        "last_heard_ms",
+        "long_write",
+        "merged_into",
+        "node",
+        "parked",
+        "parts",
+        "proposals",
+        "proposed_bytes",
+        "reads",
+        "received_snapshot",
+        "record_proposal",
+        "removed_by_member_tick",
+        "removed_by_pd_tick",
+        "replaced",
+        "split",
+        "storage",
+        "store_of",
+        "transfer_was_running",
+        "txns",
+        "unsynced",
+        "wants_hibernate",
+        "writes",
+    )
+
+    def __init__(
+        self, parts: PeerParts, meta: PeerMeta, region: Region, *, first_start: bool = False, rest: Rest | None = None
+    ) -> None:
+        """Load the replica ``meta`` of ``region``, or make an empty one. ``rest``: what its node was when it began to
+        hibernate. Errors: StateCorrupted.
+        """
+        super().__init__(meta, region)
+        self.parts = parts
+        self.storage = RaftStorage(parts.engine, region, parts.config.log_cache_bytes_max, parts.outgoing_snapshots)
+        self.applied_index = self.synced_applied_index = self.storage.apply_state.applied_index
+        config = _raft_config(parts.config, meta.id, self.applied_index, first_start, parts.clock)
+        if rest is None:
+            self.node = RawNode(config, self.storage, parts.rng)
+        else:
+            self.node = RawNode.rested(config, self.storage, parts.rng, rest)
+        self.store_of: dict[int, StoreId] = {meta.id: meta.store_id for meta in region.peers}
+        """The store of each peer to answer: members, and senders of messages that are not known here as members."""
+        self.last_heard_ms: dict[int, int] = {}
+        self.writes: list[Request] = []
+        """Writes to be proposed at the end of the step, or later if they are delayed (proposing.py)."""
+        self.collected_bytes = 0
+        """Size of ``writes``."""
+        self.proposals: dict[int, list[Proposal]] = {}
+        """By index, all above the applied index. There may be several for one index, from different terms."""
+        self.proposed_bytes = 0
+        """Size of the writes in ``proposals``, answered or not: their entries take memory until they are applied."""
+        self.reads = ReadQueue(parts.counts)
+        self.txns: RegionTxns | None = None
+        """Made for the first command of a transaction."""
+        self.parked: list[Request] = []
+        """Requests that wait for a leader to be known."""
+        self.unsynced: deque[Unsynced] = deque()
+        self.removed_by_member_tick = self.removed_by_pd_tick = NEVER
+        """Tick of the Raft node at which a member, and PD, said that this replica was removed (removal.py)."""
+        self.eager = False
+        """True for the intended first leader of a new region: it campaigns at once."""
+        self.split: SplitUnderWay | None = None
+        self.record_proposal = (0, 0, 0)
+        """(index, term, what to record) of this leader's last proposal to record changes (watches/record.py)."""
+        self.expiring_proposal = (0, 0)
+        """(term, index) of this leader's last entry that may let rows expire; at first, of the last inherited one."""
+        self.transfer_was_running = False
+        """As of the last tick. When a transfer ends without a new leader, parked requests are checked again."""
+        self.received_snapshot: ReceivedSnapshot | None = None
+        """The snapshot that Raft has accepted and whose Ready is about to be handled."""
+        self.install: Install | None = None
+        """Set from the first batch of a snapshot until all its rows are written."""
+        self.merged_into: tuple[RegionId, int] | None = None
+        """The region that has taken this one's range, and its version since then, by the word of a store where that is
+        applied (merging.py)."""
+        self.replaced: tuple[Peer, ...] = ()
+        """Replicas of merged regions whose range ``received_snapshot`` has. They end when it is installed."""
+        self.blocked_until = 0
+        """Entries up to this index are committed but wait for a later step, or for a snapshot to be installed. 0: none.
+        """
+        self.long_write: BegunWrite | None = None
+        """The write after ``applied_index``, if a part of it is applied."""
+        self.is_destroyed = False
+        self.idle_ticks = 0
+        """Ticks of this leader since its region last had something to do."""
+        self.wants_hibernate = False
+        """This leader asks the others to hibernate."""
+        self.accepted_by: frozenset[int] = NOBODY
+        """Members that hibernate already."""
+
+    @property
+    def is_leader(self) -> bool:
+        """True if the Raft node is a leader. It may have been replaced until a quorum or a lease confirms it."""
+        return self.node.raft.state is _LEADER
+
+    @property
+    def term(self) -> int:
+        """The Raft node's current term."""
+        return self.node.raft.term
+
+    @property
+    def last_index(self) -> int:
+        """Index of the last entry in the log."""
+        return self.node.raft.raft_log.tail_index
+
+    @property
+    def leadership(self) -> int:
+        """The term, made unequal by each merge: a leader must ask PD again what earlier leaders of its keys knew."""
+        return self.node.raft.term + (self.merges << 48)
+
+    def leader(self) -> PeerMeta | None:
+        """The leader that this peer believes in."""
+        leader_id = self.node.raft.leader_id
+        return self.region.peer(PeerId(leader_id)) if leader_id else None
+
+    def hears_leader(self) -> bool:
+        """False if the leader is unknown, or probably dead: two of its heartbeats in a row are missing."""
+        raft = self.node.raft
+        return raft.leader_id != 0 and raft.ticks_since_leader <= 2 * raft.heartbeat_timeout + 1
+
+    def mark_active(self) -> None:
+        """Mark the region as active again: it no longer asks to hibernate."""
+        self.idle_ticks = 0
+        self.wants_hibernate = False
+        self.accepted_by = NOBODY
+
+    def take_writes(self) -> list[Request]:
+        """Remove and return the writes that are not proposed yet."""
+        requests, self.writes, self.collected_bytes = self.writes, [], 0
+        return requests
+
+    def take_txns(self) -> list[Request]:
+        """Remove and return the requests of transactions that are not proposed, and the reads that wait for others."""
+        return self.txns.take_waiting() if self.txns is not None else []
+
+    def take_waiting(self) -> list[Request]:
+        """Remove and return every request that is in no log entry. None of them has had an effect."""
+        requests = self.take_writes() + self.parked + self.reads.take_all() + self.take_txns()
+        if self.split is not None and not self.split.is_proposed:
+            requests.append(self.split.request)
+        self.parked, self.split = [], None
+        return requests
+
+    def take_proposed(self, up_to_index: int | None = None) -> list[Request]:
+        """Remove all proposals, or those up to an index, and return their requests. For entries that this replica will
+        not apply one by one.
+        """
+        indexes = [index for index in self.proposals if up_to_index is None or index <= up_to_index]
+        return [request for index in indexes for proposal in self.pop_proposals(index) for request in proposal.requests]
+
+    def pop_proposals(self, index: int) -> list[Proposal]:
+        """Remove and return the proposals for an index that is being applied."""
+        popped = self.proposals.pop(index, [])
+        for proposal in popped:
+            self.proposed_bytes -= proposal.size_bytes
+            if proposal.txns is not None:
+                assert self.txns is not None
+                self.txns.done += proposal.txns
+        return popped
+
+    def status(self) -> dict[str, Any]:
+        """What the status server shows of this replica."""
+        raft = self.node.raft
+        truncated_index = self.storage.apply_state.truncated_index
+        shown = self.describe(raft.state, raft.hard_state(), self.last_index, truncated_index)
+        return shown | {"is_filling": self.install is not None, "is_asleep": False}
+
+
+def _raft_config(config: StoreConfig, peer_id: PeerId, applied: int, first_start: bool, clock: LeaseClock) -> Config:
+    """Promises are kept in every mode of reading, so that stores may change theirs one after the other.
+
+    A follower starts an election one tick after its own promise to the leader has ended, if the range allows it: the
+    others' ticks may come later, and a voter that is still bound ignores the request. If the only candidate with a log
+    that is long enough is ignored, the region waits for another election timeout.
+    """
+    lease_ms = config.raftstore.lease_ms
+    promise, longest = config.raftstore.election_timeout_ticks_min, config.raftstore.election_timeout_ticks_max
+    return Config(
+        id=peer_id,
+        election_tick=promise,
+        heartbeat_tick=config.raftstore.raft_heartbeat_ticks,
+        min_election_tick=min(promise + 1, longest - 1),
+        max_election_tick=longest,
+        applied=applied,
+        max_size_per_msg=config.raftstore.raft_max_size_per_msg_bytes,
+        max_inflight_msgs=config.raftstore.raft_max_inflight_msgs,
+        max_inflight_bytes=max(config.inflight_bytes_max, config.raftstore.raft_max_size_per_msg_bytes),
+        max_committed_size_per_ready=config.apply_size_bytes_max,
+        check_quorum=True,
+        read_only_option=ReadOnlyOption.LeaseBased if lease_ms else ReadOnlyOption.Safe,
+        keeps_promises=True,
+        lease_clock=clock if lease_ms else None,
+        lease_length=lease_ms,
+        pre_vote=True,
+        skip_bcast_commit=True,
+        batch_append=True,
+        disable_proposal_forwarding=True,
+        first_start=first_start,
+    )

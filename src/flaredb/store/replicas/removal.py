@@ -1,0 +1,226 @@
+"""Destroys replicas that were removed from their region while they were unreachable.
+
+Data is deleted only if three conditions hold: the replica neither leads nor hears a leader; a member of the region says
+that it was removed, or sends a message to a later replica on this store; and PD knows a later membership without it. So
+no single message or process can cause the deletion of a working replica, even if it is faulty or was restored from an
+old copy of its disk.
+
+The first to tell the replica makes it ask the other: after a member it asks PD, after PD it asks the members. The
+question to members is a pre-vote request that none of them can grant.
+
+A replica whose region was merged into another (merging.py) ends in the same way: a store where the merge is applied
+says so, and PD knows another region that has its keys at a later version.
+"""
+
+from __future__ import annotations
+
+from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.region import Peer as PeerMeta
+from flaredb.model.region import Region
+from flaredb.raft import Message, MessageType
+from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.hibernation.sleep import wake
+from flaredb.store.messages import CheckRegion, RegionChecked
+from flaredb.store.replicas.lifecycle import destroy, last_commit
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.state import StoreState
+from flaredb.wire.envelopes import RaftEnvelope
+
+PD_QUESTION_MS_MIN = 1_000
+"""Shortest time between two questions to PD about the same replica."""
+
+ANY_PEER = PeerId(1)
+"""Receiver of a question to a store whose replica, if it ever had one, is not known."""
+
+_REFUSALS = {
+    MessageType.MsgRequestVote: MessageType.MsgRequestVoteResponse,
+    MessageType.MsgRequestPreVote: MessageType.MsgRequestPreVoteResponse,
+}
+
+
+# ------------------------------------------------ the removed replica
+
+
+def on_tombstone(store: StoreState, envelope: RaftEnvelope) -> None:
+    """Handle the notice of a member that the replica here was removed."""
+    peer = store.peers.get(envelope.region_id)
+    if envelope.message.index:
+        _on_merged(store, peer, envelope)
+    elif peer is not None and peer.meta.id == envelope.to_peer and envelope.conf_ver > peer.region.epoch.conf_ver:
+        on_member_says_removed(store, peer, envelope.from_store)
+
+
+def _on_merged(store: StoreState, replica: Peer | Hibernated | None, envelope: RaftEnvelope) -> None:
+    """Handle the notice that the region was merged into another."""
+    if replica is None or replica.meta.id != envelope.to_peer:
+        return
+    peer = wake(store, replica)
+    if not _hears_leader(store, peer):
+        peer.merged_into = (RegionId(envelope.message.index), envelope.message.commit)
+    on_member_says_removed(store, peer, envelope.from_store)
+
+
+def on_member_says_removed(store: StoreState, replica: Peer | Hibernated, from_store: StoreId) -> None:
+    """Note that a member says so, and ask PD to confirm it."""
+    peer = wake(store, replica)
+    if _hears_leader(store, peer):
+        store.messages_refused += 1
+        reason = "the replica leads, or hears its leader"
+        store.note("removal not believed", region_id=peer.region.id, store_id=from_store, reason=reason)
+        return
+    peer.removed_by_member_tick = peer.node.raft.ticks
+    if _destroy_if_sure(store, peer) or store.now_ms - peer.asked_pd_ms < PD_QUESTION_MS_MIN:
+        return
+    peer.asked_pd_ms = store.now_ms
+    store.emit(CheckRegion(peer.region.id, peer.region.start_key))
+
+
+def on_region_checked(store: StoreState, checked: RegionChecked) -> None:
+    """Handle PD's answer. If the replica is not in PD's later membership, ask the members to confirm it."""
+    replica, region = store.peers.get(checked.region_id), checked.region
+    if replica is None:
+        return
+    if region is None:
+        region = checked.successor
+        if region is None or not _was_merged(replica.region, region):
+            return
+    elif not replica.was_removed_by(region):
+        return
+    peer = wake(store, replica)
+    if _hears_leader(store, peer):
+        return
+    peer.removed_by_pd_tick = peer.node.raft.ticks
+    if not _destroy_if_sure(store, peer):
+        _ask_members(store, peer, region)
+
+
+def _was_merged(region: Region, successor: Region) -> bool:
+    """True if another region has the keys of this one at a later version."""
+    return (
+        successor.id != region.id
+        and successor.epoch.version > region.epoch.version
+        and successor.contains(region.start_key)
+    )
+
+
+def _hears_leader(store: StoreState, peer: Peer) -> bool:
+    return peer.is_leader or peer.node.raft.ticks_since_leader < store.config.raftstore.election_timeout_ticks_min
+
+
+def is_surely_removed(peer: Peer) -> bool:
+    """True if a member and PD have both said so since the replica last heard a leader."""
+    raft = peer.node.raft
+    return min(peer.removed_by_member_tick, peer.removed_by_pd_tick) >= raft.ticks - raft.ticks_since_leader
+
+
+def _destroy_if_sure(store: StoreState, peer: Peer) -> bool:
+    """Destroy the replica if it was surely removed. True if destroyed."""
+    if not is_surely_removed(peer) or _is_needed(store, peer):
+        return False
+    destroy(store, peer, "a member and PD say that it was removed")
+    return True
+
+
+def _is_needed(store: StoreState, peer: Peer) -> bool:
+    """True if the replica's rows may still be needed by the one here of the region that took its range.
+
+    That one ends it, by its log or by a snapshot.
+    """
+    if peer.merged_into is None:
+        return False
+    target_id, version = peer.merged_into
+    target = store.peers.get(target_id)
+    return target is not None and target.region.epoch.version < version
+
+
+def is_replaced_by(store: StoreState, region: Region, snapshot: Region) -> bool:
+    """True if a region here was merged into the one of a snapshot, perhaps by way of others.
+
+    Then its replica may end when the snapshot is installed.
+    """
+    for _ in range(len(store.peers)):
+        peer = store.awake.get(region.id)
+        if peer is None or peer.merged_into is None or not is_surely_removed(peer):
+            return False
+        target_id, version = peer.merged_into
+        if target_id == snapshot.id:
+            return snapshot.epoch.version >= version
+        target = store.peers.get(target_id)
+        if target is None:
+            return False
+        region = target.region
+    return False
+
+
+def _ask_members(store: StoreState, peer: Peer, current: Region) -> None:
+    """Ask the current members according to PD, and those that the replica knows.
+
+    A member answers a removed replica with a tombstone notice, and any other with a refusal. If the region was merged,
+    there is no member, and every store that has sent it a message may know of the merge.
+    """
+    own, term = peer.meta.id, peer.term + 1
+    epoch = peer.region.epoch
+    asked = dict.fromkeys((*current.peers, *peer.region.peers))
+    if current.id != peer.region.id:
+        asked = dict.fromkeys((*peer.region.peers, *(PeerMeta(ANY_PEER, each) for each in peer.store_of.values())))
+    for meta in asked:
+        if meta.store_id != store.store_id:
+            question = Message(MessageType.MsgRequestPreVote, meta.id, own, term)
+            address = (own, store.store_id, meta.id, meta.store_id, epoch.conf_ver, epoch.version)
+            store.outbox.put(RaftEnvelope(peer.region.id, *address, question))
+
+
+# ------------------------------------------------ the members
+
+
+def send_tombstone_notice(store: StoreState, envelope: RaftEnvelope, own_id: PeerId, region: Region) -> None:
+    """Tell a removed replica that asks for votes that it was removed. Otherwise it would go on asking for ever."""
+    if envelope.message.msg_type not in _REFUSALS:
+        return
+    notice = RaftEnvelope(
+        region.id,
+        own_id,
+        store.store_id,
+        envelope.from_peer,
+        envelope.from_store,
+        region.epoch.conf_ver,
+        region.epoch.version,
+        Message(to=envelope.from_peer, from_=own_id),
+        is_tombstone=True,
+    )
+    store.outbox.put(notice)
+
+
+def send_merge_notice(store: StoreState, envelope: RaftEnvelope, target_id: RegionId, version: int) -> None:
+    """Tell a replica that asks for votes that its region was merged into another, which has this version since."""
+    if envelope.message.msg_type not in _REFUSALS:
+        return
+    message = Message(to=envelope.from_peer, from_=envelope.to_peer, index=target_id, commit=version)
+    sender = (envelope.to_peer, store.store_id, envelope.from_peer, envelope.from_store)
+    epoch = (envelope.conf_ver, envelope.version)
+    store.outbox.put(RaftEnvelope(envelope.region_id, *sender, *epoch, message, is_tombstone=True))
+
+
+def refuse_vote(store: StoreState, envelope: RaftEnvelope, region: Region) -> None:
+    """Refuse a vote in the name of the replica that was here, with the last entry that it knew to be committed.
+
+    A member can ask for its vote if it does not know that the removal is committed, for example because it lost power
+    before it had that entry on disk. If it needs this vote for a quorum, no other store can tell it.
+    """
+    request = envelope.message
+    answer = _REFUSALS.get(request.msg_type)
+    index, term = last_commit(store.engine, envelope.region_id)
+    if answer is None or not index:
+        return
+    own_term = request.term - 1 if request.msg_type is MessageType.MsgRequestPreVote else request.term
+    refusal = RaftEnvelope(
+        region.id,
+        envelope.to_peer,
+        store.store_id,
+        envelope.from_peer,
+        envelope.from_store,
+        region.epoch.conf_ver,
+        region.epoch.version,
+        Message(answer, envelope.from_peer, envelope.to_peer, own_term, log_term=term, commit=index, reject=True),
+    )
+    store.outbox.put(refusal)

@@ -1,0 +1,1 @@
+"""What connects a replica to its Raft group: the log, messages, membership and leadership."""

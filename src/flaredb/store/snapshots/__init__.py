@@ -1,0 +1,1 @@
+"""Snapshots of regions: sent to other replicas, and installed here."""

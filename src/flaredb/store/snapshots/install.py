@@ -1,0 +1,219 @@
+"""Installs received snapshots in steps, so that an installation can be finished after a crash at any point.
+
+    1  Write one batch, and sync it before Raft is told: the region's metadata, Raft states and log as of the snapshot,
+       the deletion of the old and the new range, and a mark with the name of the received file.
+    2  Write the file's rows, a slice per step. The replica follows its log meanwhile but applies and serves nothing.
+       Small snapshots are written in batches; large ones become table files, which the engine loads at the end.
+    3  Write one batch that removes the mark. Delete the file once that is synced.
+    4  Apply what was committed meanwhile.
+
+A store that finds a mark on disk when it starts deletes the range and continues at 2: the file exists until 3 is
+synced.
+
+If the file is damaged or lost, the replica keeps its vote and its log, applies and serves nothing, and asks its leader
+for another snapshot. A bad file delays one replica and never stops the process.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from flaredb.engine.base import CF_META, CF_RAFT, BulkLoad, Engine, WriteBatch
+from flaredb.model.commands import DATA_CFS, EXPIRY
+from flaredb.model.ids import RegionId
+from flaredb.model.keys import INSTALLS_END, INSTALLS_START, install_key
+from flaredb.model.region import Region
+from flaredb.raft import RequestSnapshotDropped, Snapshot
+from flaredb.store.config import StoreConfig
+from flaredb.store.messages import ReceivedSnapshot, SnapshotFiles
+from flaredb.store.replicas.bootstrap import write_region
+from flaredb.store.replicas.peer import Install, Peer
+from flaredb.store.rows import wipe_range
+from flaredb.store.watches.history import load_history
+from flaredb.wire.records import StateCorrupted
+from flaredb.wire.snapshots import HISTORY_ROWS, decode_chunk, is_row_of
+from flaredb.wire.states import decode_install, decode_region, encode_install
+
+
+@dataclass(frozen=True, slots=True)
+class InstallBegun:
+    """A snapshot whose first batch is staged. outcomes.py updates the state in memory accordingly."""
+
+    peer: Peer
+    before: Region
+    """The region as in the region map; without peers if it is not there."""
+
+    after: Region
+    replaced: tuple[Peer, ...]
+    """Replicas of merged regions whose range the snapshot has. They are destroyed in the same batch."""
+
+
+def begin_install(peer: Peer, snapshot: Snapshot, batch: WriteBatch) -> InstallBegun:
+    """Stage step 1.
+
+    Pre: no other region of this store overlaps the snapshot's (asserted when the region map takes it), except those of
+    ``peer.replaced``, whose destruction is staged.
+    """
+    file = peer.received_snapshot
+    assert file is not None, f"region {peer.region.id}: Raft hands out a snapshot whose rows are not here"
+    before, after = peer.region, decode_region(snapshot.data)
+    replaced, peer.replaced = peer.replaced, ()
+    peer.storage.install(snapshot.metadata.index, snapshot.metadata.term, batch)
+    if before.peers:
+        wipe_range(before.start_key, before.end_key, batch)
+    wipe_range(after.start_key, after.end_key, batch)
+    write_region(after, batch)
+    batch.put(CF_META, install_key(after.id), encode_install(file.name))
+    peer.region = peer.storage.region = after
+    peer.applied_index = snapshot.metadata.index
+    peer.blocked_until = 0
+    peer.long_write = None
+    peer.history = None  # until the snapshot's is written
+    return InstallBegun(peer, before, after, replaced)
+
+
+class SnapshotInstaller:
+    """Writes the rows of received snapshots, one replica at a time and a slice per step.
+
+    ``finished`` has the names of files to delete once the next sync is done.
+    """
+
+    __slots__ = ("_chunks", "_config", "_engine", "_load", "_queue", "finished")
+
+    def __init__(self, config: StoreConfig, engine: Engine) -> None:
+        self._config = config
+        self._engine = engine
+        self._queue: deque[Peer] = deque()
+        self._chunks: Iterator[bytes] | None = None
+        """The rest of the file of the first replica in the queue."""
+        self._load: BulkLoad | None = None
+        """Where the rows of that file go if it is large."""
+        self.finished: list[str] = []
+
+    def __len__(self) -> int:
+        return len(self._queue)
+
+    def start(self, peer: Peer, file: ReceivedSnapshot) -> None:
+        """Queue a replica whose rows are in ``file``. An earlier file of the same replica is dropped."""
+        self.drop(peer)
+        peer.install = Install(file)
+        self._queue.append(peer)
+
+    def drop(self, peer: Peer) -> None:
+        """Stop the installation of a replica, if there is one. Its file is deleted after the next sync."""
+        if peer.install is None:
+            return
+        if peer.install.file is None:
+            peer.install = None
+            return
+        if self._queue[0] is peer:
+            self._let_go()
+        self._queue.remove(peer)
+        self.finished.append(peer.install.file.name)
+        peer.install = None
+
+    def give_up(self) -> Peer:
+        """Give up the current installation, because its file is damaged. The replica needs another snapshot.
+
+        Pre: ``run_slice`` has just failed.
+        """
+        peer = self._queue[0]
+        self.drop(peer)
+        peer.install = Install(None)
+        return peer
+
+    def run_slice(self) -> Peer | None:
+        """Write one slice. Returns the replica if that was its last.
+
+        Errors: StateCorrupted for a damaged file; call ``give_up`` then.
+        """
+        if not self._queue:
+            return None
+        peer = self._queue[0]
+        install = peer.install
+        assert install is not None, "a replica in the queue installs a snapshot"
+        assert install.file is not None, "a replica without its file is not in the queue"
+        if self._chunks is None:
+            self._chunks = install.file.chunks()
+            if install.file.size_bytes >= self._config.bulk_load_bytes_min:
+                self._load = self._engine.bulk_load()
+        batch = self._engine.batch()
+        done = self._write_slice(peer.region, install, self._chunks, batch)
+        if done:
+            if self._load is not None:
+                self._load.finish()
+            batch.delete(CF_META, install_key(peer.region.id))
+        self._engine.write(batch)
+        if not done:
+            return None
+        peer.approximate_size_bytes = peer.grown_bytes = install.size_bytes
+        peer.approximate_keys = install.keys
+        peer.has_expiring = install.has_expiring
+        peer.history = load_history(self._engine, peer.region.id, peer.parts.clock.now)
+        self.drop(peer)
+        return peer
+
+    def _write_slice(self, region: Region, install: Install, chunks: Iterator[bytes], batch: WriteBatch) -> bool:
+        """Write up to ``install_slice_bytes`` of rows. True at the end of the file."""
+        left_bytes = self._config.install_slice_bytes
+        while left_bytes > 0:
+            chunk = next(chunks, None)
+            if chunk is None:
+                return True
+            cf, rows = decode_chunk(chunk)
+            # The receiver has checked their order, so the first and the last stand for all.
+            if not all(is_row_of(region, cf, key) for key, _ in (*rows[:1], *rows[-1:])):
+                raise StateCorrupted(f"the snapshot of region {region.id} holds rows outside of its range")
+            size_bytes = sum(len(key) + len(value) for key, value in rows)
+            left_bytes -= size_bytes
+            if cf == HISTORY_ROWS:
+                for key, value in rows:
+                    batch.put(CF_RAFT, key, value)
+                continue
+            install.has_expiring |= cf == EXPIRY
+            if self._load is not None:
+                self._load.add(DATA_CFS[cf], rows)
+            else:
+                for key, value in rows:
+                    batch.put(DATA_CFS[cf], key, value)
+            install.size_bytes += size_bytes
+            if cf != EXPIRY:
+                install.keys += len(rows)
+        return False
+
+    def close(self) -> None:
+        """Drop all installations. The marks on disk remain, so the next start continues them."""
+        self._queue.clear()
+        self._let_go()
+
+    def _let_go(self) -> None:
+        self._chunks = None
+        if self._load is not None:
+            self._load.abandon()
+            self._load = None
+
+
+def unfinished_installs(engine: Engine) -> dict[RegionId, str]:
+    """Regions whose installation is not finished, with the name of the snapshot file. Errors: StateCorrupted."""
+    rows = engine.scan(CF_META, INSTALLS_START, INSTALLS_END)
+    return {RegionId(int.from_bytes(key[1:], "big")): decode_install(value) for key, value in rows}
+
+
+def wipe_unfinished(peer: Peer, name: str, engine: Engine, files: SnapshotFiles) -> ReceivedSnapshot | None:
+    """Delete the rows of an installation that a crash interrupted. Returns its file, or None if that is lost."""
+    file = files.open(name)
+    region = peer.region
+    batch = engine.batch()
+    wipe_range(region.start_key, region.end_key, batch)
+    engine.write(batch)
+    return file
+
+
+def ask_again(peer: Peer) -> None:
+    """Ask the leader, once it is known, for another snapshot. Raft repeats the request at every heartbeat."""
+    if not peer.node.raft.pending_request_snapshot:
+        with suppress(RequestSnapshotDropped):
+            peer.node.request_snapshot()

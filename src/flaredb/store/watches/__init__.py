@@ -1,0 +1,1 @@
+"""Watches, and the recorded changes that they read."""

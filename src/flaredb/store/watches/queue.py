@@ -1,0 +1,160 @@
+"""The watches of a store that wait for a change (watches/watching.py), found by the keys that change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from flaredb.model.commands import Request
+from flaredb.model.ids import RegionId
+from flaredb.model.region import ranges_overlap
+from flaredb.model.watch import NOT_RECORDED, Entry, Item, Watch
+
+DUE_MS = 100
+
+
+@dataclass(slots=True, eq=False)
+class Waiting:
+    """A watch that waits. It has seen everything that is applied."""
+
+    request: Request
+    watch: Watch
+    due: int
+    """When to answer in any case, in units of DUE_MS."""
+
+
+@dataclass(slots=True, eq=False)
+class WatchedRange:
+    """The watches of one range."""
+
+    start: bytes
+    end: bytes
+    waiting: dict[Waiting, None] = field(default_factory=dict)
+
+    @property
+    def prefix_bytes(self) -> int:
+        """Length of the prefix that all keys of the range have, if the range is just that; else -1."""
+        start, end = self.start, self.end
+        is_prefix = len(start) == len(end) > 0 and start[:-1] == end[:-1] and start[-1] + 1 == end[-1]
+        return len(start) if is_prefix else -1
+
+
+class RegionWatches:
+    """The watches that wait for changes of one region.
+
+    Most ranges are a prefix or a single key. These are found by their start, so that thousands of them cost a change no
+    more than one.
+    """
+
+    __slots__ = ("_by_start", "_others", "_prefix_counts", "ranges", "version")
+
+    def __init__(self, version: int) -> None:
+        self.version = version
+        """Version of the region's epoch when they began to wait."""
+        self.ranges: dict[tuple[bytes, bytes], WatchedRange] = {}
+        self._by_start: dict[tuple[int, bytes], WatchedRange] = {}
+        """The ranges that are a prefix, by its length and itself, and the single keys, with length 0."""
+        self._prefix_counts: dict[int, int] = {}
+        """Number of prefixes by length."""
+        self._others: dict[WatchedRange, None] = {}
+
+    def add(self, waiting: Waiting) -> None:
+        """Add a watch."""
+        start, end = waiting.watch.start, waiting.watch.end
+        found = self.ranges.get((start, end))
+        if found is None:
+            found = self.ranges[start, end] = WatchedRange(start, end)
+            prefix_bytes = found.prefix_bytes
+            if end == start + b"\0":
+                self._by_start[0, start] = found
+            elif prefix_bytes > 0:
+                self._by_start[prefix_bytes, start] = found
+                self._prefix_counts[prefix_bytes] = self._prefix_counts.get(prefix_bytes, 0) + 1
+            else:
+                self._others[found] = None
+        found.waiting[waiting] = None
+
+    def remove(self, waiting: Waiting) -> None:
+        """Remove a watch that was added."""
+        start, end = waiting.watch.start, waiting.watch.end
+        found = self.ranges[start, end]
+        del found.waiting[waiting]
+        if found.waiting:
+            return
+        del self.ranges[start, end]
+        if found in self._others:
+            del self._others[found]
+            return
+        prefix_bytes = max(found.prefix_bytes, 0) if end != start + b"\0" else 0
+        del self._by_start[prefix_bytes, start]
+        if prefix_bytes:
+            self._prefix_counts[prefix_bytes] -= 1
+            if not self._prefix_counts[prefix_bytes]:
+                del self._prefix_counts[prefix_bytes]
+
+    def all(self) -> list[Waiting]:
+        """Every watch."""
+        return [waiting for found in self.ranges.values() for waiting in found.waiting]
+
+    def touched(self, entries: Sequence[Entry]) -> dict[WatchedRange, list[Entry]]:
+        """The ranges in which something has changed, with the changes."""
+        touched: dict[WatchedRange, list[Entry]] = {}
+        for version, index, items in entries:
+            found: dict[WatchedRange, list[Item]] = {}
+            for item in items:
+                for watched in self._touched_by(item):
+                    found.setdefault(watched, []).append(item)
+            for watched, chosen in found.items():
+                touched.setdefault(watched, []).append((version, index, chosen))
+        return touched
+
+    def _touched_by(self, item: Item) -> Iterable[WatchedRange]:
+        _, kind, key, value, _ = item
+        if kind == NOT_RECORDED:
+            return [each for each in self.ranges.values() if ranges_overlap(each.start, each.end, key, value or b"")]
+        found = [each for each in self._others if each.start <= key and (not each.end or key < each.end)]
+        if self._by_start:
+            for length in (0, *self._prefix_counts):
+                watched = self._by_start.get((length, key[:length] if length else key))
+                if watched is not None:
+                    found.append(watched)
+        return found
+
+
+class Watches:
+    """All watches that wait in a store. They do not count as waiting requests, which are owed an answer soon."""
+
+    __slots__ = ("_due", "count", "regions")
+
+    def __init__(self) -> None:
+        self.regions: dict[RegionId, RegionWatches] = {}
+        self._due: dict[int, dict[Waiting, None]] = {}
+        """The watches by the time at which they are answered in any case."""
+        self.count = 0
+
+    def add(self, request: Request, watch: Watch, deadline_ms: int) -> None:
+        """Let a watch wait."""
+        region = self.regions.get(request.region_id)
+        if region is None:
+            region = self.regions[request.region_id] = RegionWatches(request.version)
+        waiting = Waiting(request, watch, deadline_ms // DUE_MS)
+        region.add(waiting)
+        self._due.setdefault(waiting.due, {})[waiting] = None
+        self.count += 1
+
+    def end(self, waiting: Waiting) -> None:
+        """Forget a watch that is being answered."""
+        region_id = waiting.request.region_id
+        region = self.regions[region_id]
+        region.remove(waiting)
+        if not region.ranges:
+            del self.regions[region_id]
+        due = self._due[waiting.due]
+        del due[waiting]
+        if not due:
+            del self._due[waiting.due]
+        self.count -= 1
+
+    def due(self, now_ms: int) -> list[Waiting]:
+        """The watches whose time is up."""
+        return [waiting for due, group in self._due.items() if due <= now_ms // DUE_MS for waiting in group]

@@ -1,0 +1,1 @@
+"""Raw writes: their limits, their way into the log, and what they do to rows."""

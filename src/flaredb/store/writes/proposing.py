@@ -1,0 +1,106 @@
+"""Turns the requests of a step into log entries and read rounds, one of each per region.
+
+A region's writes may be delayed so that more of them share an entry. Most of an entry's cost does not depend on its
+size: messages, steps and syncs on three stores. In a workload of 95 % reads a frame carries about two writes of a
+region, and those two would pay the whole cost. So while at least ``coalesce_requests_min`` requests wait in the store
+and an entry of the region is not committed yet, fewer than ``coalesce_writes_max`` writes wait until it is, or for
+``coalesce_ms``, as in Nagle's algorithm (RFC 896). With few clients no write is delayed.
+
+By the time a delayed write is proposed, the region or its leader may have changed since the write was checked. In that
+case it is checked again (checks.py); it has had no effect so far.
+"""
+
+from __future__ import annotations
+
+from flaredb.model.errors import StaleCommand
+from flaredb.store.admission import admit, hold
+from flaredb.store.ranges.merging import continue_merges
+from flaredb.store.reads import rounds
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.state import StoreState, WriteDelay
+from flaredb.store.txn.deciding import decide_txns
+from flaredb.store.writes.write import propose_writes
+
+
+def propose(store: StoreState) -> None:
+    """Propose the writes and start the read rounds of the touched regions. Propose delayed writes whose time is up.
+
+    The steps of merges come first: a region must not get a write right before it is closed.
+    """
+    if store.merging:
+        continue_merges(store)
+    delayed, touched = store.delayed_writes, store.touched
+    if delayed:
+        touched.update([region_id for region_id, held in delayed.items() if held.until_ms <= store.now_ms])
+    is_held = store.now_ms < store.writes_held_until_ms
+    if store.held_txns and not is_held:
+        touched.update(store.held_txns)
+        store.held_txns.clear()
+    for region_id in touched:
+        peer = store.awake.get(region_id)
+        if peer is None:
+            continue
+        if peer.writes and not _is_delayed(store, peer):
+            _propose_writes(store, peer)
+        if peer.txns is not None and peer.txns.has_work():
+            if is_held:
+                store.held_txns.add(region_id)
+            else:
+                decide_txns(store, peer)
+        if peer.reads.waiting:
+            rounds.confirm_by_lease(peer)
+            rounds.start_round(peer, store.now_ms)
+
+
+def release_delayed_writes(store: StoreState) -> None:
+    """Let the next step propose the writes that waited for an entry which this step has committed."""
+    if store.now_ms < store.writes_held_until_ms:
+        return
+    for region_id in store.delayed_writes:
+        if not _is_entry_under_way(store.awake[region_id]):
+            store.touched.add(region_id)
+
+
+def _is_delayed(store: StoreState, peer: Peer) -> bool:
+    """True if the region's writes should wait for more of them, or if all writes of the store are held."""
+    if store.now_ms < store.writes_held_until_ms:
+        _delay_until_released(store, peer)
+        return True
+    config = store.config
+    if (
+        store.waiting_requests < config.coalesce_requests_min
+        or len(peer.writes) >= config.coalesce_writes_max
+        or peer.collected_bytes >= config.coalesce_bytes_max
+        or not peer.is_leader
+        or not _is_entry_under_way(peer)
+    ):
+        return False
+    held = store.delayed_writes.get(peer.region.id)
+    if held is None:
+        held = WriteDelay(store.now_ms + config.coalesce_ms, peer.term, peer.region.epoch.version)
+        store.delayed_writes[peer.region.id] = held
+    return store.now_ms < held.until_ms
+
+
+def _delay_until_released(store: StoreState, peer: Peer) -> None:
+    """Delay writes as long as the hold of all writes lasts."""
+    held = store.delayed_writes.pop(peer.region.id, None)
+    checked_for = (held.term, held.version) if held is not None else (peer.term, peer.region.epoch.version)
+    store.delayed_writes[peer.region.id] = WriteDelay(store.writes_held_until_ms, *checked_for)
+
+
+def _is_entry_under_way(peer: Peer) -> bool:
+    log = peer.node.raft.raft_log
+    return log.committed < log.tail_index
+
+
+def _propose_writes(store: StoreState, peer: Peer) -> None:
+    held = store.delayed_writes.pop(peer.region.id, None)
+    if held is not None and not (peer.is_leader and held.passed_for(peer.term, peer.region.epoch.version)):
+        for request in peer.take_writes():
+            admit(store, request)
+    if any(request.only_in_term and request.term != peer.term for request in peer.writes):
+        for request in peer.take_writes():  # the leader has changed, and changed back, within this step
+            admit(store, request)
+    for request in propose_writes(store.config, peer, store.now_ms, store.wall_ms):
+        hold(store, peer.parked, request, StaleCommand())

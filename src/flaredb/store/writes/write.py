@@ -1,0 +1,141 @@
+"""Writes: the requests of one region in one step become one log entry.
+
+A write is collected once its request is checked, and proposed at the end of the step. Every replica applies it in log
+order (applier.py). The client gets its answer from the step in which the leader applies it.
+"""
+
+from __future__ import annotations
+
+from flaredb.model.commands import (
+    COMPARE_AND_SWAP,
+    SWAP_EXPIRING,
+    TIMED_FROM,
+    LongWrite,
+    Operation,
+    Request,
+    Write,
+)
+from flaredb.model.errors import RaftEntryTooLarge, ServerIsBusy
+from flaredb.model.limits import ENTRY_ROOM_BYTES, MIB
+from flaredb.raft import ProposalDropped
+from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
+from flaredb.store.replicas.peer import Peer, Proposal
+from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
+from flaredb.wire.long_writes import encode_long_write
+
+OPERATION_OVERHEAD_BYTES = 16
+"""What an operation's framing adds to its keys and values in an entry, at most."""
+
+
+def entry_size_bytes(command: Write | LongWrite) -> int:
+    """Size of the log entry that holds just this write, rounded up."""
+    count = len(command.operations) if type(command) is Write else command.count  # type: ignore[union-attr]
+    return command.size_bytes + count * OPERATION_OVERHEAD_BYTES + WRITE_OVERHEAD_BYTES_MAX
+
+
+def collect_write(config: StoreConfig, peer: Peer, request: Request) -> None:
+    """Queue a write whose request was checked, until the end of the step.
+
+    Errors: RaftEntryTooLarge; ServerIsBusy while too much of the region waits to be applied.
+    """
+    command = request.command
+    assert isinstance(command, (Write, LongWrite))
+    size_bytes = entry_size_bytes(command)
+    check_room(config, peer, size_bytes, _expected_size_bytes(command) if size_bytes > MIB else 0)
+    peer.collected_bytes += size_bytes
+    peer.writes.append(request)
+
+
+def _expected_size_bytes(command: Write | LongWrite) -> int:
+    """Size of the value that a compare-and-swap expects."""
+    if isinstance(command, LongWrite) or command.operations[0][0] not in (COMPARE_AND_SWAP, SWAP_EXPIRING):
+        return 0
+    return len(command.operations[0][3] or b"")
+
+
+def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes: int = 0) -> None:
+    """Raise RaftEntryTooLarge for a write that does not fit an entry, ServerIsBusy if too much waits to be applied.
+
+    ``expected_bytes`` may come on top of the largest entry, up to the same size, so that every value can be replaced.
+    """
+    limits = config.raftstore
+    entry_bytes_max = limits.raft_entry_max_size_bytes
+    if size_bytes - min(expected_bytes, entry_bytes_max) > entry_bytes_max + ENTRY_ROOM_BYTES:
+        raise RaftEntryTooLarge(peer.region.id, size_bytes, entry_bytes_max)
+    waiting_bytes = peer.collected_bytes + peer.proposed_bytes
+    if waiting_bytes and waiting_bytes + size_bytes > limits.region_max_waiting_writes_size_bytes:
+        raise ServerIsBusy(
+            f"{waiting_bytes} bytes of writes of region {peer.region.id} wait to be applied; with {size_bytes} more "
+            f"they exceed raftstore.region-max-waiting-writes-size = {limits.region_max_waiting_writes_size_bytes}",
+            BUSY_BACKOFF_MS,
+        )
+    unapplied = peer.node.raft.raft_log.tail_index - peer.applied_index
+    if unapplied >= limits.region_max_unapplied_entries:
+        raise ServerIsBusy(
+            f"{unapplied} entries of region {peer.region.id} wait to be applied, which is all that "
+            "raftstore.region-max-unapplied-entries allows",
+            BUSY_BACKOFF_MS,
+        )
+
+
+def propose_writes(config: StoreConfig, peer: Peer, now_ms: int, wall_ms: int) -> list[Request]:
+    """Propose the queued writes. Returns those that Raft dropped; they can be tried again once a leader is known."""
+    requests = peer.take_writes()
+    batch: list[Request] = []
+    size_bytes = 0
+    is_long = False
+    share_bytes = min(config.batch_entry_size_bytes, config.raftstore.raft_entry_max_size_bytes)
+    for at, request in enumerate(requests):
+        assert isinstance(request.command, (Write, LongWrite))
+        more_bytes = entry_size_bytes(request.command)
+        was_long, is_long = is_long, type(request.command) is LongWrite
+        if batch and (is_long or was_long or size_bytes + more_bytes > share_bytes):
+            if not _propose(peer, batch, size_bytes, now_ms, wall_ms):
+                return batch + requests[at:]
+            batch, size_bytes = [], 0
+        batch.append(request)
+        size_bytes += more_bytes
+    if batch and not _propose(peer, batch, size_bytes, now_ms, wall_ms):
+        return batch
+    return []
+
+
+def _may_have_expiring(peer: Peer) -> bool:
+    """True if an entry that is not applied yet may let a row expire: one of this leader's, or any of an earlier one."""
+    term, index = peer.expiring_proposal
+    if term != peer.term:
+        index = peer.node.raft.raft_log.last_index()
+        peer.expiring_proposal = (peer.term, index)
+    return index > peer.applied_index
+
+
+def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, wall_ms: int) -> bool:
+    operations: list[Operation] = []
+    lets_expire = False
+    for request in requests:
+        command = request.command
+        if type(command) is LongWrite:
+            lets_expire = command.is_timed
+            break
+        more = command.operations  # type: ignore[union-attr]
+        operations += more
+        if more[0][0] >= TIMED_FROM:
+            lets_expire = True
+    if not (lets_expire or peer.has_expiring or _may_have_expiring(peer)):
+        wall_ms = 0
+    version = peer.region.epoch.version
+    if type(command) is LongWrite:
+        payload = encode_long_write(version, command, wall_ms)
+    else:
+        payload = encode_write(version, operations, wall_ms)
+    try:
+        peer.node.propose(b"", payload)
+    except ProposalDropped:
+        return False
+    index = peer.node.raft.raft_log.last_index()
+    if lets_expire:
+        peer.expiring_proposal = (peer.term, index)
+    proposal = Proposal(index, peer.term, version, now_ms, operations, requests, size_bytes, wall_ms)
+    peer.proposals.setdefault(index, []).append(proposal)
+    peer.proposed_bytes += size_bytes
+    return True
