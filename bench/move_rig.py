@@ -168,9 +168,9 @@ class MoveRig:
     def store_loads(self) -> list[dict[str, int]]:
         """Replicas, leaders and MiB of each store, as PD counts them."""
         return [
-            {name: int(found["status"][name]) for name in ("region_count", "leader_count", "region_size")}
-            for found in self.pd.get("/stores")["stores"]
-            if found["store"]["state_name"] == "Up"
+            {"region_count": store.regions, "leader_count": store.leaders, "region_size": store.region_mib}
+            for store in self.pd.stores()
+            if store.state == "Up"
         ]
 
     # ------------------------------------------------ data

@@ -235,7 +235,7 @@ def giant(regions: int = 10, mib: int = 1024, data_dir: str | None = None) -> No
 
 
 def _is_tombstone(rig: MoveRig, store_id: int) -> bool:
-    return bool(rig.pd.get(f"/store/{store_id}")["store"]["state_name"] == "Tombstone")
+    return rig.pd.store(store_id).state == "Tombstone"
 
 
 def _terms(rig: MoveRig) -> dict[int, int]:

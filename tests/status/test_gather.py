@@ -19,6 +19,11 @@ from flaredb.cli.main import main
 from flaredb.local.ports import PortPicker
 from flaredb.status.facts import Move, Reach, RegionFacts
 from flaredb.status.gather import ended_ages, gather, reaches, region_of, status_addresses, store_of, unowned_keys
+from flaredb.status.pd_answers import (
+    Store,
+    decode_region,
+    decode_store,
+)
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import Page, ask_store, ask_stores, is_own_host
 from tests.server.order_rig import OrderRig, running_rig
@@ -53,17 +58,19 @@ class CannedPd(Pd):
         return self.pages[name]
 
 
-def a_store(store_id: int, status_address: str = "", **more: Any) -> dict[str, Any]:
+def a_store(store_id: int, status_address: str = "", **more: Any) -> Store:
     meta = {"id": store_id, "address": f"h{store_id}:20160", "state_name": "Up", "status_address": status_address}
     heard = {"last_heartbeat": int((NOW_S - 7) * 1e9)}
-    return {"store": {**meta, **heard, **more}, "status": {"capacity": "931.5GiB", "available": "93.15GiB"}}
+    return decode_store(
+        {"store": {**meta, **heard, **more}, "status": {"capacity": "931.5GiB", "available": "93.15GiB"}}
+    )
 
 
 def test_facts_of_a_cluster() -> None:
     facts = gather(
         CannedPd(
             {
-                "/stores": {"stores": [a_store(4, version="6.5.0"), a_store(1)]},
+                "/stores": {"stores": [a_store(4, version="6.5.0").raw, a_store(1).raw]},
                 "/regions": {"regions": [{"id": 2, "peers": [{"id": 9, "store_id": 4, "role_name": "Voter"}]}]},
                 "/operators": [MOVE, "what cannot be read"],
                 "/operators/records": [ended("replica,region", "2023-11-14 22:13:08", "SUCCESS")],
@@ -91,6 +98,11 @@ def test_facts_of_a_cluster() -> None:
     )
     assert facts.ended_s_ago == (12.0,)
     assert (facts.replicas_wanted, facts.replace_after_s, facts.halted) == (5, 5400.0, True)
+
+
+def test_a_store_without_a_state_is_not_taken_for_up() -> None:
+    with pytest.raises(PdRefused, match=r"/stores has an unknown form.*state_name"):
+        CannedPd({"/stores": {"stores": [{"store": {"id": 1}}]}}).stores()
 
 
 ENDED = [
@@ -126,18 +138,20 @@ REGIONS = [
 
 @pytest.mark.parametrize(("case", "peers", "facts"), REGIONS, ids=[row[0] for row in REGIONS])
 def test_members_of_a_region(case: str, peers: list[dict[str, Any]], facts: RegionFacts) -> None:
-    assert region_of({"id": 7, "peers": peers}) == facts
+    assert region_of(decode_region({"id": 7, "peers": peers})) == facts
 
 
 def test_trouble_of_a_region() -> None:
     found = region_of(
-        {
-            "id": 7,
-            "peers": [peer(1), peer(2)],
-            "leader": peer(1),
-            "down_peers": [{"down_seconds": 9, "peer": peer(2)}],
-            "pending_peers": [peer(2)],
-        }
+        decode_region(
+            {
+                "id": 7,
+                "peers": [peer(1), peer(2)],
+                "leader": peer(1),
+                "down_peers": [{"down_seconds": 9, "peer": peer(2)}],
+                "pending_peers": [peer(2)],
+            }
+        )
     )
     assert (found.leader, found.down, found.pending) == (1, frozenset({2}), frozenset({2}))
 
@@ -145,7 +159,7 @@ def test_trouble_of_a_region() -> None:
 def test_a_replica_that_its_store_does_not_have_is_down() -> None:
     """PD repeats what the leader said before all replicas were lost."""
     told = {"id": 7, "peers": [peer(1), peer(2), peer(3)], "leader": peer(1)}
-    assert region_of(told, {1: {5}, 2: {7}}).down == {1}
+    assert region_of(decode_region(told), {1: {5}, 2: {7}}).down == {1}
 
 
 def bounds(*pairs: tuple[bytes, bytes]) -> list[dict[str, str]]:
@@ -165,12 +179,11 @@ def bounds(*pairs: tuple[bytes, bytes]) -> list[dict[str, str]]:
     ],
 )
 def test_keys_without_a_region(regions: list[dict[str, str]], unowned: str) -> None:
-    assert unowned_keys(regions) == unowned
+    assert unowned_keys(decode_region({"id": 7, **item}) for item in regions) == unowned
 
 
 def test_store_that_was_never_heard() -> None:
-    item = a_store(1)
-    item["store"]["last_heartbeat"] = 0
+    item = a_store(1, last_heartbeat=0)
     assert store_of(item, {}, NOW_S).silent_s > 1e8
     assert not store_of(item, {}, NOW_S).was_heard
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from flaredb.status.pd_answers import (
+    decode_region,
+)
 from flaredb.status.why import lost_majority
 
-REGION = {"id": 5, "peers": [{"id": 10 + store_id, "store_id": store_id} for store_id in (1, 2, 3)]}
+REGION = decode_region({"id": 5, "peers": [{"id": 10 + store_id, "store_id": store_id} for store_id in (1, 2, 3)]})
 
 
 def test_a_region_whose_majority_does_not_answer_cannot_serve() -> None:

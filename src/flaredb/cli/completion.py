@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 from click.shell_completion import CompletionItem
 
 from flaredb.cli.grammar import Session
 from flaredb.model.errors import FlareDBError
+
+if TYPE_CHECKING:
+    from flaredb.status.pd_http import Pd
 
 TIMEOUT_S = 1.0
 REGIONS_MAX = 100
@@ -23,14 +26,14 @@ def files(_context: click.Context, _param: click.Parameter, incomplete: str) -> 
     return [CompletionItem(incomplete, type="file")]
 
 
-def _known_by_pd(path: str, words_of: Callable[[Any], Iterable[tuple[str, str]]]) -> Complete:
-    """Complete from an answer of PD; ``words_of`` extracts pairs of word and description from it."""
+def _known_by_pd(words_of: Callable[[Pd], Iterable[tuple[str, str]]]) -> Complete:
+    """Complete from what PD knows; ``words_of`` asks it for pairs of word and description."""
 
     def complete(context: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         from flaredb.status.pd_http import Pd
 
         try:
-            found = list(words_of(Pd(context.ensure_object(Session).addresses, TIMEOUT_S).get(path)))
+            found = list(words_of(Pd(context.ensure_object(Session).addresses, TIMEOUT_S)))
         except (FlareDBError, KeyError, TypeError, AttributeError):
             return []
         return [CompletionItem(word, help=meaning) for word, meaning in found if word.startswith(incomplete)]
@@ -38,16 +41,12 @@ def _known_by_pd(path: str, words_of: Callable[[Any], Iterable[tuple[str, str]]]
     return complete
 
 
-stores = _known_by_pd(
-    "/stores",
-    lambda answer: ((str(item["store"]["id"]), item["store"]["address"]) for item in answer.get("stores") or []),
-)
-regions = _known_by_pd(
-    f"/regions/key?limit={REGIONS_MAX}",
-    lambda answer: ((str(item["id"]), "") for item in answer.get("regions") or []),
-)
-schedulers = _known_by_pd("/schedulers", lambda answer: ((name, "") for name in answer or []))
-settings = _known_by_pd(
-    "/config",
-    lambda answer: ((name, section) for section in ("schedule", "replication") for name in answer.get(section, {})),
-)
+def _settings(pd: Pd) -> Iterable[tuple[str, str]]:
+    answer = pd.get("/config")
+    return ((name, section) for section in ("schedule", "replication") for name in answer.get(section, {}))
+
+
+stores = _known_by_pd(lambda pd: ((str(store.id), store.address) for store in pd.stores()))
+regions = _known_by_pd(lambda pd: ((str(region.id), "") for region in pd.regions_between(b"", b"", REGIONS_MAX)))
+schedulers = _known_by_pd(lambda pd: ((name, "") for name in pd.get("/schedulers") or []))
+settings = _known_by_pd(_settings)

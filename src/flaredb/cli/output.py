@@ -7,12 +7,11 @@ instead, and main.py writes them to standard error.
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from flaredb.cli.terminal import echo, open_console
-from flaredb.model.keys import format_bounds
 
 FORMS = ("table", "tsv", "json", "jsonl")
 """Forms of output. jsonl is one JSON object per line."""
@@ -85,11 +84,6 @@ def items_of(raw: Any) -> list[Any]:
         return raw
     lists = [value for value in raw.values() if isinstance(value, list)] if isinstance(raw, dict) else []
     return lists[0] if len(lists) == 1 else [raw]
-
-
-def region_bounds(item: Mapping[str, Any]) -> tuple[str, str]:
-    """Start and end of a region in an answer of PD, which has hexadecimal digits, for people."""
-    return format_bounds(bytes.fromhex(item.get("start_key", "")), bytes.fromhex(item.get("end_key", "")))
 
 
 def _print_json(form: str, raw: Any) -> None:

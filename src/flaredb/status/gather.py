@@ -6,14 +6,16 @@ import json
 import math
 import types
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any
 
 from flaredb.local import waiting
 from flaredb.model.address import Address
 from flaredb.model.keys import format_key
-from flaredb.model.units import parse_duration_ms, parse_size_bytes
 from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.operator_line import ended_at_s, parse_operator
+from flaredb.status.pd_answers import (
+    Region,
+    Store,
+)
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import Page, ask_stores, is_loopback
 
@@ -48,33 +50,33 @@ def held_regions(pages: Mapping[int, Page]) -> dict[int, frozenset[int]]:
     return {store_id: frozenset(_numbers(page.text)) for store_id, page in pages.items() if page.answered}
 
 
-def list_regions(pd: Pd) -> list[dict[str, Any]]:
+def list_regions(pd: Pd) -> list[Region]:
     """PD's region objects. If a hole shows that PD knows only one half of a split yet, ask again."""
     for _ in range(POLLS_MAX):
-        regions: list[dict[str, Any]] = (pd.get("/regions") or {}).get("regions") or []
+        regions = pd.regions()
         if not unowned_keys(regions):
             break
         waiting.pause(POLL_AGAIN_S)
     return regions
 
 
-def unowned_keys(regions: Iterable[Mapping[str, Any]]) -> str:
-    """Describe the first keys that no region holds; "" if there are none, or if PD does not report region bounds."""
-    bounds = sorted((str(item["start_key"]), str(item["end_key"])) for item in regions if "start_key" in item)
-    end: str | None = ""
+def unowned_keys(regions: Iterable[Region]) -> str:
+    """Describe the first keys that no region holds; "" if there are none."""
+    bounds = sorted((region.start_key, region.end_key) for region in regions)
+    end: bytes | None = b""
     for start_key, end_key in bounds:
         if end is None or start_key > end:
             break
         end = end_key or None
     else:
-        return "" if end is None or not bounds else f"from {_key(end)} on"
-    return "" if end is None else f"from {_key(end)} to {_key(start_key)}"
+        return "" if end is None or not bounds else f"from {format_key(end)} on"
+    return "" if end is None else f"from {format_key(end)} to {format_key(start_key)}"
 
 
-def list_stores(pd: Pd) -> list[dict[str, Any]]:
+def list_stores(pd: Pd) -> list[Store]:
     """PD's store objects; none while the cluster has no regions. Errors: PdUnreachable, PdRefused."""
     try:
-        return pd.get("/stores").get("stores") or []
+        return pd.stores()
     except PdRefused:
         if _is_bootstrapped(pd):
             raise
@@ -83,9 +85,9 @@ def list_stores(pd: Pd) -> list[dict[str, Any]]:
 
 def facts_of(
     pd: Pd,
-    listed: Sequence[Mapping[str, Any]],
+    listed: Sequence[Store],
     reach: Mapping[int, Reach],
-    regions: Sequence[Mapping[str, Any]],
+    regions: Sequence[Region],
     held: Mapping[int, Collection[int]] = types.MappingProxyType({}),
 ) -> ClusterFacts:
     """The facts, given what was already asked for.
@@ -93,50 +95,44 @@ def facts_of(
     ``listed`` and ``regions`` are PD's objects; ``held`` has the ids of the regions that each store says it holds.
     """
     if not _is_bootstrapped(pd):
-        status = pd.get("/cluster/status")
-        waits_for, foreign = status.get("waits_for", ""), status.get("foreign_cluster", 0)
-        return ClusterFacts((), (), has_regions=False, waits_for=waits_for, foreign_cluster=foreign)
+        status = pd.bootstrap()
+        return ClusterFacts(
+            (), (), has_regions=False, waits_for=status.waits_for, foreign_cluster=status.foreign_cluster
+        )
     now_s = pd.now_s()
-    schedule = pd.get("/config/schedule") or {}
-    replicas = (pd.get("/config/replicate") or {}).get("max-replicas", 3)
-    moves = tuple(filter(None, (move_of(line) for line in pd.get("/operators") or [])))
+    schedule = pd.schedule()
+    moves = tuple(filter(None, map(move_of, pd.operators())))
     # While a region's replicas are changed, PD and the stores may disagree.
     moving = {move.region_id for move in moves}
     is_new = _age_s(pd, now_s) < JUST_STARTED_S
-    since_s = int(now_s) - HISTORY_S
-    ended = pd.get(f"/operators/records?from={since_s}") or []
+    ended = pd.ended_operators(int(now_s) - HISTORY_S)
     return ClusterFacts(
         stores=tuple(sorted((store_of(item, reach, now_s) for item in listed), key=lambda store: store.id)),
-        regions=tuple(region_of(item, {} if int(item["id"]) in moving else held) for item in regions),
+        regions=tuple(region_of(item, {} if item.id in moving else held) for item in regions),
         moves=moves,
         has_just_started=is_new,
         unowned=unowned_keys(regions),
         ended_s_ago=tuple(ended_ages(ended, now_s)),
-        replicas_wanted=int(replicas),
-        replace_after_s=_seconds(schedule.get("max-store-down-time", "30m")),
-        pd_members=tuple(
-            PdMemberFacts(item.get("name") or str(item.get("member_id", "")), bool(item.get("health")))
-            for item in pd.get("/health") or []
-        ),
+        replicas_wanted=pd.replicas_wanted(),
+        replace_after_s=schedule.replace_after_s,
+        pd_members=tuple(PdMemberFacts(item.name or str(item.id), item.is_well) for item in pd.health()),
         backups=_backups(pd, now_s),
-        halted=str(schedule.get("halt-scheduling", "false")).lower() == "true",
+        halted=schedule.is_halted,
     )
 
 
-def status_addresses(listed: Iterable[Mapping[str, Any]], pd_hosts: Collection[str]) -> dict[int, str]:
+def status_addresses(listed: Iterable[Store], pd_hosts: Collection[str]) -> dict[int, str]:
     """The stores' status addresses by id. Loopback addresses are left out if PD is on another machine."""
     here = any(is_loopback(host) for host in pd_hosts)
     found = {}
     for item in listed:
-        address = item["store"].get("status_address") or ""
+        address = item.status_address
         if address and (here or not is_loopback(Address.given(address).host)):
-            found[int(item["store"]["id"])] = address
+            found[item.id] = address
     return found
 
 
-def reaches(
-    listed: Iterable[Mapping[str, Any]], pages: Mapping[int, Page], pd_hosts: Collection[str]
-) -> dict[int, Reach]:
+def reaches(listed: Iterable[Store], pages: Mapping[int, Page], pd_hosts: Collection[str]) -> dict[int, Reach]:
     """Decide from the stores' answers which of them run.
 
     A refused connection proves that a store is gone only if this machine could reach it: if another store answers, or
@@ -145,8 +141,8 @@ def reaches(
     some_answer = any(page.answered for page in pages.values())
     found = {}
     for item in listed:
-        store_id, page = int(item["store"]["id"]), pages.get(int(item["store"]["id"]), Page())
-        host = Address.given(item["store"].get("status_address") or "").host
+        store_id, page = item.id, pages.get(item.id, Page())
+        host = Address.given(item.status_address).host
         if page.answered:
             found[store_id] = Reach.ANSWERS
         elif page.refused and (some_answer or host in pd_hosts):
@@ -156,51 +152,43 @@ def reaches(
     return found
 
 
-def store_of(item: Mapping[str, Any], reach: Mapping[int, Reach], now_s: float) -> StoreFacts:
+def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFacts:
     """The facts of a store from PD's object. ``now_s`` is PD's time."""
-    meta, status = item["store"], item.get("status") or {}
-    heard_s = meta.get("last_heartbeat", 0) / 1e9
     return StoreFacts(
-        id=int(meta["id"]),
-        address=meta.get("address", ""),
-        state=meta.get("state_name", "Up"),
-        reach=reach.get(int(meta["id"]), Reach.UNKNOWN),
-        silent_s=max(0.0, now_s - heard_s) if heard_s else NEVER_S,
-        leaders=status.get("leader_count", 0),
-        regions=status.get("region_count", 0),
-        size_mib=status.get("region_size", 0),
-        pending=status.get("pending_peer_count", 0),
-        available_bytes=_bytes(status.get("available", "0")),
-        capacity_bytes=_bytes(status.get("capacity", "0")),
-        version=meta.get("release") or meta.get("version", ""),
-        is_busy=bool(status.get("is_busy")),
-        was_heard=bool(heard_s),
-        refused_copy=status.get("refused_copy", ""),
-        host=next((item["value"] for item in meta.get("labels") or () if item["key"] == "host"), ""),
+        id=store.id,
+        address=store.address,
+        state=store.state,
+        reach=reach.get(store.id, Reach.UNKNOWN),
+        silent_s=max(0.0, now_s - store.heard_at_s) if store.heard_at_s else NEVER_S,
+        leaders=store.leaders,
+        regions=store.regions,
+        size_mib=store.region_mib,
+        pending=store.pending_peers,
+        available_bytes=store.available_bytes,
+        capacity_bytes=store.capacity_bytes,
+        version=store.release or store.version,
+        is_busy=store.is_busy,
+        was_heard=bool(store.heard_at_s),
+        refused_copy=store.refused_copy,
+        host=store.labels.get("host", ""),
     )
 
 
-def region_of(item: Mapping[str, Any], held: Mapping[int, Collection[int]] = types.MappingProxyType({})) -> RegionFacts:
+def region_of(region: Region, held: Mapping[int, Collection[int]] = types.MappingProxyType({})) -> RegionFacts:
     """The facts of a region from PD's object. A replica that its store does not have is down, whatever PD reports."""
     roles: dict[str, list[int]] = {}
-    for peer in item.get("peers") or []:
-        roles.setdefault(peer.get("role_name", "Voter"), []).append(int(peer["store_id"]))
+    for peer in region.peers:
+        roles.setdefault(peer.role, []).append(peer.store_id)
     voters, incoming, demoting = (roles.get(name, []) for name in ("Voter", "IncomingVoter", "DemotingVoter"))
-    region_id = int(item["id"])
-    missing = {
-        store_id
-        for stores in roles.values()
-        for store_id in stores
-        if region_id not in held.get(store_id, (region_id,))
-    }
+    missing = {peer.store_id for peer in region.peers if region.id not in held.get(peer.store_id, (region.id,))}
     return RegionFacts(
-        id=region_id,
+        id=region.id,
         voters=(*voters, *incoming),
         voters_before=(*voters, *demoting) if incoming or demoting else (),
         learners=tuple(roles.get("Learner", [])),
-        leader=int((item.get("leader") or {}).get("store_id", 0)),
-        down=frozenset(int(entry["peer"]["store_id"]) for entry in item.get("down_peers") or []) | missing,
-        pending=frozenset(int(peer["store_id"]) for peer in item.get("pending_peers") or []),
+        leader=region.leader_store_id,
+        down=frozenset(peer.store_id for peer in region.down) | missing,
+        pending=frozenset(peer.store_id for peer in region.pending),
     )
 
 
@@ -224,21 +212,21 @@ def ended_ages(lines: Iterable[str], now_s: float) -> Iterable[float]:
 
 def _backups(pd: Pd, now_s: float) -> BackupFacts:
     try:
-        found = pd.get("/backups")
+        found = pd.backups()
     except PdRefused:  # TiKV's PD, or an older version
         return BackupFacts()
     return BackupFacts(
-        newest_s_ago=max(0.0, now_s - found["newest_at"]) if found["newest_at"] else None,
-        place=found["place"],
-        next_in_s=max(0.0, found["next_at"] - now_s),
-        runs_for_s=max(0.0, now_s - found["running_since"]) if found["running_since"] else None,
-        error=found["error"],
+        newest_s_ago=max(0.0, now_s - found.newest_at_s) if found.newest_at_s else None,
+        place=found.place,
+        next_in_s=max(0.0, found.next_at_s - now_s),
+        runs_for_s=max(0.0, now_s - found.running_since_s) if found.running_since_s else None,
+        error=found.error,
     )
 
 
 def _is_bootstrapped(pd: Pd) -> bool:
     try:
-        return bool(pd.get("/cluster/status").get("is_initialized"))
+        return pd.bootstrap().is_done
     except PdRefused:
         return True
 
@@ -246,7 +234,7 @@ def _is_bootstrapped(pd: Pd) -> bool:
 def _age_s(pd: Pd, now_s: float) -> float:
     """Time since PD started; infinite if PD does not report it."""
     try:
-        return now_s - float(pd.get("/status").get("start_timestamp") or -math.inf)
+        return now_s - pd.started_at_s()
     except PdRefused:
         return math.inf
 
@@ -256,28 +244,3 @@ def _numbers(text: str) -> list[int]:
         return [int(item) for item in json.loads(text)]
     except (TypeError, ValueError):
         return []
-
-
-def _key(text: str) -> str:
-    """Format a key of PD's pages, which are in hexadecimal digits."""
-    try:
-        return format_key(bytes.fromhex(text))
-    except ValueError:
-        return text
-
-
-def _seconds(text: str) -> float:
-    try:
-        return parse_duration_ms(str(text)) / 1_000
-    except ValueError:
-        return 1800.0
-
-
-def _bytes(text: str) -> int:
-    try:
-        return parse_size_bytes(text)
-    except ValueError:
-        # PD rounds sizes, so they may be a fraction such as "1.234KiB".
-        digits = text.rstrip("KMGTPEiB")
-        unit = text[len(digits) :]
-        return int(float(digits or 0)) * parse_size_bytes(f"1{unit}" if unit else "1")

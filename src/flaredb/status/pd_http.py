@@ -6,14 +6,16 @@ import http.client
 import json
 import os
 import time
+from collections.abc import Callable
 from email.utils import parsedate_to_datetime
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
+from flaredb.status import pd_answers as answers
 from flaredb.status.not_pd import describe_strangers
 
 API = "/pd/api/v1"
@@ -22,6 +24,7 @@ EXAMPLE = "http://127.0.0.1:2379"
 TIMEOUT_S = 20.0
 _NO_SUCH_PAGE = (404, 405, 501)
 _CLIENT_SCHEMES = ("flaredb://", "tikv://")
+_T = TypeVar("_T")
 
 
 class PdUnreachable(FlareDBError):
@@ -39,7 +42,7 @@ class PdRefused(FlareDBError):
 
 
 class Pd:
-    """Sends requests to the first address that answers."""
+    """Sends requests to the first address that answers. Errors of each: PdUnreachable, PdRefused."""
 
     def __init__(self, urls: str, timeout_s: float = TIMEOUT_S, tls: Tls | None = None) -> None:
         """``urls`` is one address or several, separated by commas; a bare host:port means http.
@@ -71,6 +74,98 @@ class Pd:
     def now_s(self) -> float:
         """PD's time in unix seconds, to about a second."""
         return time.time() + self.clock_ahead_s
+
+    def stores(self, *, tombstones: bool = False) -> list[answers.Store]:
+        """The stores that were not removed, or all."""
+        return self._read("/stores?state=0&state=1&state=2" if tombstones else "/stores", answers.decode_stores)
+
+    def stores_in(self, state: str) -> list[answers.Store]:
+        """The stores in a state."""
+        return self._read(f"/stores/check?state={state}", answers.decode_stores)
+
+    def store(self, store_id: int) -> answers.Store:
+        """One store."""
+        return self._read(f"/store/{store_id}", answers.decode_store)
+
+    def regions(self) -> list[answers.Region]:
+        """All regions."""
+        return self._read("/regions", answers.decode_regions)
+
+    def regions_by(self, choice: str) -> list[answers.Region]:
+        """The regions that a page below /regions picks, such as "check/down-peer"."""
+        return self._read(f"/regions/{choice}", answers.decode_regions)
+
+    def regions_between(self, start: bytes, end: bytes, limit: int) -> list[answers.Region]:
+        """Regions from the one with ``start`` on, in order."""
+        return self.regions_by(f"key?key={key_path(start)}&end_key={key_path(end)}&limit={limit}")
+
+    def region(self, region_id: int) -> answers.Region | None:
+        """One region; None if it does not exist."""
+        return self._read(f"/region/id/{region_id}", lambda raw: answers.decode_region(raw) if raw else None)
+
+    def region_of(self, key: bytes) -> answers.Region:
+        """The region that holds a key."""
+        return self._read(f"/region/key/{key_path(key)}", answers.decode_region)
+
+    def members(self) -> answers.Members:
+        """PD's members."""
+        return self._read("/members", answers.decode_members)
+
+    def health(self) -> list[answers.Member]:
+        """PD's members, and whether they are well."""
+        return self._read("/health", lambda raw: [answers.decode_member(item) for item in raw or ()])
+
+    def leader(self) -> answers.Member:
+        """The member that leads."""
+        return self._read("/leader", answers.decode_member)
+
+    def cluster(self) -> answers.Cluster:
+        """The cluster's identity."""
+        return self._read("/cluster", answers.decode_cluster)
+
+    def bootstrap(self) -> answers.Bootstrap:
+        """Whether the cluster has regions."""
+        return self._read("/cluster/status", answers.decode_bootstrap)
+
+    def schedule(self) -> answers.Schedule:
+        """Settings of scheduling."""
+        return self._read("/config/schedule", answers.decode_schedule)
+
+    def replicas_wanted(self) -> int:
+        """How many replicas each region should have."""
+        return self._read("/config/replicate", lambda raw: int(raw["max-replicas"]))
+
+    def backups(self) -> answers.Backups:
+        """The state of backups. TiKV's PD refuses this."""
+        return self._read("/backups", answers.decode_backups)
+
+    def explanation(self, path: str) -> answers.Explanation:
+        """One of the pages below /why. TiKV's PD refuses this."""
+        return self._read(path, answers.decode_explanation)
+
+    def operators(self, *kinds: str) -> list[str]:
+        """A line for each operator that runs: see operator_line.py."""
+        query = "&".join(f"kind={kind}" for kind in kinds)
+        return self.get(f"/operators?{query}" if query else "/operators") or []
+
+    def ended_operators(self, since_s: int) -> list[str]:
+        """A line for each operator that ended since a unix time."""
+        return self.get(f"/operators/records?from={since_s}") or []
+
+    def version(self) -> str:
+        """The version of TiKV's PD that this one stands for."""
+        return self._read("/version", lambda raw: str(raw["version"]))
+
+    def started_at_s(self) -> float:
+        """When PD started, in unix seconds."""
+        return self._read("/status", lambda raw: float(raw["start_timestamp"]))
+
+    def _read(self, path: str, decode: Callable[[Any], _T]) -> _T:
+        raw = self.get(path)
+        try:
+            return decode(raw)
+        except (KeyError, TypeError, ValueError, AttributeError) as error:
+            raise PdRefused(200, f"PD's response to {API}{path} has an unknown form: {error!r}") from error
 
     def get(self, path: str) -> Any:
         """GET a page; returns the decoded JSON. Errors: PdUnreachable, PdRefused."""

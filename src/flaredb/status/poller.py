@@ -6,10 +6,13 @@ import threading
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
 
 from flaredb.status.facts import ClusterFacts
 from flaredb.status.gather import facts_of, held_regions, list_regions, list_stores, reaches, status_addresses
+from flaredb.status.pd_answers import (
+    Region,
+    Store,
+)
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from flaredb.status.series import Rates, Sample, parse_sample, rates
 from flaredb.status.store_pages import ask_stores
@@ -32,7 +35,7 @@ class View:
     rates: Mapping[int, Rates] = field(default_factory=dict)
     """Rates by store id. Stores that do not answer, or have answered only once, are missing."""
 
-    regions: tuple[Mapping[str, Any], ...] = ()
+    regions: tuple[Region, ...] = ()
     """The regions as PD's HTTP API returns them."""
 
     at_s: float = 0.0
@@ -44,10 +47,10 @@ class Poller:
 
     def __init__(self, pd: Pd) -> None:
         self._pd = pd
-        self._listed: list[dict[str, Any]] = []
+        self._listed: list[Store] = []
         self._samples: dict[int, Sample] = {}
         self._facts: ClusterFacts | None = None
-        self._regions: tuple[Mapping[str, Any], ...] = ()
+        self._regions: tuple[Region, ...] = ()
         self.listing_s = 0.0
         """How long PD took to list all regions."""
 

@@ -7,6 +7,9 @@ from typing import Any
 
 from flaredb.status.facts import Reach
 from flaredb.status.gather import reaches, region_of, status_addresses
+from flaredb.status.pd_answers import (
+    Region,
+)
 from flaredb.status.pd_http import Pd
 from flaredb.status.store_pages import ask_stores
 from flaredb.status.verdict import restart_advice, spare
@@ -18,12 +21,12 @@ def explain(pd: Pd, path: str) -> tuple[dict[str, Any], str]:
 
     Errors: PdUnreachable, PdRefused.
     """
-    answer = pd.get(path)
-    region = pd.get(f"/region/id/{answer['region_id']}") if answer.get("region_id") else None
+    found = pd.explanation(path)
+    region = pd.region(found.region_id) if found.region_id else None
     # PD notices a store's silence only after a while.
     gone, up = _gone_stores(pd)
-    text = answer["why"]
-    concerned = {answer["store_id"]} if answer.get("store_id") else {item["store_id"] for item in _peers(region)}
+    answer, text = dict(found.raw), found.text
+    concerned = {found.store_id} if found.store_id else set(region.store_ids if region else ())
     silent = sorted(concerned & gone & up)
     if silent:
         answer = {**answer, "not_answering": silent}
@@ -35,10 +38,10 @@ def explain(pd: Pd, path: str) -> tuple[dict[str, Any], str]:
     return answer, text
 
 
-def lost_majority(region: dict[str, Any], gone: Collection[int]) -> str:
+def lost_majority(region: Region, gone: Collection[int]) -> str:
     """Explain that a region of PD's page cannot serve because of the stores in ``gone``; "" if it has a majority."""
     facts = region_of(region)
-    lost = {peer["store_id"] for peer in _peers(region)} & {*gone, *facts.down}
+    lost = {*region.store_ids} & {*gone, *facts.down}
     if not lost.intersection(gone) or spare(facts, gone) >= 0:
         return ""
     verb = "does" if len(lost) == 1 else "do"
@@ -48,14 +51,10 @@ def lost_majority(region: dict[str, Any], gone: Collection[int]) -> str:
     )
 
 
-def _peers(region: dict[str, Any] | None) -> list[dict[str, Any]]:
-    return (region or {}).get("peers") or []
-
-
 def _gone_stores(pd: Pd) -> tuple[set[int], set[int]]:
     """The stores at whose addresses nothing listens, and the stores that are Up according to PD."""
-    listed = pd.get("/stores").get("stores") or []
+    listed = pd.stores()
     # Ask all stores: only if one of them answers, a missing answer means that a store is down.
     pages = ask_stores(status_addresses(listed, pd.hosts), "/status", pd.tls)
     gone = {store_id for store_id, reach in reaches(listed, pages, pd.hosts).items() if reach == Reach.GONE}
-    return gone, {item["store"]["id"] for item in listed if item["store"].get("state_name") == "Up"}
+    return gone, {item.id for item in listed if item.state == "Up"}

@@ -10,6 +10,10 @@ from rich.console import Console
 from flaredb.cli.top.command import SORT_NAMES
 from flaredb.cli.top.frame import SORTS, frame, frame_json, store_rows
 from flaredb.status.facts import ClusterFacts, Reach
+from flaredb.status.pd_answers import (
+    Region,
+    decode_region,
+)
 from flaredb.status.poller import View
 from flaredb.status.series import Rates
 from flaredb.status.verdict import judge, unreachable
@@ -19,11 +23,11 @@ BUSY = Rates(1_234, 56, 0, 3_500_000, 20_000, 0.0123, 0.5, 0.002, 90 << 20)
 QUIET = Rates(1, 500, 0, 10, 20, None, 0.01, None, 80 << 20)
 
 
-def of_pd(region_id: int, leader: int = 1, keys: int = 10, **more: Any) -> dict[str, Any]:
+def of_pd(region_id: int, leader: int = 1, keys: int = 10, **more: Any) -> Region:
     peers = [{"id": region_id * 10 + store_id, "store_id": store_id, "role_name": "Voter"} for store_id in (1, 2, 3)]
     leads = {"store_id": leader} if leader else {}
     item = {"id": region_id, "start_key": "6B", "peers": peers, "leader": leads, "read_keys": keys, "written_keys": 0}
-    return {**item, "approximate_keys": keys, "approximate_size": 1, **more}
+    return decode_region({**item, "approximate_keys": keys, "approximate_size": 1, **more})
 
 
 def view(facts: ClusterFacts | None = None, count: int = 2, **more: Any) -> View:
@@ -121,7 +125,7 @@ STATES = [
 
 
 @pytest.mark.parametrize(("case", "item", "facts", "state"), STATES, ids=[row[0] for row in STATES])
-def test_state_of_a_region(case: str, item: dict[str, Any], facts: ClusterFacts, state: str) -> None:
+def test_state_of_a_region(case: str, item: Region, facts: ClusterFacts, state: str) -> None:
     (found,) = frame_json(View(judge(facts), facts, {}, (item,)))["region_list"]
     assert found["state"] == state
 

@@ -22,35 +22,35 @@ def cluster() -> None:
 @pass_session
 def show_cluster(session: Session) -> None:
     """The cluster's id, and how many replicas its regions should have."""
-    answer = session.pd.get("/cluster")
-    pairs = [("cluster id", str(answer["id"])), ("replicas", str(answer.get("max_peer_count", "")))]
-    session.show(answer, Facts(pairs))
+    answer = session.pd.cluster()
+    pairs = [("cluster id", str(answer.id)), ("replicas", str(answer.replicas or ""))]
+    session.show(answer.raw, Facts(pairs))
 
 
 @cluster.command("status")
 @pass_session
 def cluster_status(session: Session) -> None:
     """Whether the cluster has regions, and since when."""
-    answer = session.pd.get("/cluster/status")
+    answer = session.pd.bootstrap()
     pairs = [
-        ("bootstrapped", "yes" if answer["is_initialized"] else "no"),
-        *([("since", answer["raft_bootstrap_time"])] if answer["is_initialized"] else []),
+        ("bootstrapped", "yes" if answer.is_done else "no"),
+        *([("since", answer.since)] if answer.is_done else []),
     ]
-    session.show(answer, Facts(pairs))
+    session.show(answer.raw, Facts(pairs))
 
 
 @click.command(cls=CommonCommand, short_help="whether PD's members are well")
 @pass_session
 def health(session: Session) -> int:
     """Whether PD's members are well; exit status 1 if one is not."""
-    answer = session.pd.get("/health")
+    answer = session.pd.health()
     table = Table([Column("id", True), Column("name"), Column("address"), Column("health")])
     for item in answer:
-        state = "well" if item.get("health") else "unwell"
-        addresses = ",".join(item.get("client_urls") or [])
-        table.rows.append([str(item.get("member_id", "")), item.get("name", ""), addresses, state])
-    session.show(answer, table)
-    return 0 if all(item.get("health") for item in answer) else 1
+        state = "well" if item.is_well else "unwell"
+        addresses = ",".join(item.client_urls)
+        table.rows.append([str(item.id), item.name, addresses, state])
+    session.show([item.raw for item in answer], table)
+    return 0 if all(item.is_well for item in answer) else 1
 
 
 @click.command(cls=CommonCommand, short_help="how long PD takes to answer")

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
 from urllib.parse import quote
 
 import click
 
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Facts, Table
+from flaredb.status.pd_answers import (
+    decode_member,
+)
 
 
 @click.group(cls=CommonGroup, short_help="the members of PD: show, add, delete, leader")
@@ -20,24 +22,23 @@ def member() -> None:
 @pass_session
 def show(session: Session) -> None:
     """All members, whether they are well, and which of them leads."""
-    answer = session.pd.get("/members")
-    leads = (answer.get("leader") or {}).get("member_id")
-    well = {item["member_id"] for item in session.pd.get("/health") if item.get("health")}
+    answer = session.pd.members()
+    well = {item.id for item in session.pd.health() if item.is_well}
     table = Table(
         [Column("id", True), Column("name"), Column("address"), Column("version"), Column("health"), Column("leads")]
     )
-    for item in answer.get("members", []):
+    for item in answer.all:
         table.rows.append(
             [
-                str(item["member_id"]),
-                item.get("name", ""),
-                ",".join(item.get("client_urls") or []) or "not started",
-                item.get("binary_version", ""),
-                "well" if item["member_id"] in well else "unwell",
-                "yes" if item["member_id"] == leads else "",
+                str(item.id),
+                item.name,
+                ",".join(item.client_urls) or "not started",
+                item.version,
+                "well" if item.id in well else "unwell",
+                "yes" if item.id == answer.leader_id else "",
             ]
         )
-    session.show(answer, table)
+    session.show(answer.raw, table)
 
 
 @member.command("list", hidden=True)
@@ -52,8 +53,8 @@ def list_members(context: click.Context) -> None:
 @pass_session
 def add(session: Session, peer_url: str) -> None:
     """Announce a member before it starts. `flaredb pd --join` does so by itself."""
-    answer = session.pd.post("/members", {"peer_url": peer_url})
-    session.show(answer, f"member {answer['member_id']} is announced: start it with --join and --peer-urls {peer_url}")
+    answer = decode_member(session.pd.post("/members", {"peer_url": peer_url}))
+    session.show(answer.raw, f"member {answer.id} is announced: start it with --join and --peer-urls {peer_url}")
 
 
 @member.command("delete")
@@ -83,9 +84,9 @@ def leader() -> None:
 @pass_session
 def show_leader(session: Session) -> None:
     """The member that leads."""
-    answer: dict[str, Any] = session.pd.get("/leader")
-    pairs = [("name", answer["name"]), ("id", str(answer["member_id"])), ("address", ",".join(answer["client_urls"]))]
-    session.show(answer, Facts(pairs))
+    answer = session.pd.leader()
+    pairs = [("name", answer.name), ("id", str(answer.id)), ("address", ",".join(answer.client_urls))]
+    session.show(answer.raw, Facts(pairs))
 
 
 @leader.command("resign")

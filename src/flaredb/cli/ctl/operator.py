@@ -30,8 +30,7 @@ def operator() -> None:
 @pass_session
 def show_operators(session: Session, kinds: tuple[str, ...]) -> None:
     """The operators that run: all, or those that are admin, leader, region or waiting."""
-    query = "&".join(f"kind={kind}" for kind in kinds)
-    answer = session.pd.get(f"/operators?{query}" if query else "/operators") or []
+    answer = session.pd.operators(*kinds)
     session.show(answer, operator_table(answer))
 
 
@@ -49,7 +48,7 @@ def check_operator(session: Session, region_id: int) -> None:
 @pass_session
 def history(session: Session, since_s: int) -> None:
     """Operators that ended, since a time in unix seconds."""
-    answer = session.pd.get(f"/operators/records?from={since_s}") or []
+    answer = session.pd.ended_operators(since_s)
     table = Table([Column("region", True), Column("operator"), Column("does", may_wrap=True), Column("ended")])
     table.rows = [ended_operator(text) for text in answer]
     table.note = "" if answer else "no operator has ended"

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-from urllib.parse import quote
-
 import click
 
 from flaredb.cli.ctl.operator import split_region
 from flaredb.cli.grammar import ID, CommonGroup, Session, pass_session
 from flaredb.cli.notation import KEY
-from flaredb.cli.output import Column, Facts, Table, region_bounds
+from flaredb.cli.output import Column, Facts, Table
 from flaredb.model.keys import format_bounds
-from flaredb.status.pd_http import PdRefused, key_path
+from flaredb.status.pd_answers import (
+    Region,
+    encode_regions,
+)
+from flaredb.status.pd_http import PdRefused
 
 SCAN_STEP = 1_024
 CHECKS = (
@@ -43,12 +43,12 @@ def region() -> None:
 def show_region(session: Session, region_id: int | None) -> None:
     """All regions, or one."""
     if region_id is None:
-        _show_list(session, session.pd.get("/regions"))
+        _show_list(session, session.pd.regions())
         return
-    answer = session.pd.get(f"/region/id/{region_id}")
+    answer = session.pd.region(region_id)
     if not answer:
         raise PdRefused(404, f"region {region_id} does not exist: list all by region")
-    session.show(answer, _facts(answer))
+    session.show(answer.raw, _facts(answer))
 
 
 @region.command("key")
@@ -58,8 +58,8 @@ def show_region(session: Session, region_id: int | None) -> None:
 def region_of_key(session: Session, form: str | None, key: str) -> None:
     """The region that holds a key."""
     read: bytes = KEY.convert(f"hex:{key}" if form == "hex" else key, None, click.get_current_context())
-    answer = session.pd.get(f"/region/key/{key_path(read)}")
-    session.show(answer, _facts(answer))
+    answer = session.pd.region_of(read)
+    session.show(answer.raw, _facts(answer))
 
 
 @region.command("keys")
@@ -69,22 +69,22 @@ def region_of_key(session: Session, form: str | None, key: str) -> None:
 @pass_session
 def region_keys(session: Session, start: bytes, end: bytes | None, limit: int) -> None:
     """Regions from the one with a key on, in order."""
-    _show_list(session, session.pd.get(_range_path(start, end or b"", limit)))
+    _show_list(session, session.pd.regions_between(start, end or b"", limit))
 
 
 @region.command("scan")
 @pass_session
 def scan(session: Session) -> None:
     """All regions in the order of their keys, asked for in parts."""
-    found: list[Any] = []
+    found: list[Region] = []
     start = b""
     while True:
-        part = session.pd.get(_range_path(start, b"", SCAN_STEP)).get("regions") or []
+        part = session.pd.regions_between(start, b"", SCAN_STEP)
         found += part
-        start = bytes.fromhex(part[-1].get("end_key", "")) if part else b""
+        start = part[-1].end_key if part else b""
         if not start:
             break
-    _show_list(session, {"count": len(found), "regions": found})
+    _show_list(session, found)
 
 
 @region.command("store")
@@ -93,7 +93,7 @@ def scan(session: Session) -> None:
 @pass_session
 def of_store(session: Session, store_id: int, kind: str) -> None:
     """Regions with a replica on a store; or only those that it leads, learns, or has pending."""
-    _show_list(session, session.pd.get(f"/regions/store/{store_id}?type={kind}"))
+    _show_list(session, session.pd.regions_by(f"store/{store_id}?type={kind}"))
 
 
 @region.command("sibling")
@@ -101,7 +101,7 @@ def of_store(session: Session, store_id: int, kind: str) -> None:
 @pass_session
 def sibling(session: Session, region_id: int) -> None:
     """The neighbours of a region."""
-    _show_list(session, session.pd.get(f"/regions/sibling/{region_id}"))
+    _show_list(session, session.pd.regions_by(f"sibling/{region_id}"))
 
 
 @region.command("check")
@@ -109,7 +109,7 @@ def sibling(session: Session, region_id: int) -> None:
 @pass_session
 def check(session: Session, state: str) -> None:
     """Regions that need care."""
-    _show_list(session, session.pd.get(f"/regions/check/{state}"))
+    _show_list(session, session.pd.regions_by(f"check/{state}"))
 
 
 @region.command("range-holes")
@@ -127,7 +127,7 @@ def _top(word: str, path: str, text: str) -> None:
     @click.argument("limit", type=click.IntRange(min=1), default=LIST_DEFAULT)
     @pass_session
     def top(session: Session, limit: int) -> None:
-        _show_list(session, session.pd.get(f"/regions/{path}?limit={limit}"))
+        _show_list(session, session.pd.regions_by(f"{path}?limit={limit}"))
 
 
 region.add_command(split_region, "split")
@@ -139,12 +139,7 @@ _top("topconfver", "confver", "The regions whose members changed the most often.
 _top("topversion", "version", "The regions that split the most often.")
 
 
-def _range_path(start: bytes, end: bytes, limit: int) -> str:
-    return f"/regions/key?key={quote(start, safe='')}&end_key={quote(end, safe='')}&limit={limit}"
-
-
-def _show_list(session: Session, answer: Mapping[str, Any]) -> None:
-    regions = answer.get("regions") or []
+def _show_list(session: Session, regions: list[Region]) -> None:
     table = Table(
         [
             Column("region", True),
@@ -160,58 +155,55 @@ def _show_list(session: Session, answer: Mapping[str, Any]) -> None:
         note="" if regions else "no such region",
     )
     for item in regions:
-        epoch = item.get("epoch") or {}
         table.rows.append(
             [
-                str(item["id"]),
-                *region_bounds(item),
-                str((item.get("leader") or {}).get("store_id", "none")),
+                str(item.id),
+                *format_bounds(item.start_key, item.end_key),
+                str(item.leader_store_id or "none"),
                 " ".join(_stores(item)),
-                str(item.get("approximate_size", 0)),
-                str(item.get("approximate_keys", 0)),
-                f"{epoch.get('version', 0)}.{epoch.get('conf_ver', 0)}",
+                str(item.size_mib),
+                str(item.keys),
+                f"{item.version}.{item.conf_ver}",
                 _state(item),
             ]
         )
-    session.show(answer, table)
+    session.show(encode_regions(regions), table)
 
 
-def _facts(item: Mapping[str, Any]) -> Facts:
-    epoch = item.get("epoch") or {}
-    leader = item.get("leader") or {}
-    down = {entry["peer"]["id"]: entry.get("down_seconds", 0) for entry in item.get("down_peers") or []}
-    pending = {peer["id"] for peer in item.get("pending_peers") or []}
+def _facts(item: Region) -> Facts:
+    down = {peer.id: seconds for peer, seconds in item.down.items()}
+    pending = {peer.id for peer in item.pending}
     pairs = [
-        ("region", str(item["id"])),
-        *zip(("from key", "to key"), region_bounds(item), strict=True),
-        ("epoch", f"version {epoch.get('version', 0)}, conf_ver {epoch.get('conf_ver', 0)}"),
-        ("leader", f"store {leader['store_id']}" if leader.get("store_id") else "none is known"),
+        ("region", str(item.id)),
+        *zip(("from key", "to key"), format_bounds(item.start_key, item.end_key), strict=True),
+        ("epoch", f"version {item.version}, conf_ver {item.conf_ver}"),
+        ("leader", f"store {item.leader_store_id}" if item.leader_store_id else "none is known"),
     ]
-    for peer in item.get("peers") or []:
-        marks = [peer.get("role_name", "Voter").lower()]
-        marks += ["pending"] if peer["id"] in pending else []
-        marks += [f"down for {down[peer['id']]} s"] if peer["id"] in down else []
-        pairs.append((f"peer {peer['id']}", f"store {peer['store_id']}, {', '.join(marks)}"))
+    for peer in item.peers:
+        marks = [peer.role.lower()]
+        marks += ["pending"] if peer.id in pending else []
+        marks += [f"down for {down[peer.id]} s"] if peer.id in down else []
+        pairs.append((f"peer {peer.id}", f"store {peer.store_id}, {', '.join(marks)}"))
     pairs += [
-        ("size", f"{item.get('approximate_size', 0)} MiB"),
-        ("keys", str(item.get("approximate_keys", 0))),
-        ("written", f"{item.get('written_bytes', 0)} bytes, {item.get('written_keys', 0)} keys"),
-        ("read", f"{item.get('read_bytes', 0)} bytes, {item.get('read_keys', 0)} keys"),
+        ("size", f"{item.size_mib} MiB"),
+        ("keys", str(item.keys)),
+        ("written", f"{item.written_bytes} bytes, {item.written_keys} keys"),
+        ("read", f"{item.read_bytes} bytes, {item.read_keys} keys"),
     ]
     return Facts(pairs)
 
 
-def _stores(item: Mapping[str, Any]) -> list[str]:
-    peers = sorted(item.get("peers") or [], key=lambda peer: peer["store_id"])
-    return [f"{peer['store_id']}{_ROLE_MARKS.get(peer.get('role_name', ''), '')}" for peer in peers]
+def _stores(item: Region) -> list[str]:
+    peers = sorted(item.peers, key=lambda peer: peer.store_id)
+    return [f"{peer.store_id}{_ROLE_MARKS.get(peer.role, '')}" for peer in peers]
 
 
-def _state(item: Mapping[str, Any]) -> str:
+def _state(item: Region) -> str:
     parts = []
-    if not (item.get("leader") or {}).get("store_id"):
+    if not item.leader_store_id:
         parts.append("no leader")
-    down = [str(entry["peer"]["store_id"]) for entry in item.get("down_peers") or []]
-    pending = [str(peer["store_id"]) for peer in item.get("pending_peers") or []]
+    down = [str(peer.store_id) for peer in item.down]
+    pending = [str(peer.store_id) for peer in item.pending]
     parts += [f"down on {' '.join(down)}"] if down else []
     parts += [f"pending on {' '.join(pending)}"] if pending else []
     return ", ".join(parts) or "ok"

@@ -12,6 +12,10 @@ from flaredb.cli.flags import waiting_options
 from flaredb.cli.grammar import ID, CommonGroup, Session, pass_session
 from flaredb.cli.output import ADDRESS_LEGIBLE, Column, Facts, Table
 from flaredb.cli.terminal import echo
+from flaredb.status.pd_answers import (
+    Store,
+    encode_stores,
+)
 from flaredb.status.pd_http import PdRefused
 
 STATES = ("up", "offline", "tombstone", "disconnected", "down")
@@ -30,10 +34,10 @@ def store() -> None:
 def show_store(session: Session, store_id: int | None) -> None:
     """All stores that were not removed, or one."""
     if store_id is None:
-        _show_list(session, session.pd.get("/stores"), "no store has joined yet")
+        _show_list(session, session.pd.stores(), "no store has joined yet")
     else:
-        answer = session.pd.get(f"/store/{store_id}")
-        session.show(answer, _facts(answer))
+        answer = session.pd.store(store_id)
+        session.show(answer.raw, _facts(answer))
 
 
 @store.command("check")
@@ -41,7 +45,7 @@ def show_store(session: Session, store_id: int | None) -> None:
 @pass_session
 def check(session: Session, state: str) -> None:
     """Stores in a state, tombstones too."""
-    _show_list(session, session.pd.get(f"/stores/check?state={state}"), f"no store is {state}")
+    _show_list(session, session.pd.stores_in(state), f"no store is {state}")
 
 
 @store.command("delete")
@@ -75,9 +79,9 @@ def delete(session: Session, words: tuple[str, ...], wait: bool, timeout_s: floa
 def cancel_delete(session: Session, words: tuple[str, ...]) -> None:
     """Stop a drain. The store is Up again. ID may be "addr HOST:PORT" too."""
     store_id = _store_id(session, words)
-    state = session.pd.get(f"/store/{store_id}")["store"]
-    if state.get("state", 0) != 1:
-        raise PdRefused(400, f"store {store_id} is {state['state_name']}, not Offline: there is no drain to call off")
+    found = session.pd.store(store_id)
+    if not found.is_draining:
+        raise PdRefused(400, f"store {store_id} is {found.state}, not Offline: there is no drain to call off")
     session.say(session.pd.post(f"/store/{store_id}/state?state=Up"))
 
 
@@ -144,14 +148,13 @@ def _store_id(session: Session, words: tuple[str, ...]) -> int:
         return int(words[0])
     if len(words) != 2 or words[0] != "addr":
         raise click.UsageError(f'"{" ".join(words)}" is no store: write its id, or addr HOST:PORT')
-    for item in session.pd.get("/stores").get("stores") or []:
-        if item["store"]["address"] == words[1]:
-            return int(item["store"]["id"])
+    for item in session.pd.stores():
+        if item.address == words[1]:
+            return item.id
     raise PdRefused(404, f"no store has the address {words[1]}: list them by store")
 
 
-def _show_list(session: Session, answer: Mapping[str, Any], none: str) -> None:
-    stores = answer.get("stores") or []
+def _show_list(session: Session, stores: list[Store], none: str) -> None:
     table = Table(
         [
             Column("store", True),
@@ -166,45 +169,47 @@ def _show_list(session: Session, answer: Mapping[str, Any], none: str) -> None:
         ],
         note="" if stores else none,
     )
-    for item in sorted(stores, key=lambda item: item["store"]["id"]):
-        meta, status = item["store"], item.get("status") or {}
+    for item in sorted(stores, key=lambda item: item.id):
         table.rows.append(
             [
-                str(meta["id"]),
-                meta.get("address", ""),
-                meta.get("state_name", ""),
-                str(status.get("leader_count", 0)),
-                str(status.get("region_count", 0)),
-                str(status.get("region_size", 0)),
-                status.get("available", ""),
-                _uptime(status.get("uptime", "")),
-                _labels(meta),
+                str(item.id),
+                item.address,
+                item.state,
+                str(item.leaders),
+                str(item.regions),
+                str(item.region_mib),
+                item.available,
+                _uptime(item.uptime),
+                _labels(item),
             ]
         )
-    session.show(answer, table)
+    session.show(encode_stores(stores), table)
 
 
-def _facts(item: Mapping[str, Any]) -> Facts:
-    meta, status = item["store"], item.get("status") or {}
+def _facts(item: Store) -> Facts:
     pairs = [
-        ("store", str(meta["id"])),
-        ("address", meta.get("address", "")),
-        ("state", meta.get("state_name", "")),
-        ("version", meta.get("version", "")),
-        ("labels", _labels(meta)),
-        ("peer address", meta.get("peer_address", "")),
-        ("status address", meta.get("status_address", "")),
-        ("leaders", f"{status.get('leader_count', 0)} ({status.get('leader_size', 0)} MiB)"),
-        ("regions", f"{status.get('region_count', 0)} ({status.get('region_size', 0)} MiB)"),
-        ("weights", f"leader {status.get('leader_weight', 1):g}, region {status.get('region_weight', 1):g}"),
-        ("disk", _disk(status)),
-        ("started", status.get("start_ts", "")),
-        ("last heartbeat", status.get("last_heartbeat_ts", "")),
+        ("store", str(item.id)),
+        ("address", item.address),
+        ("state", item.state),
+        ("version", item.version),
+        ("labels", _labels(item)),
+        ("peer address", item.peer_address),
+        ("status address", item.status_address),
+        ("leaders", f"{item.leaders} ({item.leader_mib} MiB)"),
+        ("regions", f"{item.regions} ({item.region_mib} MiB)"),
+        ("weights", f"leader {item.leader_weight:g}, region {item.region_weight:g}"),
+        ("disk", f"{item.used} used, {item.available} available, of {item.capacity}"),
+        ("started", item.started_at),
+        ("last heartbeat", item.heard_at),
     ]
-    for name in ("learner_count", "pending_peer_count", "sending_snap_count", "receiving_snap_count"):
-        if status.get(name):
-            pairs.append((name.removesuffix("_count").replace("_", " ") + "s", str(status[name])))
-    if status.get("is_busy"):
+    counts = {
+        "learners": item.learners,
+        "pending peers": item.pending_peers,
+        "sending snaps": item.sending_snapshots,
+        "receiving snaps": item.receiving_snapshots,
+    }
+    pairs += [(name, str(number)) for name, number in counts.items() if number]
+    if item.is_busy:
         pairs.append(("busy", "yes"))
     return Facts([(name, value) for name, value in pairs if value])
 
@@ -216,13 +221,8 @@ def _show_limits(session: Session, answer: Mapping[str, Any]) -> None:
     session.show(answer, table)
 
 
-def _labels(meta: Mapping[str, Any]) -> str:
-    return ",".join(f"{item['key']}={item['value']}" for item in meta.get("labels") or [])
-
-
-def _disk(status: Mapping[str, Any]) -> str:
-    parts = [f"{status.get('used_size', '')} used", f"{status.get('available', '')} available"]
-    return ", ".join([*parts, f"of {status.get('capacity', '')}"])
+def _labels(item: Store) -> str:
+    return ",".join(f"{key}={value}" for key, value in item.labels.items())
 
 
 def _uptime(text: str) -> str:

@@ -21,6 +21,7 @@ from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.rpc.admin import CommandRefused, StoreAdmin
 from flaredb.rpc.pd import PdClient
 from flaredb.security.tls import Tls
+from flaredb.status import pd_answers
 from flaredb.status.pd_http import PdRefused
 from flaredb.wire.admin import REPLICAS_MAX, CreateRegion, ForceSoleMember, ListReplicas, ReplicaState
 from flaredb.wire.states import encode_region
@@ -55,7 +56,7 @@ def remove_failed_stores(session: Session, store_ids: tuple[int, ...], dry_run: 
     lost = [StoreId(number) for number in dict.fromkeys(store_ids)]
     addresses = _left_addresses(session, lost)
     plan = make_plan(asyncio.run(_ask_all(addresses, session.pd.tls)))
-    known = _known_regions(session)
+    known = session.pd.regions()
     session.show(_plan_raw(plan, lost), _plan_table(plan, lost, known))
     if dry_run:
         return
@@ -85,15 +86,14 @@ def _bury(session: Session, lost: Sequence[StoreId]) -> None:
 
 def _left_addresses(session: Session, lost: Sequence[StoreId]) -> dict[StoreId, str]:
     """Addresses of the stores that are left. Errors: CannotRecover for an unknown store, or if none is left."""
-    listed = session.pd.get("/stores?state=0&state=1&state=2").get("stores") or []
-    stores = {StoreId(item["store"]["id"]): item["store"] for item in listed}
+    stores = {StoreId(store.id): store for store in session.pd.stores(tombstones=True)}
     for store_id in lost:
         if store_id not in stores:
             raise CannotRecover(f"PD knows no store {store_id}; it knows {', '.join(map(str, stores))}")
     left = {
-        store_id: str(store["address"])
+        store_id: store.address
         for store_id, store in stores.items()
-        if store_id not in lost and store.get("state_name") != "Tombstone"
+        if store_id not in lost and store.state != "Tombstone"
     }
     if not left:
         raise CannotRecover("no store would be left: there is nothing to recover from; restore a backup")
@@ -128,14 +128,10 @@ def _region_id(state: ReplicaState) -> int:
     return decode_region(state.region).id
 
 
-def _known_regions(session: Session) -> list[dict[str, Any]]:
-    return (session.pd.get("/regions") or {}).get("regions") or []
-
-
 # ------------------------------------------------------------ the plan, shown
 
 
-def _plan_table(plan: Plan, lost: Sequence[StoreId], known: Sequence[Mapping[str, Any]]) -> Table:
+def _plan_table(plan: Plan, lost: Sequence[StoreId], known: Sequence[pd_answers.Region]) -> Table:
     columns = [
         Column("region", True),
         Column("from key", may_shrink=True),
@@ -144,7 +140,7 @@ def _plan_table(plan: Plan, lost: Sequence[StoreId], known: Sequence[Mapping[str
         Column("up to entry", True),
         Column("may be lost", may_wrap=True),
     ]
-    behind = {int(peer["id"]) for item in known for peer in _lagging(item)}
+    behind = {peer.id for item in known for peer in (*item.pending, *item.down)}
     table = Table(columns)
     for replica in plan.forced:
         loss = f"the newest writes: those that only {_stores(lost)} had"
@@ -164,10 +160,6 @@ def _plan_table(plan: Plan, lost: Sequence[StoreId], known: Sequence[Mapping[str
         )
     table.note = f"{plan.healthy} regions keep their majority and lose nothing."
     return table
-
-
-def _lagging(region: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    return [*(region.get("pending_peers") or []), *(item["peer"] for item in region.get("down_peers") or [])]
 
 
 def _stores(ids: Sequence[int]) -> str:
@@ -216,7 +208,7 @@ async def _carry_out(
     plan: Plan,
     lost: Sequence[StoreId],
     addresses: Mapping[StoreId, str],
-    known: Sequence[Mapping[str, Any]],
+    known: Sequence[pd_answers.Region],
 ) -> None:
     for replica in plan.forced:
         order = ForceSoleMember(replica.region.id, replica.region.epoch.conf_ver, [*lost])
@@ -226,7 +218,7 @@ async def _carry_out(
     pd = PdClient(session.pd.addresses, tls=session.pd.tls)
     try:
         await pd.connect()
-        version = max((int(item["epoch"]["version"]) for item in known), default=0) + 1
+        version = max((item.version for item in known), default=0) + 1
         for number, (start, end) in enumerate(plan.holes):
             store_id = sorted(addresses)[number % len(addresses)]
             member = Peer(PeerId(await pd.alloc_id()), store_id)

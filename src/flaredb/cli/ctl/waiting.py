@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from flaredb.cli.ctl.operator_view import duration_text
 from flaredb.cli.terminal import echo, open_console
@@ -20,6 +20,7 @@ from flaredb.status.words import count
 
 DEFAULT_TIMEOUT_S = 3_600.0
 POLL_S = 0.5
+_T = TypeVar("_T")
 OUTAGE_S = 30.0
 """How long PD may be unreachable while a command waits, for example during a restart."""
 
@@ -51,11 +52,11 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
     clock = clock or Clock()
     region_id = body.get("region_id") or body["source_region_id"]
     path = f"/operators/{region_id}"
-    before = _get_or_none(pd, path)
+    before = _if_known(lambda: pd.get(path))
     pd.post("/operators", body)
     end_s = clock.now_s() + timeout_s
     while True:
-        text = _asked_again(lambda: _get_or_none(pd, path), clock)
+        text = _asked_again(lambda: _if_known(lambda: pd.get(path)), clock)
         if text is None or text == before:
             return f"region {region_id}: there was nothing to do"
         status, _, reason = status_of(text)
@@ -109,16 +110,14 @@ def wait_for_tombstone(
     samples: deque[tuple[float, int]] = deque()
     most, why = 0, ""
     while True:
-        answer = _asked_again(lambda: _get_or_none(pd, f"/store/{store_id}"), clock)
+        answer = _asked_again(lambda: _if_known(lambda: pd.store(store_id)), clock)
         now_s = clock.now_s()
         if answer is None:
             return {}
-        state = answer["store"]["state_name"]
-        left = answer["status"].get("region_count", 0)
+        state, left = answer.state, answer.regions
         if state == "Tombstone":
-            found: dict[str, Any] = answer
-            return found
-        if state != "Offline" and not answer["store"].get("state"):
+            return dict(answer.raw)
+        if not answer.is_draining:
             raise CtlFailed(
                 f"store {store_id} is {state} again with {count(left, 'region')}: somebody called the drain off"
             )
@@ -186,14 +185,14 @@ def _rate(samples: deque[tuple[float, int]]) -> float:
 def _why_store(pd: Pd, store_id: int) -> str:
     """PD's explanation for a store; stock PD has none."""
     try:
-        return str(pd.get(f"/why/store/{store_id}")["why"])
+        return pd.explanation(f"/why/store/{store_id}").text
     except (PdRefused, PdUnreachable):
         return f"nothing has moved for {STALL_S:.0f} s"
 
 
-def _get_or_none(pd: Pd, path: str) -> Any:
+def _if_known(ask: Callable[[], _T]) -> _T | None:
     try:
-        return pd.get(path)
+        return ask()
     except PdRefused as refused:
         # Stock PD answers 500 for an unknown operator.
         if refused.status == 404 or "operator not found" in str(refused):
@@ -201,7 +200,7 @@ def _get_or_none(pd: Pd, path: str) -> Any:
         raise
 
 
-def _asked_again(ask: Callable[[], Any], clock: Clock) -> Any:
+def _asked_again(ask: Callable[[], _T], clock: Clock) -> _T:
     """Repeat a request until PD answers, for OUTAGE_S at most."""
     end_s = clock.now_s() + OUTAGE_S
     while True:

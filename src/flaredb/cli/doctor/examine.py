@@ -6,7 +6,6 @@ import json
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from flaredb.cli.doctor import judge_addresses as addresses
 from flaredb.cli.doctor import judge_machine as machine
@@ -19,7 +18,10 @@ from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.security.tls import Tls
 from flaredb.status.facts import ClusterFacts
-from flaredb.status.gather import gather, list_stores, store_of
+from flaredb.status.gather import gather, list_stores
+from flaredb.status.pd_answers import (
+    Store,
+)
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from flaredb.status.pd_members import missing, restart_pd
 from flaredb.status.store_pages import ask_store, is_loopback, is_own_host
@@ -41,7 +43,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
             yield problem("config", str(error), "mend that, and look again")
     where = urls or (",".join(subject.pd_addresses) if subject else DEFAULT_PD)
     pd = Pd(where)
-    stores: list[dict[str, Any]] = []
+    stores: list[Store] = []
     verdict, failure = None, None
     try:
         stores = list_stores(pd)
@@ -75,7 +77,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         yield from _members(stores, pd, verdict.counts.without_majority > 0)
 
 
-def _certificates(subject: Subject | None, stores: list[dict[str, Any]], pd: Pd) -> Iterator[Finding]:
+def _certificates(subject: Subject | None, stores: list[Store], pd: Pd) -> Iterator[Finding]:
     if not pd.tls and (subject is None or not subject.tls):
         return
     from flaredb.cli.doctor.certificates import examine_files, examine_places
@@ -87,7 +89,7 @@ def _certificates(subject: Subject | None, stores: list[dict[str, Any]], pd: Pd)
         yield from examine_files(pd.tls.files, [])
         places = {f"PD {number}": address for number, address in enumerate(pd.addresses, 1)}
         for item in stores:
-            places |= {f"store {item['store']['id']} ({kind})": address for kind, address in _addresses(item["store"])}
+            places |= {f"store {item.id} ({kind})": address for kind, address in _addresses(item)}
         yield from examine_places(places, pd.tls)
 
 
@@ -143,8 +145,8 @@ def _ports(subject: Subject, running: bool) -> Iterator[Finding]:
     )
 
 
-def _advertised(subject: Subject, stores: list[dict[str, Any]], pd: Pd, running: bool) -> Iterator[Finding]:
-    hosts = {_host(item["store"].get("address", "")) for item in stores} | {*pd.hosts}
+def _advertised(subject: Subject, stores: list[Store], pd: Pd, running: bool) -> Iterator[Finding]:
+    hosts = {_host(item.address) for item in stores} | {*pd.hosts}
     others = {host for host in hosts if not Address(host, 0).is_wildcard and not is_own_host(host)}
     own = observe.own_address_towards(min(others)) if others else ""
     looks = [_look(setting, address, running) for setting, address in subject.advertised.items()]
@@ -171,34 +173,31 @@ def _clock(pd: Pd) -> Iterator[Finding]:
         yield machine.judge_clock(())
 
 
-def _members(stores: list[dict[str, Any]], pd: Pd, majority_lost: bool) -> Iterator[Finding]:
+def _members(stores: list[Store], pd: Pd, majority_lost: bool) -> Iterator[Finding]:
     afar = not any(is_own_host(host) for host in pd.hosts)
-    hosts = {_host(item["store"].get("address", "")) for item in stores}
+    hosts = {_host(item.address) for item in stores}
     spread = len(hosts) > 1
     findings = []
     for item in stores:
-        meta, status = item["store"], item.get("status") or {}
-        looks = [_look(name, address, True) for name, address in _addresses(meta)]
-        findings += addresses.judge_store(meta["id"], looks, afar, spread, majority_lost)
-        findings += _store_disk(meta, status)
+        looks = [_look(name, address, True) for name, address in _addresses(item)]
+        findings += addresses.judge_store(item.id, looks, afar, spread, majority_lost)
+        findings += _store_disk(item)
     yield from _bad_or_summary(
         findings, "reach", f"{count(len(stores), 'store')} can be reached at all their addresses"
     )
-    versions = {int(item["store"]["id"]): item["store"].get("version", "") for item in stores}
+    versions = {item.id: item.version for item in stores}
     try:
-        yield machine.judge_cluster_versions(str(pd.get("/version").get("version", "")), versions)
+        yield machine.judge_cluster_versions(pd.version(), versions)
     except PdRefused:
         return
 
 
-def _addresses(meta: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    for kind, field in (("clients", "address"), ("other stores", "peer_address"), ("status", "status_address")):
-        if meta.get(field):
-            yield kind, meta[field]
+def _addresses(store: Store) -> list[tuple[str, str]]:
+    kinds = {"clients": store.address, "other stores": store.peer_address, "status": store.status_address}
+    return [(kind, address) for kind, address in kinds.items() if address]
 
 
-def _store_disk(meta: dict[str, Any], status: dict[str, Any]) -> list[Finding]:
-    store = store_of({"store": meta, "status": status}, {}, 0.0)
+def _store_disk(store: Store) -> list[Finding]:
     if not store.capacity_bytes:
         return []
     found = machine.judge_disk(f"store {store.id}", store.available_bytes, store.capacity_bytes)

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from flaredb.cli.bench.report import millis
-from flaredb.cli.output import Column, region_bounds
+from flaredb.cli.output import Column
 from flaredb.cli.output import Table as Rows
 from flaredb.cli.status.view import LEVEL_STYLES, size
+from flaredb.model.keys import format_bounds
 from flaredb.status.facts import StoreFacts
 from flaredb.status.json_view import json_of_view, rates_json
+from flaredb.status.pd_answers import (
+    Region,
+)
 from flaredb.status.poller import View
 from flaredb.status.series import Rates
 from flaredb.status.verdict import store_state
@@ -190,16 +194,14 @@ def _region_table(view: View, most: int) -> Table:
     for item in shown:
         state = _region_state(item, view)
         table.add_row(
-            str(item["id"]),
-            region_bounds(item)[0],
-            str((item.get("leader") or {}).get("store_id") or "none"),
-            " ".join(
-                str(peer["store_id"]) for peer in sorted(item.get("peers") or [], key=lambda peer: peer["store_id"])
-            ),
-            f"{item.get('approximate_keys', 0):,}",
-            f"{item.get('approximate_size', 0):,}",
-            f"{item.get('read_keys', 0):,}",
-            f"{item.get('written_keys', 0):,}",
+            str(item.id),
+            format_bounds(item.start_key, item.end_key)[0],
+            str(item.leader_store_id or "none"),
+            " ".join(map(str, item.store_ids)),
+            f"{item.keys:,}",
+            f"{item.size_mib:,}",
+            f"{item.read_keys:,}",
+            f"{item.written_keys:,}",
             Text(state, style="" if state == "ok" else "yellow"),
         )
     if len(shown) < len(regions):
@@ -207,23 +209,23 @@ def _region_table(view: View, most: int) -> Table:
     return table
 
 
-def _region_state(item: Mapping[str, Any], view: View) -> str:
+def _region_state(item: Region, view: View) -> str:
     moving = {move.region_id for move in view.facts.moves} if view.facts else set()
-    leader = (item.get("leader") or {}).get("store_id")
+    leader = item.leader_store_id
     if not leader or leader in view.verdict.gone:
         return "no leader known"
-    if item["id"] in moving:
+    if item.id in moving:
         return "moving"
-    gone = [str(peer["store_id"]) for peer in item.get("peers") or [] if peer["store_id"] in view.verdict.gone]
+    gone = [str(peer.store_id) for peer in item.peers if peer.store_id in view.verdict.gone]
     if gone:
         return f"lost on {' '.join(gone)}"
-    pending = [str(peer["store_id"]) for peer in item.get("pending_peers") or []]
+    pending = [str(peer.store_id) for peer in item.pending]
     return f"lags on {' '.join(pending)}" if pending else "ok"
 
 
-def _traffic(item: Mapping[str, Any]) -> tuple[int, int, int]:
-    keys = int(item.get("read_keys", 0)) + int(item.get("written_keys", 0))
-    return keys, int(item.get("approximate_size", 0)), -int(item["id"])
+def _traffic(item: Region) -> tuple[int, int, int]:
+    keys = item.read_keys + item.written_keys
+    return keys, item.size_mib, -item.id
 
 
 def _table(headings: Sequence[tuple[str, bool]]) -> Table:
@@ -266,12 +268,12 @@ def frame_json(view: View) -> dict[str, Any]:
     found = json_of_view(view)
     found["region_list"] = [
         {
-            "id": item["id"],
-            "leader_store_id": (item.get("leader") or {}).get("store_id") or None,
-            "keys": item.get("approximate_keys", 0),
-            "size_mib": item.get("approximate_size", 0),
-            "keys_read": item.get("read_keys", 0),
-            "keys_written": item.get("written_keys", 0),
+            "id": item.id,
+            "leader_store_id": item.leader_store_id or None,
+            "keys": item.keys,
+            "size_mib": item.size_mib,
+            "keys_read": item.read_keys,
+            "keys_written": item.written_keys,
             "state": _region_state(item, view),
         }
         for item in view.regions

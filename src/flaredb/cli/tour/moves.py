@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from flaredb.cli.tour.state import Tour
 from flaredb.local.cluster import StoreProcess
@@ -60,7 +60,7 @@ def drain(tour: Tour, pd: Pd, leaving: StoreProcess) -> None:
     with tour.report.part("drain") as part:
         count = len(_replicas_on(tour, leaving))
         pd.delete(f"/store/{leaving.store_id}")
-        _wait(lambda: _state_of(pd, leaving) == "Tombstone", f"{leaving.child.name} still holds regions")
+        _wait(lambda: pd.store(leaving.store_id).state == "Tombstone", f"{leaving.child.name} still holds regions")
         _follow(tour)
         tour.cluster.stop_store(leaving)
         held = f"its {count} replica{'s were' if count != 1 else ' was'} moved"
@@ -108,12 +108,7 @@ def _replicas_on(tour: Tour, store: StoreProcess) -> list[int]:
 
 
 def _is_idle(pd: Pd) -> bool:
-    return not pd.get("/operators")
-
-
-def _state_of(pd: Pd, store: StoreProcess) -> str:
-    answer: dict[str, Any] = pd.get(f"/store/{store.store_id}")
-    return str(answer["store"]["state_name"])
+    return not pd.operators()
 
 
 def _wait(condition: Callable[[], bool], what: str) -> None:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
 
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import Tls
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.shapes import region_shape
+from flaredb.status.pd_answers import (
+    Region,
+    decode_region,
+)
 from flaredb.status.pd_http import TIMEOUT_S, Pd
 
 
@@ -24,12 +27,12 @@ class OwnPd(Pd):
         self._api = api
         self._loop = loop
 
-    def get(self, path: str) -> Any:
+    def regions(self) -> list[Region]:
         """As a command's. Call it in another thread than the event loop's."""
-        if path != "/regions" or not self._api.loop.serves:
-            return super().get(path)
+        if not self._api.loop.serves:
+            return super().regions()
         records = asyncio.run_coroutine_threadsafe(self._regions(), self._loop).result(TIMEOUT_S)
-        return {"count": len(records), "regions": [region_shape(record) for record in records]}
+        return [decode_region(region_shape(record)) for record in records]
 
     async def _regions(self) -> list[RegionRecord]:
         return list(self._api.core.regions) if self._api.loop.serves else []
