@@ -7,12 +7,10 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from flaredb.model.cluster import RegionHeartbeat
-from flaredb.model.ids import RegionId, StoreId
-from flaredb.model.region import Region
+from flaredb.model.ids import StoreId
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.store.loop import LoopSettings, StoreLoop
-from flaredb.store.messages import AskTimestamp, Effect, Input, Note, PurgeRange, SendSnapshot, StoreReached
+from flaredb.store.messages import Effect, Input, Note, PurgeRange, SendSnapshot, StoreReached
 from tests.server.fake_pd import eventually
 
 
@@ -89,26 +87,11 @@ class FakeServer:
     def send_snapshot(self, order: SendSnapshot) -> None:
         self.left.append(("snapshot", order.to_store))
 
-    def check_region(self, region_id: RegionId, start_key: bytes) -> None:
-        self.left.append(("check", region_id))
-
-    def ask_timestamp(self, order: AskTimestamp) -> None:
-        self.left.append(("timestamp", order.region_id))
+    def call_pd(self, effect: Any) -> None:
+        self.left.append(("pd", effect))
 
     def purge_range(self, order: PurgeRange) -> None:
         self.left.append(("purge", order.region_id))
-
-    def ask_split(self, region: Region, count: int) -> None:
-        self.left.append(("ask split", count))
-
-    def report_split(self, regions: tuple[Region, ...]) -> None:
-        self.left.append(("report split", regions))
-
-    def report_region(self, heartbeat: RegionHeartbeat) -> None:
-        self.left.append(("report", heartbeat))
-
-    def refresh_routes(self) -> None:
-        self.left.append(("refresh", None))
 
     def note(self, note: Note) -> None:
         self.left.append(("note", note.event))

@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable
 
 from flaredb.model.address import Address
 from flaredb.model.ids import RegionId
+from flaredb.model.pd_errors import PdError
 from flaredb.rpc.background import Background
 from flaredb.rpc.log_event import log_event
-from flaredb.rpc.pd_errors import PdError
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.pd_orders import UnknownOrder
 

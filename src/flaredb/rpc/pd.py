@@ -27,11 +27,7 @@ from flaredb.model.cluster import (
     StoreStats,
 )
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
-from flaredb.model.region import Region
-from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.rpc.channels import address_of_url, open_channel
-from flaredb.rpc.outage import Outage
-from flaredb.rpc.pd_errors import (
+from flaredb.model.pd_errors import (
     PdAbsent,
     PdAlreadyBootstrapped,
     PdClusterMismatch,
@@ -42,9 +38,12 @@ from flaredb.rpc.pd_errors import (
     PdStoreDuplicate,
     PdStoreTombstone,
     PdUnavailable,
-    error_of_header,
-    error_of_status,
 )
+from flaredb.model.region import Region
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.rpc.channels import address_of_url, open_channel
+from flaredb.rpc.outage import Outage
+from flaredb.rpc.pd_errors import error_of_header, error_of_status
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.convert import region_to_pb, store_from_pb, store_to_pb
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN

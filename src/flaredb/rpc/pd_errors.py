@@ -1,69 +1,13 @@
-"""Errors of calls to PD, and their mapping from PD's answers and gRPC statuses (wire facts 3.3)."""
+"""Turns PD's refusals and gRPC statuses into errors (wire facts 3.3)."""
 
 from __future__ import annotations
 
 import grpc
 
-from flaredb.model.errors import FlareDBError
+from flaredb.model.pd_errors import REFUSALS, PdAbsent, PdClusterMismatch, PdError, PdRefused, PdUnavailable
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 
-
-class PdError(FlareDBError):
-    """A call to PD failed. ``retryable`` tells whether the same call can succeed later."""
-
-
-class PdUnavailable(PdError):
-    """No PD member, or not its leader, answered in time."""
-
-    retryable = True
-
-
-class PdAbsent(PdUnavailable):
-    """No process listens at PD's addresses, or their host names are unknown."""
-
-
-class PdNotBootstrapped(PdError):
-    """The cluster has no regions yet."""
-
-    retryable = True
-
-
-class PdAlreadyBootstrapped(PdError):
-    """Another store has already created the first region."""
-
-
-class PdClusterMismatch(PdError):
-    """PD belongs to another cluster than this process."""
-
-    def __init__(self, message: str, found: str = "PD belongs to another cluster") -> None:
-        """``found`` says in words which cluster PD belongs to."""
-        super().__init__(message)
-        self.found = found
-
-
-class PdStoreTombstone(PdError):
-    """The store was removed from the cluster for good; its id is never used again."""
-
-
-class PdStoreDuplicate(PdError):
-    """Another process runs as this store, or this one's data directory is an older copy."""
-
-
-class PdRefused(PdError):
-    """PD refused the call; the text is PD's."""
-
-
-class PdRegionNotFound(PdRefused):
-    """PD knows no such region, or nothing about it."""
-
-
-_BY_TYPE: dict[int, type[PdError]] = {
-    pdpb.NOT_BOOTSTRAPPED: PdNotBootstrapped,
-    pdpb.ALREADY_BOOTSTRAPPED: PdAlreadyBootstrapped,
-    pdpb.STORE_TOMBSTONE: PdStoreTombstone,
-    pdpb.REGION_NOT_FOUND: PdRegionNotFound,
-    pdpb.DUPLICATED_ENTRY: PdStoreDuplicate,
-}
+_BY_TYPE: dict[int, type[PdError]] = {pdpb.ErrorType.Value(name): kind for name, kind in REFUSALS.items()}
 
 _TRANSIENT_CODES = frozenset(
     {

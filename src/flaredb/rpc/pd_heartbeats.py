@@ -17,11 +17,12 @@ import grpc
 from flaredb.model.cluster import RegionHeartbeat
 from flaredb.model.ids import RegionId
 from flaredb.model.orders import RegionOrder
+from flaredb.model.pd_errors import PdError, PdUnavailable
 from flaredb.rpc.background import Background
 from flaredb.rpc.log_event import log_event
 from flaredb.rpc.order_refusals import OrderRefusals
 from flaredb.rpc.outage import Outage
-from flaredb.rpc.pd_errors import PdError, PdUnavailable, error_of_header, error_of_status
+from flaredb.rpc.pd_errors import error_of_header, error_of_status
 from flaredb.wire.pd_convert import heartbeat_to_pb
 from flaredb.wire.pd_orders import UnknownOrder, order_from_pb
 from flaredb.wire.services import PD_METHODS

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from flaredb.engine.memory import Keep
@@ -14,13 +13,12 @@ from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.messages import NOT_LEADING, TransferLeadership
 from flaredb.pd_member.start import InitialMember
 from flaredb.sim.invariants import Invariants
-from flaredb.sim.pd_link import TIMED_OUT
+from flaredb.sim.pd_calls import TIMED_OUT
 from flaredb.sim.pd_node import PdNode
 from flaredb.sim.pd_wire import call_over_wire
 from flaredb.sim.snapshots import cut_chunks
 from flaredb.sim.world import MS, Violation
 from flaredb.store.messages import (
-    HeartbeatsWanted,
     RaftReceived,
     SendSnapshot,
     SnapshotReceived,
@@ -103,7 +101,7 @@ class PdGroup:
         self.cluster.invariants.after_pd_death()
         if len(self.nodes) > 1:
             for store in self.cluster.stores:
-                self.cluster.network.send_call(node.name, store.name, partial(store.submit, HeartbeatsWanted()))
+                self.cluster.network.send_call(node.name, store.name, store.link.pd.reconnect)
 
     def on_note(self, note: Any) -> None:
         """Check that the cluster gets its first regions once."""

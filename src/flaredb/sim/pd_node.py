@@ -25,7 +25,6 @@ from flaredb.store.messages import (
     CheckRegion,
     Fatal,
     Note,
-    OrderReceived,
     PurgeRange,
     RangePurged,
     SendRaft,
@@ -185,7 +184,7 @@ class PdNode(Process):
         if node is not None:
             target = node
             self.world.trace(self.name, "order", f"r{order.region_id} {target.name} {show_step(order.step)}")
-            self.cluster.network.send_call(self.name, target.name, lambda: target.submit(OrderReceived(order)))
+            self.cluster.network.send_call(self.name, target.name, lambda: target.link.pd.on_order(order))
 
     def _on_sync_failed(self, error: EngineError) -> None:
         self.die("prefix", str(error))

@@ -27,7 +27,7 @@ def call_over_wire(call: Call) -> Call:
         message = pd_convert.heartbeat_to_pb(call.heartbeat)
         return ReportRegion(pd_convert.heartbeat_from_pb(_copied(message)))
     if isinstance(call, ReportStore):
-        return ReportStore(pd_convert.stats_from_pb(_copied(pd_convert.stats_to_pb(call.stats))))
+        return ReportStore(pd_convert.stats_from_pb(_copied(pd_convert.stats_to_pb(call.stats))), call.process)
     if isinstance(call, PutStore):
         return PutStore(convert.store_from_pb(_copied(convert.store_to_pb(call.store))), call.process)
     if isinstance(call, Bootstrap):

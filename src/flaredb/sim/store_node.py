@@ -14,29 +14,24 @@ from flaredb.engine.memory import Keep
 from flaredb.model.ids import StoreId
 from flaredb.raft import MessageType
 from flaredb.sim.disk import Disk
-from flaredb.sim.pd_link import PdLink
+from flaredb.sim.pd_link import SimLink
 from flaredb.sim.process import Process
 from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.sim.world import MS, SECOND, WALL_START_MS, Clock
 from flaredb.store.messages import (
-    AskSplit,
-    AskTimestamp,
-    CheckRegion,
     Effect,
     Fatal,
     Input,
     Note,
     PurgeRange,
     RangePurged,
-    RefreshRoutes,
     Reply,
-    ReportRegion,
-    ReportSplit,
     SendRaft,
     SendSnapshot,
     Sync,
     SyncDone,
 )
+from flaredb.store.pd_link.link import PdEffect
 from flaredb.store.ranges.merging import MERGED
 from flaredb.store.replication.incoming import CONTRADICTION
 from flaredb.store.store import Store
@@ -101,7 +96,7 @@ class StoreNode(Process):
         self.store: Store | None = None
         self.store_id = StoreId(0)
         """0 until PD has allocated one."""
-        self.link = PdLink(self)
+        self.link = SimLink(self)
         self.aim: Aim | None = None
         self.is_up = False
         self.is_draining = False
@@ -133,10 +128,8 @@ class StoreNode(Process):
         self._late_news.clear()
         self._is_scheduled = False
         self.world.trace(self.name, "start")
-        try:
-            self.link.start(self.disk.open())
-        except EngineError as error:
-            self.die("synced", str(error))
+        self.link = SimLink(self)
+        self.link.start(self.disk.open())
 
     def open_store(self, store_id: StoreId) -> None:
         """Load the core. Called once the store's id is known."""
@@ -159,7 +152,6 @@ class StoreNode(Process):
         self.next_incarnation()
         self.aim = None
         self.fatal_reason = why
-        self.link.stop()
         if self.store is not None:
             self._earlier_refusals = self.engine_refusals
             self.store.close()
@@ -258,18 +250,8 @@ class StoreNode(Process):
             self.disk.sync(effect.sequence, self._on_synced, self._on_sync_failed)
         elif isinstance(effect, Reply):
             self.cluster.deliver_answers(self, effect.answers)
-        elif isinstance(effect, ReportRegion):
-            self.link.report_region(effect.heartbeat)
-        elif isinstance(effect, AskSplit):
-            self.link.ask_split(effect.region, effect.count)
-        elif isinstance(effect, ReportSplit):
-            self.link.report_split(effect.regions)
-        elif isinstance(effect, RefreshRoutes):
-            self.link.refresh_routes()
-        elif isinstance(effect, CheckRegion):
-            self.link.check_region(effect.region_id, effect.start_key)
-        elif isinstance(effect, AskTimestamp):
-            self.link.ask_timestamp(effect)
+        elif isinstance(effect, PdEffect):
+            self.link.perform(effect)
         elif isinstance(effect, PurgeRange):
             self.submit(RangePurged(effect.region_id, effect.cf))  # the engine in memory keeps no deleted rows
         elif isinstance(effect, Note):
@@ -284,6 +266,7 @@ class StoreNode(Process):
             self.cluster.on_fatal(self, effect)
 
     def _on_synced(self, sequence: int) -> None:
+        self.link.syncs += 1
         if self.cluster.options.promises_early:
             self.later(0, lambda: self._send_synced_messages(sequence))
         else:

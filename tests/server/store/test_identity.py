@@ -15,9 +15,9 @@ from flaredb.model.cluster import StoreMeta
 from flaredb.model.ids import StoreId
 from flaredb.rpc.pd import PdClient, PdClientTimes, PdStoreDuplicate, PdUnavailable
 from flaredb.server.store import node as node_module
-from flaredb.server.store.generation import Generation
 from flaredb.server.store.node import StoreNode
 from flaredb.server.store.store_addresses import StoreAddresses
+from flaredb.store.pd_link.generation import Generation
 from tests.pd.helpers import store
 from tests.server.fake_pd import FakePd, eventually
 from tests.server.pd_rig import running_pd

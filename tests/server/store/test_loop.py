@@ -173,11 +173,11 @@ async def test_effects_are_performed_in_the_order_of_the_step(rig: Rig) -> None:
     assert rig.server.left == [
         ("send", 2),
         ("snapshot", 2),
-        ("check", 7),
-        ("timestamp", 7),
+        ("pd", CheckRegion(RegionId(7))),
+        ("pd", AskTimestamp(RegionId(7), 3)),
         ("purge", 7),
-        ("report", HEARTBEAT),
-        ("refresh", None),
+        ("pd", ReportRegion(HEARTBEAT)),
+        ("pd", RefreshRoutes()),
         ("note", "leader changed"),
         ("send", 3),
     ]

@@ -20,8 +20,8 @@ from flaredb.local.ports import HOST, PortPicker
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
+from flaredb.model.pd_errors import PdStoreTombstone
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region, RegionEpoch
-from flaredb.rpc.pd_errors import PdStoreTombstone
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
 from flaredb.server.store.node import StoreNode
 from flaredb.store.replicas.bootstrap import read_store_ident, write_store_ident

@@ -13,19 +13,24 @@ from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.orders import RegionOrder, TransferLeader
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.rpc.pd import PdClient, PdClientTimes, PdRefused, PdStoreTombstone, PdUnavailable
-from flaredb.server.store import pd_link as pd_link_module
 from flaredb.server.store import store_addresses
-from flaredb.server.store.pd_link import PdLink
+from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.store.messages import (
+    AskSplit,
+    CheckRegion,
     HeartbeatsWanted,
     Input,
     OrderReceived,
+    RefreshRoutes,
     RegionChecked,
     RegionsListed,
+    ReportRegion,
+    ReportSplit,
     RoutesLearned,
     SplitIdsGranted,
 )
+from flaredb.store.pd_link.link import LinkSettings, PdLink
 from flaredb.wire.convert import store_to_pb
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from flaredb.wire.pd_orders import order_to_pb
@@ -48,16 +53,31 @@ def region(region_id: int, start_key: bytes, end_key: bytes, *store_ids: int) ->
 class Store:
     """One link and the inputs it submitted."""
 
-    def __init__(self, client: PdClient, **options: Any) -> None:
+    def __init__(self, client: PdClient, has_regions: bool = False, **options: Any) -> None:
         self.inputs: list[Input] = []
         self.stats = StoreStats(STORE.id, capacity_bytes=123)
         options = {
-            "has_regions": False,
             "store_heartbeat_ms": 20,
             "routes_refresh_ms_min": 5,
             "routes_interval_ms": 20,
         } | options
-        self.link = PdLink(client, STORE, lambda: self.stats, self.inputs.append, **options)
+        self.client = client
+        self.driver = AsyncioDriver()
+        self.expelled: list[str] = []
+        self.link = PdLink(
+            client,
+            self.driver,
+            STORE,
+            lambda: self.stats,
+            self.inputs.append,
+            has_regions=has_regions,
+            on_expelled=self.expelled.append,
+            settings=LinkSettings(**options),
+        )
+
+    async def stop(self) -> None:
+        await self.driver.stop()
+        await self.client.heartbeats.stop()
 
     def told(self, kind: type[AnInput]) -> list[AnInput]:
         return [item for item in self.inputs if isinstance(item, kind)]
@@ -87,7 +107,7 @@ async def test_the_first_store_of_a_cluster_makes_its_one_region(client: PdClien
     assert store.told(RegionsListed) == [RegionsListed((expected,))]
     assert pd.regions == [expected]
     assert pd.order[1:6] == ["IsBootstrapped", "AllocID", "AllocID", "Bootstrap", "PutStore"]
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_store_waits_for_the_initial_layout(client: PdClient, pd: FakePd) -> None:
@@ -101,7 +121,7 @@ async def test_a_store_waits_for_the_initial_layout(client: PdClient, pd: FakePd
     assert store.told(RegionsListed) == [RegionsListed(tuple(pd.regions))]
     assert pd.calls["Bootstrap"] == 0
     assert pd.order.index("PutStore") < pd.order.index("ScanRegions")
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_store_without_a_region_in_the_layout_is_told_an_empty_list(client: PdClient, pd: FakePd) -> None:
@@ -111,7 +131,7 @@ async def test_a_store_without_a_region_in_the_layout_is_told_an_empty_list(clie
     await store.link.start()
     await eventually(lambda: store.told(RegionsListed))
     assert store.told(RegionsListed) == [RegionsListed(())]
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_losing_the_race_to_bootstrap_lists_the_winners_regions(
@@ -129,7 +149,7 @@ async def test_losing_the_race_to_bootstrap_lists_the_winners_regions(
     await eventually(lambda: store.told(RegionsListed))
     assert store.told(RegionsListed) == [RegionsListed(())]
     assert 1 in pd.stores
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_bootstrap_whose_answer_was_lost_is_found_again(client: PdClient, pd: FakePd) -> None:
@@ -140,7 +160,7 @@ async def test_a_bootstrap_whose_answer_was_lost_is_found_again(client: PdClient
     await store.link.start()
     await eventually(lambda: store.told(RegionsListed))
     assert store.told(RegionsListed) == [RegionsListed(tuple(pd.regions))]
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_store_with_regions_on_disk_asks_for_none(client: PdClient, pd: FakePd) -> None:
@@ -152,7 +172,7 @@ async def test_a_store_with_regions_on_disk_asks_for_none(client: PdClient, pd: 
     assert store.told(RegionsListed) == []
     assert pd.calls["IsBootstrapped"] == 0
     assert pd.store_heartbeats[0].capacity == 123
-    await store.link.stop()
+    await store.stop()
 
 
 @pytest.mark.parametrize(
@@ -168,7 +188,7 @@ async def test_a_store_that_pd_does_not_want_does_not_start(
     with pytest.raises(kind, match=sentence):
         await store.link.start()
     assert store.inputs == []
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_registration_goes_on_in_the_background_while_pd_is_away(client: PdClient, pd: FakePd) -> None:
@@ -181,19 +201,18 @@ async def test_registration_goes_on_in_the_background_while_pd_is_away(client: P
         pd.bootstrapped = True
         await pd.start(port)
     await eventually(lambda: 1 in pd.stores and pd.store_heartbeats)
-    await store.link.stop()
+    await store.stop()
 
 
-async def test_routes_are_learned_page_by_page(client: PdClient, pd: FakePd, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pd_link_module, "ROUTES_PER_REFRESH", 2)
+async def test_routes_are_learned_page_by_page(client: PdClient, pd: FakePd) -> None:
     pd.bootstrapped = True
     pd.regions = [region(1, b"", b"g", 1), region(2, b"g", b"p", 1), region(3, b"p", b"", 1)]
-    store = Store(client, has_regions=True)
+    store = Store(client, has_regions=True, regions_per_page=2)
     await store.link.start()
     await eventually(lambda: len(store.told(RoutesLearned)) >= 3)
     learned = [[route.region.id for route in told.routes] for told in store.told(RoutesLearned)[:3]]
     assert learned == [[1, 2], [3], [1, 2]]
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_refresh_soon_is_rate_limited(client: PdClient, pd: FakePd) -> None:
@@ -203,10 +222,10 @@ async def test_refresh_soon_is_rate_limited(client: PdClient, pd: FakePd) -> Non
     await store.link.start()
     await eventually(lambda: store.told(RoutesLearned))
     for _ in range(100):
-        store.link.refresh_soon()
+        store.link.perform(RefreshRoutes())
     await client.is_bootstrapped()
     assert pd.calls["ScanRegions"] == 1
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_an_unknown_region_refreshes_routes_before_the_next_heartbeat(client: PdClient, pd: FakePd) -> None:
@@ -216,9 +235,9 @@ async def test_an_unknown_region_refreshes_routes_before_the_next_heartbeat(clie
     await eventually(lambda: pd.calls["ScanRegions"] == 1)
     assert store.told(RoutesLearned) == []
     pd.regions = [region(1, b"", b"", 1)]
-    store.link.refresh_soon()
+    store.link.perform(RefreshRoutes())
     await eventually(lambda: store.told(RoutesLearned))
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_region_reports_are_sent_and_wanted_again_after_pd_restarts(client: PdClient, pd: FakePd) -> None:
@@ -227,15 +246,15 @@ async def test_region_reports_are_sent_and_wanted_again_after_pd_restarts(client
     store = Store(client, has_regions=True)
     await store.link.start()
     await eventually(lambda: store.told(HeartbeatsWanted))
-    store.link.report(RegionHeartbeat(led, led.peers[0], term=6))
+    store.link.perform(ReportRegion(RegionHeartbeat(led, led.peers[0], term=6)))
     await eventually(lambda: [received.term for received in pd.region_heartbeats] == [6])
     port = pd.port
     await pd.stop()
     await pd.start(port)
     await eventually(lambda: len(store.told(HeartbeatsWanted)) >= 2 and pd.calls["RegionHeartbeat"] >= 2)
-    store.link.report(RegionHeartbeat(led, led.peers[0], term=7))
+    store.link.perform(ReportRegion(RegionHeartbeat(led, led.peers[0], term=7)))
     await eventually(lambda: pd.region_heartbeats[-1].term == 7)
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_pd_that_has_restarted_hears_of_the_store_at_once(client: PdClient, pd: FakePd) -> None:
@@ -248,7 +267,7 @@ async def test_a_pd_that_has_restarted_hears_of_the_store_at_once(client: PdClie
     pd.calls.clear()
     await pd.start(port)
     await eventually(lambda: pd.calls["StoreHeartbeat"])
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_pd_away_is_logged_once_and_survived(
@@ -267,7 +286,7 @@ async def test_pd_away_is_logged_once_and_survived(
         await eventually(lambda: "store heartbeat to PD works again" in caplog.text)
     assert len(pd.store_heartbeats) > before
     assert caplog.text.count("store heartbeat to PD failed") == 1
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_pd_that_lost_the_store_gets_it_again(client: PdClient, pd: FakePd) -> None:
@@ -278,7 +297,7 @@ async def test_a_pd_that_lost_the_store_gets_it_again(client: PdClient, pd: Fake
     pd.stores.clear()
     pd.store_heartbeats.clear()
     await eventually(lambda: 1 in pd.stores and pd.store_heartbeats)
-    await store.link.stop()
+    await store.stop()
 
 
 # ---------------------------------------------------------------- addresses
@@ -323,28 +342,28 @@ async def test_removed_and_unknown_stores_have_no_address(client: PdClient, pd: 
 async def test_ids_for_a_split_come_back_as_an_input_and_so_does_a_refusal(client: PdClient, pd: FakePd) -> None:
     store = Store(client)
     whole = region(7, b"", b"", 1, 2)
-    store.link.ask_split(whole, 1)
+    store.link.perform(AskSplit(whole, 1))
     await eventually(lambda: store.told(SplitIdsGranted))
     granted = SplitIds(RegionId(500), (PeerId(1071), PeerId(1072)))
     assert store.told(SplitIdsGranted) == [SplitIdsGranted(RegionId(7), 1, (granted,))]
     pd.refuse["AskBatchSplit"] = (pdpb.UNKNOWN, "region 7 is stale")
-    store.link.ask_split(whole, 1)
+    store.link.perform(AskSplit(whole, 1))
     await eventually(lambda: len(store.told(SplitIdsGranted)) == 2)
     refused = store.told(SplitIdsGranted)[1]
     assert refused.ids == ()
     assert "region 7 is stale" in refused.error
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_results_of_a_split_are_reported(client: PdClient, pd: FakePd) -> None:
     store = Store(client)
     results = (region(8, b"", b"m", 1), region(7, b"m", b"", 1))
-    store.link.report_split(results)
+    store.link.perform(ReportSplit(results))
     await eventually(lambda: pd.regions == list(results))
     pd.refuse["ReportBatchSplit"] = (pdpb.UNKNOWN, "not now")
-    store.link.report_split(results)
+    store.link.perform(ReportSplit(results))
     await eventually(lambda: pd.calls["ReportBatchSplit"] == 2)
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_region_that_pd_is_asked_for_comes_back_as_an_input(client: PdClient, pd: FakePd) -> None:
@@ -352,15 +371,15 @@ async def test_a_region_that_pd_is_asked_for_comes_back_as_an_input(client: PdCl
     store = Store(client)
     pd.regions = [region(7, b"", b"", 1, 2)]
     for region_id in (7, 8):
-        store.link.check_region(RegionId(region_id), b"")
+        store.link.perform(CheckRegion(RegionId(region_id), b""))
     await eventually(lambda: len(store.told(RegionChecked)) == 2)
     found = {checked.region_id: (checked.region, checked.successor) for checked in store.told(RegionChecked)}
     assert found == {7: (pd.regions[0], None), 8: (None, pd.regions[0])}
     await pd.stop()
-    store.link.check_region(RegionId(7), b"")
-    await eventually(lambda: not store.link.questions)
+    store.link.perform(CheckRegion(RegionId(7), b""))
+    await eventually(lambda: not store.driver.tasks)
     assert len(store.told(RegionChecked)) == 2
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_orders_are_inputs(client: PdClient, pd: FakePd) -> None:
@@ -369,9 +388,9 @@ async def test_orders_are_inputs(client: PdClient, pd: FakePd) -> None:
     pd.bootstrapped, pd.regions, pd.orders = True, [whole], [order_to_pb(order)]
     store = Store(client)
     await store.link.start()
-    store.link.report(RegionHeartbeat(whole, whole.peers[0], 6))
+    store.link.perform(ReportRegion(RegionHeartbeat(whole, whole.peers[0], 6)))
     await eventually(lambda: store.told(OrderReceived) == [OrderReceived(order)])
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_store_heartbeat_can_be_sent_before_it_is_due(client: PdClient, pd: FakePd) -> None:
@@ -382,13 +401,13 @@ async def test_a_store_heartbeat_can_be_sent_before_it_is_due(client: PdClient, 
     store.stats = replace(store.stats, is_stopping=True)
     store.link.beat_soon()
     await eventually(lambda: pd.store_heartbeats[-1].is_stopping)
-    await store.link.stop()
+    await store.stop()
 
 
 async def test_a_question_under_way_ends_with_the_link(client: PdClient, pd: FakePd) -> None:
     store = Store(client)
-    store.link.ask_split(region(7, b"", b"", 1), 1)
-    await asyncio.wait_for(store.link.stop(), HANG_S)
+    store.link.perform(AskSplit(region(7, b"", b"", 1), 1))
+    await asyncio.wait_for(store.stop(), HANG_S)
     assert store.told(SplitIdsGranted) == []
 
 
@@ -397,7 +416,7 @@ async def test_stop_ends_everything_at_once(client: PdClient, pd: FakePd) -> Non
     store = Store(client)
     await store.link.start()
     async with asyncio.timeout(20):
-        await store.link.stop()
+        await store.stop()
     told = len(store.inputs)
     pd.regions = [region(1, b"", b"", 1)]
     await client.is_bootstrapped()

@@ -46,7 +46,7 @@ class ShellCaller:
 
     def ask_pd(self, question: Callable[[PdClient], Coroutine[Any, Any, Any]]) -> Any:
         """Ask PD and return its answer. Errors: PdError; Unreachable if something other than PD listens there."""
-        from flaredb.rpc.pd_errors import PdError
+        from flaredb.model.pd_errors import PdError
 
         async def asking() -> Any:
             if self._pd is None:

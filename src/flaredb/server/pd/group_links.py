@@ -10,10 +10,10 @@ from flaredb.model.address import Address
 from flaredb.model.cluster import StoreProcess
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import ClusterId, StoreId
+from flaredb.model.pd_errors import PdUnavailable
 from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.start import outdated
 from flaredb.rpc.channels import address_of_url
-from flaredb.rpc.pd_errors import PdUnavailable
 from flaredb.security.rights import Right
 from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.listening import ConnectionLimits

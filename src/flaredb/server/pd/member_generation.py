@@ -1,6 +1,6 @@
 """Renews the generation of a PD member's data directory, by which the others recognise an older copy of it.
 
-Stores do the same with their heartbeats (server/store/generation.py).
+Stores do the same with their heartbeats (store/pd_link/generation.py).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from flaredb.engine.base import Engine
 from flaredb.pd_member.membership import MEMBERS_MAX
 from flaredb.pd_member.start import REGION_ID
 from flaredb.server.pd.loop import PdLoop
-from flaredb.server.store.generation import SYNCS_TO_BE_DURABLE, Generation
+from flaredb.store.pd_link.generation import SYNCS_TO_BE_DURABLE, Generation
 
 RENEWAL_SECONDS = 30.0
 """A copy that is older than two of these is recognised, if PD has written anything since."""

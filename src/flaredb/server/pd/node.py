@@ -12,6 +12,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from flaredb import __version__
 from flaredb.engine.base import Engine, EngineLocked
 from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
@@ -62,11 +63,11 @@ from flaredb.server.process import run_server
 from flaredb.server.ready_file import write_ready_file
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import PdSettings
-from flaredb.server.store.generation import Generation
 from flaredb.server.store.loop import monotonic_ms
 from flaredb.server.store.snapshots import StoreSnapshots
 from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_seconds
 from flaredb.store.messages import LeadersHandedOver
+from flaredb.store.pd_link.generation import Generation
 from flaredb.wire.pd_members import LocalMember, MemberRecord
 from flaredb.wire.services import PD_METHODS
 
@@ -135,7 +136,7 @@ class PdNode:
         self._closers.append(syncer.close)
         self.loop = PdLoop(member, syncer, self._fatal)
         self._closers.append(self.loop.stop)
-        generation = self._generation = Generation(engine, rng.getrandbits(62) + 1)
+        generation = self._generation = Generation(engine, rng.getrandbits(62) + 1, __version__)
         links = GroupLinks(
             me,
             member,

@@ -1,4 +1,4 @@
-"""Determines the id of this store: read from the data directory, or assigned by PD if that is empty.
+"""Finds PD when a store starts, and checks that it belongs to the cluster of the store's data.
 
 A store that has an id can serve from its disk, so it does not wait for PD.
 """
@@ -13,7 +13,6 @@ from flaredb.model.errors import ConfigError
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.rpc.pd import PdClient, PdClusterMismatch, PdUnavailable
 from flaredb.server.observe.logs import log_event
-from flaredb.store.replicas.bootstrap import write_store_ident
 
 PD_WAIT_MS = 1_000
 PD_TIMEOUT_SECONDS = 3.0
@@ -51,10 +50,3 @@ async def _wait_for_pd(client: PdClient) -> None:
             return await client.connect()
         except PdUnavailable as error:
             log_event(log, logging.WARNING, "an empty store waits for PD, which gives it its id", error=str(error))
-
-
-async def claim_store_id(client: PdClient, engine: Engine) -> StoreId:
-    """Get a new store id from PD and write it durably to the empty data directory. Errors: PdError, EngineError."""
-    store_id = StoreId(await client.alloc_id())
-    write_store_ident(engine, client.cluster_id, store_id)
-    return store_id

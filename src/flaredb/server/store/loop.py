@@ -11,31 +11,24 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from flaredb.model.cluster import RegionHeartbeat
 from flaredb.model.exits import exit_status_of
-from flaredb.model.ids import RegionId, StoreId
-from flaredb.model.region import Region
+from flaredb.model.ids import StoreId
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.store.idle_poll import IdlePoll
 from flaredb.server.syncer import Syncer
 from flaredb.store.messages import (
-    AskSplit,
-    AskTimestamp,
-    CheckRegion,
     Effect,
     Fatal,
     Input,
     Note,
     PurgeRange,
-    RefreshRoutes,
     Reply,
-    ReportRegion,
-    ReportSplit,
     SendRaft,
     SendSnapshot,
     Sync,
     SyncDone,
 )
+from flaredb.store.pd_link.link import PdEffect
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import RaftEnvelope
 
@@ -61,12 +54,7 @@ class StoreServer(Protocol):
 
     def send_raft(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None: ...
     def send_snapshot(self, order: SendSnapshot) -> None: ...
-    def check_region(self, region_id: RegionId, start_key: bytes) -> None: ...
-    def ask_timestamp(self, order: AskTimestamp) -> None: ...
-    def report_region(self, heartbeat: RegionHeartbeat) -> None: ...
-    def ask_split(self, region: Region, count: int) -> None: ...
-    def report_split(self, regions: tuple[Region, ...]) -> None: ...
-    def refresh_routes(self) -> None: ...
+    def call_pd(self, effect: PdEffect) -> None: ...
     def purge_range(self, order: PurgeRange) -> None: ...
     def note(self, note: Note) -> None: ...
 
@@ -251,20 +239,10 @@ class StoreLoop:
                 size_bytes=self.store.unsynced_bytes,
                 is_alone=self._is_alone,
             )
-        elif isinstance(effect, ReportRegion):
-            self._server.report_region(effect.heartbeat)
+        elif isinstance(effect, PdEffect):
+            self._server.call_pd(effect)
         elif isinstance(effect, SendSnapshot):
             self._server.send_snapshot(effect)
-        elif isinstance(effect, CheckRegion):
-            self._server.check_region(effect.region_id, effect.start_key)
-        elif isinstance(effect, AskTimestamp):
-            self._server.ask_timestamp(effect)
-        elif isinstance(effect, AskSplit):
-            self._server.ask_split(effect.region, effect.count)
-        elif isinstance(effect, ReportSplit):
-            self._server.report_split(effect.regions)
-        elif isinstance(effect, RefreshRoutes):
-            self._server.refresh_routes()
         elif isinstance(effect, PurgeRange):
             self._server.purge_range(effect)
         elif isinstance(effect, Note):

@@ -17,15 +17,15 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from flaredb import __version__
 from flaredb.engine.base import Engine
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.address import Address
-from flaredb.model.cluster import RegionHeartbeat, StoreMeta, StoreStats
+from flaredb.model.cluster import StoreMeta, StoreStats
 from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import RegionId, StoreId
-from flaredb.model.region import Region
 from flaredb.raft import MessageType
 from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.pd import PdClient, PdStoreDuplicate
@@ -52,11 +52,10 @@ from flaredb.server.ready_file import write_ready_file
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store.damaged import LostWrites, mark_damaged, needed_by, set_aside
-from flaredb.server.store.generation import Generation
-from flaredb.server.store.identity import claim_store_id, find_pd
+from flaredb.server.store.identity import find_pd
 from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
 from flaredb.server.store.metrics import store_metrics
-from flaredb.server.store.pd_link import PdLink
+from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.replica_checks import ReplicaChecks
 from flaredb.server.store.snapshots import StoreSnapshots, snapshot_limits
@@ -66,7 +65,6 @@ from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_seconds
 from flaredb.store.admission import refusal_of_write
 from flaredb.store.messages import (
-    AskTimestamp,
     LeadersHandedOver,
     Note,
     PurgeRange,
@@ -76,6 +74,9 @@ from flaredb.store.messages import (
     StoreReached,
     StoreUnreached,
 )
+from flaredb.store.pd_link.generation import Generation
+from flaredb.store.pd_link.link import LinkSettings, PdEffect, PdLink
+from flaredb.store.pd_link.registration import claim_store_id
 from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.store import Store
@@ -137,9 +138,13 @@ class StoreNode:
         self._closers.append(client.close)
         is_pd_there = await find_pd(client, engine, ident)
         cluster_id = client.cluster_id
-        known = self.store_id = ident[1] if ident else await claim_store_id(client, engine)
+        driver = AsyncioDriver()
+        known = self.store_id = ident[1] if ident else await claim_store_id(client, driver, engine, cluster_id)
         generation = self._generation = Generation(
-            engine, random.SystemRandom().getrandbits(62) + 1, is_accepted=settings.storage.accept_older_copy
+            engine,
+            random.SystemRandom().getrandbits(62) + 1,
+            __version__,
+            is_accepted=settings.storage.accept_older_copy,
         )
         client.process = lambda: generation.process
         self._addresses = StoreAddresses(client.get_store, engine=engine)
@@ -171,14 +176,15 @@ class StoreNode:
         self._open_status_port()
         self.pd_link = PdLink(
             client,
+            driver,
             self._meta(),
             stats_provider=self._report_stats,
             submit=self.loop.submit,
-            store_heartbeat_ms=settings.raftstore.pd_store_heartbeat_tick_interval_ms,
+            settings=LinkSettings(settings.raftstore.pd_store_heartbeat_tick_interval_ms),
             has_regions=store.is_started,
             on_expelled=self._on_expelled,
         )
-        self._closers.append(self.pd_link.stop)
+        self._closers += [client.heartbeats.stop, driver.stop]
         self.links = PeerLinks(
             cluster_id,
             self.store_id,
@@ -337,24 +343,8 @@ class StoreNode:
     def send_snapshot(self, order: SendSnapshot) -> None:
         self._snapshots.sender.send(order)
 
-    def ask_timestamp(self, order: AskTimestamp) -> None:
-        """loop.StoreServer."""
-        self.pd_link.ask_timestamp(order)
-
-    def check_region(self, region_id: RegionId, start_key: bytes) -> None:
-        self.pd_link.check_region(region_id, start_key)
-
-    def report_region(self, heartbeat: RegionHeartbeat) -> None:
-        self.pd_link.report(heartbeat)
-
-    def ask_split(self, region: Region, count: int) -> None:
-        self.pd_link.ask_split(region, count)
-
-    def report_split(self, regions: tuple[Region, ...]) -> None:
-        self.pd_link.report_split(regions)
-
-    def refresh_routes(self) -> None:
-        self.pd_link.refresh_soon()
+    def call_pd(self, effect: PdEffect) -> None:
+        self.pd_link.perform(effect)
 
     def purge_range(self, order: PurgeRange) -> None:
         self._purger.purge(order)

@@ -6,7 +6,6 @@ others, so the directory never holds a lower one than they have seen.
 
 from __future__ import annotations
 
-from flaredb import __version__
 from flaredb.engine.base import CF_META, Engine
 from flaredb.model.cluster import StoreProcess
 from flaredb.model.keys import GENERATION_KEY
@@ -25,10 +24,11 @@ class Generation:
     Errors of the constructor: EngineError, StateCorrupted.
     """
 
-    def __init__(self, engine: Engine, token: int, *, is_accepted: bool = False) -> None:
+    def __init__(self, engine: Engine, token: int, release: str = "", *, is_accepted: bool = False) -> None:
         """``token`` is a random number above 0. ``is_accepted``: exceed all generations that others may have seen."""
         self._engine = engine
         self._token = token
+        self._release = release
         data = engine.get(CF_META, GENERATION_KEY)
         self._found = load_record(data, int) if data is not None else 0
         self._durable = self._written = self._found + 1
@@ -41,7 +41,7 @@ class Generation:
     @property
     def process(self) -> StoreProcess:
         """How this process identifies itself to PD and other stores."""
-        return StoreProcess(self._durable, self._token, __version__)
+        return StoreProcess(self._durable, self._token, self._release)
 
     def advance(self, syncs: int) -> None:
         """Begin the next generation if the last one is durable. ``syncs`` is how many this process has completed.

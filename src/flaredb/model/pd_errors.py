@@ -1,0 +1,64 @@
+"""Errors of calls to PD, as their callers see them."""
+
+from __future__ import annotations
+
+from flaredb.model.errors import FlareDBError
+
+
+class PdError(FlareDBError):
+    """A call to PD failed. ``retryable`` tells whether the same call can succeed later."""
+
+
+class PdUnavailable(PdError):
+    """No PD member, or not its leader, answered in time."""
+
+    retryable = True
+
+
+class PdAbsent(PdUnavailable):
+    """No process listens at PD's addresses, or their host names are unknown."""
+
+
+class PdNotBootstrapped(PdError):
+    """The cluster has no regions yet."""
+
+    retryable = True
+
+
+class PdAlreadyBootstrapped(PdError):
+    """Another store has already created the first region."""
+
+
+class PdClusterMismatch(PdError):
+    """PD belongs to another cluster than this process."""
+
+    def __init__(self, message: str, found: str = "PD belongs to another cluster") -> None:
+        """``found`` says in words which cluster PD belongs to."""
+        super().__init__(message)
+        self.found = found
+
+
+class PdStoreTombstone(PdError):
+    """The store was removed from the cluster for good; its id is never used again."""
+
+
+class PdStoreDuplicate(PdError):
+    """Another process runs as this store, or this one's data directory is an older copy."""
+
+
+class PdRefused(PdError):
+    """PD refused the call; the text is PD's."""
+
+
+class PdRegionNotFound(PdRefused):
+    """PD knows no such region, or nothing about it."""
+
+
+REFUSALS: dict[str, type[PdError]] = {
+    "NOT_BOOTSTRAPPED": PdNotBootstrapped,
+    "ALREADY_BOOTSTRAPPED": PdAlreadyBootstrapped,
+    "STORE_TOMBSTONE": PdStoreTombstone,
+    "REGION_NOT_FOUND": PdRegionNotFound,
+    "DUPLICATED_ENTRY": PdStoreDuplicate,
+}
+"""By the name of PD's error type. All other types are PdRefused."""
