@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from flaredb.pd.cluster.backups import RETRY_MS
-from flaredb.pd.cluster.messages import EndBackup, PdError
+from flaredb.pd.cluster.messages import EndBackup, PdError, RaiseTimestamps, TakeTimestamps
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
 from tests.pd.helpers import Driver, cluster_of
 
@@ -105,3 +105,14 @@ def test_settings_that_cannot_work_are_refused(name: str, value: str, hint: str)
     assert isinstance(refusal, PdError)
     assert hint in refusal.message
     assert "SECRET" not in refusal.message
+
+
+def test_timestamps_are_raised_for_a_restore_but_never_lowered() -> None:
+    driver = cluster_of(1)
+    ahead_ms = driver.wall_ms + HOUR_MS
+    driver.ask(RaiseTimestamps(ahead_ms << 18 | 77))
+    driver.restart()
+    driver.ask(RaiseTimestamps(1))
+    with pytest.raises(PdError, match="more than 24 h ahead"):
+        driver.ask(RaiseTimestamps(driver.wall_ms + 25 * HOUR_MS << 18))
+    assert ahead_ms < driver.ask(TakeTimestamps(1)).physical_ms < ahead_ms + 60_000

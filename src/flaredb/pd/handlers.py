@@ -44,6 +44,7 @@ from flaredb.pd.cluster.messages import (
     PutClusterConfig,
     PutStore,
     QueryRegions,
+    RaiseTimestamps,
     ReportBackup,
     ReportBatchSplit,
     ReportRegion,
@@ -196,6 +197,7 @@ class Handlers:
             UpdateServiceSafePoint: lambda request: self.gc.claim(
                 request.service_id, request.ttl_s, request.safe_point, self._wall_ms
             ),
+            RaiseTimestamps: lambda request: self.tso.raise_above(request.timestamp, self._wall_ms),
             ReportBackup: self._report_backup,
             EndBackup: lambda request: self.backups.end(request.place, request.error, self._wall_ms),
             AskBatchSplit: self._ask_batch_split,

@@ -255,6 +255,13 @@ class ReportBackup:
 
 
 @dataclass(frozen=True, slots=True)
+class RaiseTimestamps:
+    """Issue only timestamps above this one, so that readers see a restored backup. Answer: None."""
+
+    timestamp: int
+
+
+@dataclass(frozen=True, slots=True)
 class EndBackup:
     """A backup that PD has begun by itself has ended; ``error`` says why it failed, if it did. Answer: None."""
 
@@ -320,6 +327,7 @@ Call = (
     | DeleteGcBarrier
     | UpdateServiceSafePoint
     | ReportBackup
+    | RaiseTimestamps
     | EndBackup
     | AskBatchSplit
     | ReportBatchSplit

@@ -14,6 +14,7 @@ from flaredb.pd.cluster.messages import PdError, PdErrorKind, Timestamps
 from flaredb.pd.cluster.state import TSO_BOUND_KEY, PdState
 
 TIMESTAMPS_PER_MS = 1 << LOGICAL_BITS
+RAISE_MS_MAX = 24 * 3_600_000
 
 
 class TimestampOracle:
@@ -36,6 +37,17 @@ class TimestampOracle:
     def physical_ms(self) -> int:
         """Millisecond of the newest timestamp, for display; 0 before the first one ever."""
         return self._physical_ms
+
+    def raise_above(self, timestamp: int, wall_ms: int) -> None:
+        """Issue only later timestamps from now on. Errors: PdError INVALID_VALUE if it is too far ahead of the clock."""
+        physical_ms = (timestamp >> LOGICAL_BITS) + 1
+        if physical_ms <= self._physical_ms:
+            return
+        if physical_ms > wall_ms + RAISE_MS_MAX:
+            raise PdError(PdErrorKind.INVALID_VALUE, f"timestamp {timestamp} is more than 24 h ahead of PD's clock")
+        self._physical_ms, self._next_logical = physical_ms, 0
+        self._bound_ms = max(self._bound_ms, physical_ms + self._save_interval_ms)
+        self._state.put(TSO_BOUND_KEY, self._bound_ms)
 
     def take(self, count: int, now_ms: int, wall_ms: int) -> Timestamps:
         """Issue ``count`` timestamps of one millisecond: the clock's, or a later one if the clock is behind.

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from aiohttp import web
 
 from flaredb.pd.cluster.gc import FOREVER_S, GC_WORKER
-from flaredb.pd.cluster.messages import DeleteGcBarrier, GcBarrier, GcState, GetGcState, ReportBackup
+from flaredb.pd.cluster.messages import DeleteGcBarrier, GcBarrier, GcState, GetGcState, RaiseTimestamps, ReportBackup
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found
 
@@ -25,6 +25,7 @@ class GcPages:
         yield web.delete(f"{API}/gc/safepoint/{{name}}", self.delete)
         yield web.get(f"{API}/min-resolved-ts", self.resolved)
         yield web.post(f"{API}/backups", self.report_backup)
+        yield web.post(f"{API}/backups/restore", self.prepare_restore)
 
     async def safe_points(self, _request: web.Request) -> web.Response:
         """The GC safe point, and the barriers. The txn safe point is shown as that of gc_worker, as in PD."""
@@ -58,6 +59,11 @@ class GcPages:
         timestamp = bodies.id_in(await bodies.read_object(request), "timestamp")
         await self._ask(ReportBackup(timestamp))
         return json_answer("The backup is noted.")
+
+    async def prepare_restore(self, request: web.Request) -> web.Response:
+        """Raise the timestamps above that of a backup: {"timestamp": 4711}. Not in PD."""
+        await self._ask(RaiseTimestamps(bodies.id_in(await bodies.read_object(request), "timestamp")))
+        return json_answer("Timestamps are above the backup's.")
 
     async def resolved(self, _request: web.Request) -> web.Response:
         """Up to which timestamp followers can serve reads: none, as in a PD that does not collect it."""
