@@ -8,8 +8,8 @@ from functools import partial
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.retry import Core, refused
 from flaredb.client.core.steps import Plan
-from flaredb.model.commands import MODIFY, SWAP_EXPIRING, Get, Write
-from flaredb.model.modify import Action, modify
+from flaredb.model.commands import MODIFY, SWAP_EXPIRING, Get, GetTtl, Write
+from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 from flaredb.model.region import Region
 
 
@@ -47,7 +47,7 @@ def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -
 def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan:
     """Read the value and write the changed one, until no other client has written the key in between.
 
-    A ttl applies to every change, because these servers do not tell with a value when it expires.
+    A swap sets the ttl anew, so a value that keeps its expiry is written with the whole seconds that it has left.
     """
     key, get = change.key, Get(change.cf, change.key)
     while True:
@@ -57,7 +57,17 @@ def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) ->
             raise refused(result.error, key, 0)
         if result.value == value and (value is None or change.action != Action.EXPIRE):
             return result.answer
-        operation = (SWAP_EXPIRING, change.cf, key, value, result.value, change.ttl_ms)
+        ttl_ms = change.ttl_ms
+        if value is not None and change.action in KEEPING_EXPIRY and not change.cf:
+            try:
+                left = yield from core.call_with_retry(key, lambda _region: GetTtl(key), deadline_ms)
+            except RequestRefusedError:  # nothing expires in this cluster
+                ttl_ms = 0
+            else:
+                if not left.exists:
+                    continue
+                ttl_ms = left.left_ms
+        operation = (SWAP_EXPIRING, change.cf, key, value, result.value, ttl_ms)
         swap = Write([operation], len(key) + len(value or b"") + len(result.value or b""))
         outcome = yield from core.call_with_retry(key, partial(_given, swap), deadline_ms, idempotent=idempotent)
         if outcome.succeeded:
