@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 import warnings
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, overload
 
@@ -87,7 +88,9 @@ class Client(AsyncCalls):
         """Raise TypeError: connections cannot go to another process."""
         raise no_copy_error()
 
-    def __del__(self) -> None:
+    def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        if is_finalizing():  # modules may be gone, and the connections end with the process
+            return
         driver = getattr(self, "_driver", None)
         if driver is not None:
             warnings.warn(f"{self!r} was not closed; use async with, or await close()", ResourceWarning, 2, source=self)

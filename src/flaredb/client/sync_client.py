@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+import sys
 import threading
 import warnings
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, overload
 
@@ -99,7 +100,9 @@ class Client(MappingCalls):
         """Raise TypeError: connections cannot go to another process."""
         raise no_copy_error()
 
-    def __del__(self) -> None:
+    def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        if is_finalizing():  # modules may be gone, and the connections end with the process
+            return
         thread, driver = getattr(self, "_thread", None), getattr(self, "_driver", None)
         if thread is not None and driver is not None:
             warnings.warn(f"{self!r} was not closed; use with, or close()", ResourceWarning, 2, source=self)
