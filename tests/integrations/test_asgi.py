@@ -165,3 +165,42 @@ async def test_a_session_lives_as_long_as_the_cookie() -> None:
     assert cookie.endswith("; Max-Age=90; Path=/; HttpOnly; SameSite=Lax; Secure; Domain=a.example")
     name = cookie.partition(";")[0].removeprefix("session=")
     assert 80 < (await db.ttl(f"session/{name}".encode()) or 0) <= 90
+
+
+@pytest.mark.parametrize("other", ['state={"a":0}', "name=Ada Lovelace", "cart[0]=7", "version=2", "seen", "session="])
+def test_other_cookies_of_the_site_log_nobody_out(other):
+    with TestClient(app(AsyncMemoryClient())) as browser:
+        own = browser.get("/login/ada").headers["set-cookie"].partition(";")[0]
+        for header in (f"{other}; {own}", f"{own}; {other}"):
+            assert browser.get("/", headers={"cookie": header}).json() == {"customer": "ada"}
+
+
+def test_a_partitioned_cookie_that_ends_with_the_browser():
+    with TestClient(app(AsyncMemoryClient(), max_age=None, partitioned=True)) as browser:
+        for name in ("ada", "bob"):
+            cookie = browser.get(f"/login/{name}").headers["set-cookie"]
+            assert cookie.partition("; ")[2] == "Path=/; HttpOnly; SameSite=Lax; Partitioned"
+        assert browser.get("/").json() == {"customer": "bob"}
+
+
+def test_assigning_the_same_value_renews_the_session():
+    with TestClient(app(AsyncMemoryClient())) as browser:
+        browser.get("/login/ada")
+        assert "Max-Age" in browser.get("/login/ada").headers["set-cookie"]
+
+
+def test_only_responses_that_used_the_session_vary():
+    site = app(AsyncMemoryClient())
+    site.add_route("/bare", lambda request: JSONResponse(request.scope["session"].get("a"), headers={"vary": "Accept"}))
+    with TestClient(site) as browser:
+        browser.get("/login/ada")
+        assert "vary" not in browser.get("/logo.png").headers
+        assert browser.get("/bare").headers.get_list("vary") == ["Accept, Cookie"]
+
+
+def test_values_keep_their_types_and_order():
+    cart = {7: ("tea", 2), "b": 1, "a": 2}
+    site = app(AsyncMemoryClient())
+    site.add_route("/cart", lambda request: JSONResponse(repr(request.session.setdefault("cart", cart))))
+    with TestClient(site) as browser:
+        assert browser.get("/cart").json() == browser.get("/cart").json() == repr(cart)

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
+import subprocess
+import sys
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from flaredb.testing import MemoryClient
+from flaredb.testing import Cluster, MemoryClient
 
 django = pytest.importorskip("django")
 
@@ -112,3 +115,56 @@ def test_sessions(cache: Any) -> None:
     assert SessionStore(session.session_key)["customer"] == "ada"
     session.delete()
     assert "customer" not in SessionStore(session.session_key)
+
+
+def test_values_keep_their_types(cache):
+    from django.utils.safestring import SafeString
+
+    cache.set("k", {7: (SafeString("<b>"), "<b>")})
+    assert cache.get("k") == {7: ("<b>", "<b>")}
+    assert [type(text) for text in cache.get("k")[7]] == [SafeString, str]
+
+
+def test_incr_does_not_revive_a_counter_that_expires_meanwhile(cache, db, monkeypatch):
+    cache.set("n", 5, 60)
+    monkeypatch.setattr(type(db), "get", type(db).get_and_delete)
+    with pytest.raises(ValueError, match="not found"):
+        cache.incr("n")
+    assert list(db.keys()) == []
+
+
+@pytest.mark.parametrize("timeout", [60, None])
+@pytest.mark.parametrize("by_swaps", [False, True], ids=["FlareDB", "TiKV"])
+async def test_aincr_is_atomic_and_keeps_the_timeout(cache, db, timeout, by_swaps):
+    db._core.lacks_modify = by_swaps
+    await cache.aset_many({"n": 0}, timeout)
+    await asyncio.gather(*(cache.aincr("n", 2) for _ in range(20)), cache.adecr("n"))
+    assert await cache.aget_many(["n", "m"]) == {"n": 39}
+    assert db.ttl(b"django-cache/:1:n") == pytest.approx(timeout or math.inf, abs=30)
+    await cache.adelete_many(["n"])
+    assert not await cache.ahas_key("n")
+
+
+def test_settings_as_the_redis_backend_takes_them(db):
+    from django.core.cache.backends.redis import RedisSerializer
+
+    from flaredb.integrations.django import FlareDBCache
+
+    cache = FlareDBCache(["a:1", "b:1"], {"OPTIONS": {"serializer": RedisSerializer(protocol=4)}})
+    assert cache.get_or_set("k", {1}) == {1}
+    assert cache._address == "a:1,b:1"
+
+
+@pytest.mark.process
+def test_a_command_that_used_the_cache_ends_quietly():
+    with Cluster(stores=1) as cluster:
+        chosen = {
+            "CACHES": {"default": {"BACKEND": BACKEND, "LOCATION": cluster.url}},
+            "INSTALLED_APPS": ["django.contrib.auth", "django.contrib.contenttypes"],
+        }
+        program = (
+            f"import django.conf; django.conf.settings.configure(**{chosen}); django.setup();"
+            "from django.core.cache import cache; cache.set('k', 1)"
+        )
+        ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert ran.stderr == ""

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import secrets
 from collections.abc import Awaitable, Callable, MutableMapping
-from http.cookies import CookieError, SimpleCookie
 from typing import Any, Literal
 
 from flaredb.client.aio_calls import AsyncCalls
+from flaredb.integrations import typed_json
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -18,21 +17,66 @@ App = Callable[[Message, Receive, Send], Awaitable[None]]
 REPLACED_TTL_S = 60
 """How long a session that was changed can still be read under its old name, by requests that are under way."""
 
+MAX_AGE_S = 14 * 24 * 60 * 60
+"""The default life of a session, and how long the cluster keeps one whose cookie ends with the browser."""
+
 TOKEN_LENGTH_MAX = 64
 
 ID_LENGTH = 22
 """Names of one session begin with the same characters, its id. A name is valid only while the key of the id exists."""
 
 
+def _watched(method: Callable[..., Any], writes: bool = False) -> Any:
+    """A method of dict that notes its use in the session."""
+
+    def call(session: Session, /, *arguments: Any, **named: Any) -> Any:
+        session.accessed = True
+        session.modified |= writes
+        return method(session, *arguments, **named)
+
+    return call
+
+
 class Session(dict[str, Any]):
-    """What an application sees as ``request.session``."""
+    """What an application sees as ``request.session``.
+
+    It notices reads itself, because only newer versions of Starlette call ``mark_accessed``.
+    """
 
     was_cleared = False
+    accessed = False
+    modified = False
+    """Something was assigned, if only the same value: that renews the session. Other changes show in its data."""
+
+    __contains__ = _watched(dict.__contains__)
+    __eq__ = _watched(dict.__eq__)
+    __getitem__ = _watched(dict.__getitem__)
+    __iter__ = _watched(dict.__iter__)
+    __len__ = _watched(dict.__len__)
+    __repr__ = _watched(dict.__repr__)
+    copy = _watched(dict.copy)
+    get = _watched(dict.get)
+    items = _watched(dict.items)
+    keys = _watched(dict.keys)
+    pop = _watched(dict.pop)
+    setdefault = _watched(dict.setdefault)
+    values = _watched(dict.values)
+    __ior__ = _watched(dict.__ior__, writes=True)
+    __setitem__ = _watched(dict.__setitem__, writes=True)
+    update = _watched(dict.update, writes=True)
+
+    def mark_accessed(self) -> None:
+        """The response depends on the session."""
+        self.accessed = True
+
+    def mark_modified(self) -> None:
+        """Store and renew the session, even if it is unchanged."""
+        self.accessed = self.modified = True
 
     def clear(self) -> None:
         """Remove everything, and end the session under all its names. What is added later begins a new one."""
         super().clear()
-        self.was_cleared = True
+        self.accessed = self.was_cleared = True
 
 
 class SessionMiddleware:
@@ -56,22 +100,26 @@ class SessionMiddleware:
         *,
         prefix: bytes = b"session/",
         session_cookie: str = "session",
-        max_age: int = 14 * 24 * 60 * 60,
+        max_age: int | None = MAX_AGE_S,
         path: str = "/",
         same_site: Literal["lax", "strict", "none"] = "lax",
         https_only: bool = False,
         domain: str | None = None,
+        partitioned: bool = False,
     ) -> None:
         self._app = app
         self._db = db
         self._prefix = prefix
         self._cookie = session_cookie
-        self._max_age = max_age
+        self._max_age = MAX_AGE_S if max_age is None else max_age
+        self._lifetime = "" if max_age is None else f"Max-Age={max_age}; "
         self._attributes = f"Path={path}; HttpOnly; SameSite={same_site.capitalize()}"
         if https_only:
             self._attributes += "; Secure"
         if domain is not None:
             self._attributes += f"; Domain={domain}"
+        if partitioned:
+            self._attributes += "; Partitioned"
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         """Serve one request, WebSocket or lifespan."""
@@ -80,18 +128,21 @@ class SessionMiddleware:
             return
         token = self._token_of(scope)
         stored = await self._read(token) if token else None
-        session = Session(json.loads(stored) if stored else {})
-        before = _encode(session)
+        session = Session(stored or {})
+        before = typed_json.dumps(stored or {})
         scope["session"] = session
 
         async def send_with_cookie(message: Message) -> None:
             if message["type"] == "http.response.start":
-                headers = [*message.get("headers", ()), (b"vary", b"Cookie")]
-                after = _encode(scope["session"])
+                was_accessed = session.accessed
+                after = typed_json.dumps(dict(scope["session"] or {}))
+                headers = [*message.get("headers", ())]
+                if was_accessed or after != before:
+                    _vary_by_cookie(headers)
                 is_over = stored is not None and (session.was_cleared or not scope["session"])
                 if is_over:
                     await self._db.delete_many([self._id_key(token), self._key(token)], idempotent=True)
-                if is_over or after != before:
+                if is_over or after != before or (stored and session.modified):
                     cookie = await self._store("" if is_over or not stored else token, after)
                     headers += [(b"set-cookie", cookie.encode())] if cookie else []
                 message["headers"] = headers
@@ -99,10 +150,13 @@ class SessionMiddleware:
 
         await self._app(scope, receive, send_with_cookie)
 
-    async def _read(self, token: str) -> bytes | None:
+    async def _read(self, token: str) -> dict[str, Any] | None:
         """The session with this name, None if it has ended."""
         id_value, data = await self._db.get_many([self._id_key(token), self._key(token)])
-        return None if id_value is None else data
+        try:
+            return None if id_value is None or data is None else typed_json.loads(data)
+        except typed_json.UnknownType:
+            return None
 
     async def _store(self, old: str, data: bytes) -> str | None:
         """Keep a changed session, and return the cookie that names it. None: another request has ended the session."""
@@ -117,18 +171,17 @@ class SessionMiddleware:
         await self._db.put(self._key(token), data, ttl=self._max_age, idempotent=True)
         if old:
             await self._db.expire(self._key(old), REPLACED_TTL_S)
-        return f"{self._cookie}={token}; Max-Age={self._max_age}; {self._attributes}"
+        return f"{self._cookie}={token}; {self._lifetime}{self._attributes}"
 
     def _token_of(self, scope: Message) -> str:
         """The session's name as the browser gives it, "" if there is none."""
-        for name, value in scope["headers"]:
-            if name == b"cookie":
-                try:
-                    found = SimpleCookie(value.decode("latin-1")).get(self._cookie)
-                except CookieError:
-                    continue
-                if found is not None and found.value.isascii() and len(found.value) <= TOKEN_LENGTH_MAX:
-                    return found.value
+        # http.cookies gives up on a whole header for one cookie with a space or JSON in it; browsers send those.
+        header = b";".join(value for name, value in scope["headers"] if name == b"cookie").decode("latin-1")
+        for cookie in reversed(header.split(";")):
+            name, _, value = cookie.partition("=")
+            token = value.strip().strip('"')
+            if name.strip() == self._cookie and token.isascii() and ID_LENGTH < len(token) <= TOKEN_LENGTH_MAX:
+                return token
         return ""
 
     def _key(self, token: str) -> bytes:
@@ -138,5 +191,10 @@ class SessionMiddleware:
         return self._prefix + b"id/" + token[:ID_LENGTH].encode()
 
 
-def _encode(session: dict[str, Any]) -> bytes:
-    return json.dumps(session, sort_keys=True, separators=(",", ":")).encode()
+def _vary_by_cookie(headers: list[tuple[bytes, bytes]]) -> None:
+    """Add Cookie to the header Vary. Middleware further out keeps only the first of several such headers."""
+    for at, (name, value) in enumerate(headers):
+        if name.lower() == b"vary":
+            headers[at] = (name, value + b", Cookie")
+            return
+    headers.append((b"vary", b"Cookie"))

@@ -10,26 +10,31 @@ CACHES = {
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from functools import cache
 from typing import Any
 
+from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.utils.module_loading import import_string
 
 import flaredb
+from flaredb.integrations import typed_json
 
 PREFIX = "django-cache/"
 
+STRAY_TTL_S = 1
+"""How long a counter lives at most that ``incr`` created because the key vanished during the call."""
+
 
 class JsonSerializer:
-    """Values as JSON, which cannot run code when it is read."""
+    """Values as JSON, which cannot run code when it is read. They keep their types: see typed_json.py."""
 
     def dumps(self, value: Any) -> bytes:
         """Errors: TypeError for what JSON cannot hold."""
         try:
-            return json.dumps(value, separators=(",", ":")).encode()
+            return typed_json.dumps(value)
         except TypeError as error:
             advice = (
                 "only what JSON can hold is cached; for other values name a serializer in the cache's OPTIONS, such as "
@@ -39,23 +44,25 @@ class JsonSerializer:
             raise TypeError(f"{error}: {advice}") from error
 
     def loads(self, data: bytes) -> Any:
-        return json.loads(data)
+        return typed_json.loads(data)
 
 
 class FlareDBCache(BaseCache):
     """A cache backend. OPTIONS: ``prefix`` of its keys, by default "django-cache/"; ``serializer``, as Django's Redis
-    backend has it: the path of a class with dumps and loads.
+    backend has it: a class with dumps and loads, its path, or an instance.
 
     Threads share one client. If the cluster does not answer, calls raise flaredb.errors.ClientError.
     """
 
-    def __init__(self, server: str, params: dict[str, Any]) -> None:
+    def __init__(self, server: str | Iterable[str], params: dict[str, Any]) -> None:
         super().__init__(params)
         options = params.get("OPTIONS", {})
-        self._address = server
+        self._address = server if isinstance(server, str) else ",".join(server or ())
         self._prefix: str = options.get("prefix", PREFIX)
         serializer = options.get("serializer", JsonSerializer)
-        self._serializer = (import_string(serializer) if isinstance(serializer, str) else serializer)()
+        if isinstance(serializer, str):
+            serializer = import_string(serializer)
+        self._serializer = serializer() if callable(serializer) else serializer
 
     @property
     def _db(self) -> flaredb.Client:
@@ -84,7 +91,9 @@ class FlareDBCache(BaseCache):
     def get(self, key: str, default: Any = None, version: int | None = None) -> Any:
         """The value, ``default`` if there is none."""
         data = self._db.get(self._key(key, version))
-        return default if data is None else self._serializer.loads(data)
+        with suppress(typed_json.UnknownType):
+            return default if data is None else self._serializer.loads(data)
+        return default
 
     def set(self, key: str, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         """Write a value."""
@@ -105,7 +114,11 @@ class FlareDBCache(BaseCache):
     def get_many(self, keys: Iterable[str], version: int | None = None) -> dict[str, Any]:
         """The values of those keys that have one."""
         made = {self._key(key, version): key for key in keys}
-        return {made[key]: self._serializer.loads(data) for key, data in self._db.get_dict(made).items()}
+        found = {}
+        for key, data in self._db.get_dict(made).items():
+            with suppress(typed_json.UnknownType):
+                found[made[key]] = self._serializer.loads(data)
+        return found
 
     def set_many(
         self, data: Mapping[str, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
@@ -130,13 +143,38 @@ class FlareDBCache(BaseCache):
     def incr(self, key: str, delta: int = 1, version: int | None = None) -> int:
         """Add to an integer, in one step for all processes. Errors: ValueError if the key has no value."""
         made = self._key(key, version)
-        if self._db.get(made) is None:
-            raise ValueError(f"Key {key!r} not found")
-        return self._db.increment(made, delta)
+        before = self._db.get(made)
+        if before is not None:
+            number = self._db.increment(made, delta, ttl=STRAY_TTL_S)
+            began_anew = number == delta and before != b"0" and (self._db.ttl(made) or 0) <= STRAY_TTL_S
+            if not began_anew:
+                return number
+            self._db.compare_and_swap(made, b"%d" % number, None)
+        raise ValueError(f"Key {key!r} not found")
 
     def clear(self) -> None:
         """Remove all values of this cache: the keys with its prefix."""
         self._db.delete_range(prefix=self._prefix.encode())
+
+    # BaseCache makes these of single gets and sets: its aincr is not atomic, and renews the timeout.
+
+    async def aincr(self, key: str, delta: int = 1, version: int | None = None) -> int:
+        """See incr."""
+        return await sync_to_async(self.incr)(key, delta, version)
+
+    async def aget_many(self, keys: Iterable[str], version: int | None = None) -> dict[str, Any]:
+        """See get_many."""
+        return await sync_to_async(self.get_many)(keys, version)
+
+    async def aset_many(
+        self, data: Mapping[str, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[str]:
+        """See set_many."""
+        return await sync_to_async(self.set_many)(data, timeout, version)
+
+    async def adelete_many(self, keys: Iterable[str], version: int | None = None) -> None:
+        """See delete_many."""
+        await sync_to_async(self.delete_many)(keys, version)
 
 
 @cache
