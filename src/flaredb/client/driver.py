@@ -84,12 +84,24 @@ class PlanRun(KvCall):
             answer.set_exception(error)
         else:
             if self._driver.closed:
-                self.end(closed_error())
+                self._interrupt(closed_error())
             else:
                 try:
                     self.take(step)
                 except Exception as error:
                     self.end(error)  # nothing else would answer the caller
+
+    def _interrupt(self, error: Exception) -> None:
+        """Raise ``error`` inside the plan and stop it. Only the plan knows whether a write was applied, or may be."""
+        try:
+            self._plan.throw(error)
+        except StopIteration as stop:
+            self._driver.ended()
+            self._answer.set_result(stop.value)
+            return
+        except Exception as told:
+            error = told
+        self.end(error)
 
     def is_given_up(self) -> bool:
         """True if the caller does not wait for the plan any more."""

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from flaredb.client.core.errors import ClientError, PartialWriteError, partial_write
 from flaredb.client.core.history import History
-from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
+from flaredb.client.core.retry import AnswerTooLarge, Core, Moved, raise_if_maybe_applied
 from flaredb.client.core.steps import Plan, Together
 from flaredb.model.commands import Command
 from flaredb.model.region import Region
@@ -68,8 +68,12 @@ def _part(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> Plan:
         result = yield from core.call_with_retry(
             items[0][0], make, batch.deadline_ms, idempotent=batch.idempotent, fits=fits
         )
-    except Moved:
-        return (yield from _send(core, batch, items))
+    except Moved as moved:
+        try:
+            return (yield from _send(core, batch, items))
+        except ClientError as error:
+            raise_if_maybe_applied(error, moved.history)
+            raise
     except AnswerTooLarge as error:
         core.row_bytes = max(2 * core.row_bytes, error.size_bytes // len(items))
         return (yield from _send(core, batch, items))

@@ -48,6 +48,11 @@ class AnswerTooLarge(Exception):
 class Moved(Exception):
     """The region has changed, so the request must be built again. Raised only for calls on many keys."""
 
+    def __init__(self, history: History | None = None) -> None:
+        super().__init__()
+        self.history = history
+        """The earlier attempts, one of which may have been applied."""
+
 
 class Core:
     """What a client knows of its cluster, and the retry loop of its requests. Use it from one thread at a time.
@@ -110,32 +115,36 @@ class Core:
         """
         cache = self.cache
         try_ms = self.options.read_try_ms
-        while True:
-            now_ms = self.now_ms()
-            route = cache.find_below(key, now_ms) if below else cache.find(key, now_ms)
-            if route is None:
-                history = history or History(now_ms)
-                route = yield from self.locate(key, deadline_ms, history, below=below)
+        try:
+            while True:
                 now_ms = self.now_ms()
-            if fits is not None and not fits(route.region):
-                raise Moved
-            command = make(route.region)
-            is_write = type(command) is Write
-            due_ms = deadline_ms
-            if not is_write and not patient:
-                due_ms = min(deadline_ms, now_ms + try_ms)
-            outcome = yield self.ask_store(command, route, due_ms)
-            if type(outcome) not in FAILURES:
-                return outcome
-            if type(outcome) is ResponseLost:
-                try_ms *= 2  # the store may be slow rather than gone: do not add requests to those that it has
-            if not is_write and isinstance(outcome, Refusal) and outcome.cause is Cause.RAFT_ENTRY_TOO_LARGE:
-                raise AnswerTooLarge(outcome.size_bytes)
-            history = history or History(now_ms)
-            history.of_write = is_write
-            yield from self._handle_failure(
-                key, route, outcome, history, deadline_ms, is_write and not idempotent, has_ttl(command)
-            )
+                route = cache.find_below(key, now_ms) if below else cache.find(key, now_ms)
+                if route is None:
+                    history = history or History(now_ms)
+                    route = yield from self.locate(key, deadline_ms, history, below=below)
+                    now_ms = self.now_ms()
+                if fits is not None and not fits(route.region):
+                    raise Moved(history)
+                command = make(route.region)
+                is_write = type(command) is Write
+                due_ms = deadline_ms
+                if not is_write and not patient:
+                    due_ms = min(deadline_ms, now_ms + try_ms)
+                outcome = yield self.ask_store(command, route, due_ms)
+                if type(outcome) not in FAILURES:
+                    return outcome
+                if type(outcome) is ResponseLost:
+                    try_ms *= 2  # the store may be slow rather than gone: do not add requests to those that it has
+                if not is_write and isinstance(outcome, Refusal) and outcome.cause is Cause.RAFT_ENTRY_TOO_LARGE:
+                    raise AnswerTooLarge(outcome.size_bytes)
+                history = history or History(now_ms)
+                history.of_write = is_write
+                yield from self._handle_failure(
+                    key, route, outcome, history, deadline_ms, is_write and not idempotent, has_ttl(command)
+                )
+        except ClientError as error:
+            raise_if_maybe_applied(error, history)
+            raise
 
     def locate(self, key: bytes, deadline_ms: int, history: History, *, count: int = 1, below: bool = False) -> Plan:
         """Ask PD for the route of a key. Result: Route. Errors: TimeoutError, ConnectionError."""
@@ -264,6 +273,13 @@ def _undetermined(
         region_id=region_id,
         history=str(history),
     )
+
+
+def raise_if_maybe_applied(error: ClientError, history: History | None) -> None:
+    """Raise UndeterminedError instead of ``error`` if an earlier attempt of the write may have been applied."""
+    if not error.undetermined and history is not None and history.of_write and history.has(*_MAYBE_APPLIED):
+        why = f"one attempt got no response, and the next failed ({error})"
+        raise _undetermined(error.key, error.region_id, history, why) from error
 
 
 def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientError:

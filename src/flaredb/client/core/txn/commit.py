@@ -29,8 +29,17 @@ from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.txn.answers import Abort, CommitAnswer, CommitTsExpired, Locked, LockNotFound, PrewriteAnswer
-from flaredb.txn.commands import BatchRollback, Commit, Mutation, Op, PessimisticAction, Prewrite
+from flaredb.txn.answers import (
+    Abort,
+    CommitAnswer,
+    CommitTsExpired,
+    Locked,
+    LockNotFound,
+    PrewriteAnswer,
+    TxnStatusAnswer,
+    WriteConflict,
+)
+from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Commit, Mutation, Op, PessimisticAction, Prewrite
 
 TTL_MS_MIN = 3_000
 """How long the locks of a small optimistic transaction outlive its client. They exist for the commit only."""
@@ -71,14 +80,25 @@ class _Job:
     is_declined: bool = False
     """A server has chosen no timestamp, so the commit needs two phases."""
 
-    one_phase_ts: int = 0
-    """Other than 0: a server has committed everything."""
+    committed_ts: int = 0
+    """Other than 0: the transaction is known to be committed."""
 
     prewritten: set[bytes] = field(default_factory=set)
     """Keys that are locked, or may be."""
 
     is_unknown: bool = False
-    """A request that could complete the commit has no answer."""
+    """A request that commits the transaction by itself has no answer."""
+
+    is_refused: bool = False
+    """A server has answered that the transaction is not committed and never can be."""
+
+    def may_be_committed(self) -> bool:
+        """False only if it is certain that nobody will ever find the transaction committed (txn/fate.py)."""
+        if self.is_refused:
+            return False
+        return self.is_unknown or (
+            self.is_async and not self.is_declined and len(self.prewritten) == len(self.mutations)
+        )
 
     def items(self) -> Items:
         """The keys with their values, which count for the size of a request."""
@@ -138,25 +158,21 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         yield from keep_alive(core, txn)
     try:
         yield from run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), deadline_ms)
-        if job.one_phase_ts:
-            txn.commit_ts = job.one_phase_ts
-        elif job.is_async and not job.is_declined:
-            txn.commit_ts = job.chosen_ts
-            yield Background(_commit_rest(core, txn, txn.commit_ts, job.items()))
-        else:
+        if not job.committed_ts and job.is_async and not job.is_declined:
+            job.committed_ts = job.chosen_ts
+            yield Background(_commit_rest(core, txn, job.committed_ts, job.items()))
+        elif not job.committed_ts:
             yield from _second_phase(core, job)
-        txn.phase = Phase.COMMITTED
-    except UndeterminedError:
-        txn.phase = Phase.UNKNOWN
-        raise
     except ClientError as error:
-        if job.is_unknown:
-            txn.phase = Phase.UNKNOWN
-            raise _undetermined(job, error) from error
-        txn.phase = Phase.ROLLED_BACK
-        if job.prewritten or txn.locks:
-            yield Background(_roll_back(core, txn.start_ts, job.prewritten.union(txn.locks)))
-        raise
+        if not job.committed_ts:
+            if job.may_be_committed():
+                txn.phase = Phase.UNKNOWN
+                raise _undetermined(job, error) from error
+            txn.phase = Phase.ROLLED_BACK
+            if job.prewritten or txn.locks:
+                yield Background(_roll_back(core, txn.start_ts, job.prewritten.union(txn.locks)))
+            raise
+    txn.commit_ts, txn.phase = job.committed_ts, Phase.COMMITTED
 
 
 def roll_back(core: TxnCore, txn: TxnState) -> Plan:
@@ -244,25 +260,30 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
         try:
             answer: PrewriteAnswer = yield from ask_region(core, items, make, job.deadline_ms, history)
         except TimeoutError as error:
-            if history.has(*MAYBE_DONE):
-                job.prewritten.update(mutation.key for mutation in mutations)
-                job.is_unknown |= job.is_async or is_one_phase
-            else:
+            if not history.has(*MAYBE_DONE):
                 waits.blame(error)
             raise
         except AnswerTooLarge as error:
             if len(items) > 1:
                 raise
             raise value_too_large(items[0][0], error.size_bytes, max(error.size_bytes - 1, 0)) from error
+        finally:
+            if history.has(*MAYBE_DONE):
+                job.prewritten.update(mutation.key for mutation in mutations)
+                job.is_unknown |= is_one_phase
         if not answer.errors:
             job.prewritten.update(mutation.key for mutation in mutations)
-            job.one_phase_ts = job.one_phase_ts or answer.one_pc_commit_ts
+            job.committed_ts = job.committed_ts or answer.one_pc_commit_ts
+            if job.is_unknown and not job.is_async:
+                # After a split, this is how a part reports the one-phase commit whose answer was lost.
+                job.committed_ts = job.committed_ts or answer.min_commit_ts
             job.chosen_ts = max(job.chosen_ts, answer.min_commit_ts)
             job.is_declined |= not answer.min_commit_ts
             return
         locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
         if len(locks) < len(answer.errors):
             refusal = next(error for error in answer.errors if not isinstance(error, Locked))
+            job.is_refused |= isinstance(refusal, WriteConflict)  # other refusals say nothing about earlier attempts
             if txn.locks and isinstance(refusal, Abort):
                 raise rolled_back(items[0][0])  # a pessimistic lock has expired and was removed
             raise error_of(refusal, items[0][0])
@@ -283,27 +304,36 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan:
     parts: list[Items] = yield from cut(core, job.items(), job.deadline_ms)
     first = next(part for part in parts if part[0][0] <= job.primary <= part[-1][0])
     history = History(core.now_ms())
-    txn.commit_ts = yield from core.timestamp(job.deadline_ms)
+    commit_ts = yield from core.timestamp(job.deadline_ms)
     while True:
         try:
-            error = yield from _commit_part(core, txn, txn.commit_ts, first, job.deadline_ms, history)
+            error = yield from _commit_part(core, txn, commit_ts, first, job.deadline_ms, history)
         except Moved:
             # The timestamp stays: the request may have been carried out although its answer was lost.
             first = [(job.primary,)]
             continue
-        except TimeoutError as late:
-            if history.has(*MAYBE_DONE):
-                raise _undetermined(job, late) from late
-            raise
+        finally:
+            job.is_unknown |= history.has(*MAYBE_DONE)
         if error is None:
+            job.committed_ts = commit_ts
             break
+        if job.is_unknown and isinstance(error, LockNotFound):
+            yield from _look_for_record(core, job)
         if not isinstance(error, CommitTsExpired) or core.now_ms() >= job.deadline_ms:
             raise rolled_back(job.primary) if isinstance(error, LockNotFound) else error_of(error, job.primary)
-        txn.commit_ts = yield from core.timestamp(job.deadline_ms)
+        commit_ts = yield from core.timestamp(job.deadline_ms)
     done = {item[0] for item in first}
     rest = [item for item in job.items() if item[0] not in done]
     if rest:
-        yield Background(_commit_rest(core, txn, txn.commit_ts, rest))
+        yield Background(_commit_rest(core, txn, commit_ts, rest))
+
+
+def _look_for_record(core: TxnCore, job: _Job) -> Plan:
+    """Note what the primary has recorded. A missing lock proves nothing: GC may have removed the commit record."""
+    question = CheckTxnStatus(job.primary, job.txn.start_ts, 0, 0)
+    answer: TxnStatusAnswer = yield from ask_region(core, [(job.primary,)], lambda: question, job.deadline_ms)
+    job.committed_ts = answer.commit_version
+    job.is_refused = answer.error is None and not answer.lock_ttl and not answer.commit_version
 
 
 def _commit_part(

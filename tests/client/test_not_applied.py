@@ -1,0 +1,123 @@
+"""An error without ``undetermined`` means that nothing was applied, whatever follows a lost response."""
+
+import asyncio
+from itertools import product
+
+import pytest
+
+from flaredb.client.core.errors import ClientError, ClosedError, UndeterminedError
+from flaredb.client.core.operations import Operations
+from flaredb.client.core.steps import AnyOf, AskPd, AskTimestamp, Background, Together, Wait
+from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.driver import Driver
+from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
+from flaredb.txn.commands import Commit, Prewrite
+from flaredb.txn.decide import decide
+from flaredb.txn.fate import Fate, evidence_on, fate_of
+from flaredb.txn.rows import encode_key
+from flaredb.txn.view import MemoryRows
+from tests.client.driving import Script, region, route
+
+LOST = ResponseLost("the test says so")
+HALVES = (region(1, b"", encode_key(b"m"), 2), region(2, encode_key(b"m"), b"", 2))
+
+
+class Mishap(Script):
+    """Rows in memory. The first command of a kind is applied and its response lost; then the trouble begins."""
+
+    def __init__(self, lost, splits, trouble, **options):
+        super().__init__(timeout_ms=300, **options)
+        self.txns, self.rows = TxnCore(self.core), MemoryRows()
+        self.regions, self.ts, self.committed_at = [region(1)], 10, 0
+        self.lost, self.splits, self.planned, self.trouble = lost, splits, trouble, None
+
+    def run(self, plan):
+        outcome = None
+        try:
+            while True:
+                outcome = self.take(plan.send(outcome))
+        except StopIteration as stop:
+            return stop.value
+        except ClientError as error:
+            return error
+
+    def take(self, step):
+        self.now_ms += step.duration_ms if isinstance(step, Wait) else 1
+        if isinstance(step, Together):
+            return [self.run(plan) for plan in step.plans]
+        if isinstance(step, AnyOf):
+            return step.group.end(self.run(*step.plans))
+        if isinstance(step, AskPd):
+            return self.txns.learn([route(each) for each in self.regions])
+        if isinstance(step, AskTimestamp):
+            self.ts += 10
+            return NotSent("away", Cause.PD_UNREACHABLE) if self.trouble == "no PD" else self.ts
+        return None if isinstance(step, Wait | Background) else self.answer(step.command)
+
+    def answer(self, command):
+        if self.trouble in ("no store", "rejected"):
+            return NotSent("away") if self.trouble == "no store" else Rejected("no right")
+        decision = decide(command, self.rows, safe_point=1_000 if self.trouble in ("too old", "collected") else 0)
+        self.rows.apply(decision.operations)
+        if decision.operations:
+            found = evidence_on(b"a", command.start_ts, lambda _: self.rows)
+            self.committed_at = (found if isinstance(found, Fate) else fate_of(found, lambda _: self.rows)).commit_ts
+        if self.trouble or not isinstance(command, self.lost):
+            return decision.answer
+        self.trouble = self.planned
+        if self.splits:
+            self.regions = HALVES
+            self.txns.learn([route(each) for each in HALVES])
+        if self.trouble == "collected":
+            self.rows = MemoryRows()
+        return LOST
+
+
+@pytest.mark.parametrize("trouble", ["none", "no store", "no PD", "rejected", "too old", "collected"])
+def test_a_commit_tells_the_truth_after_a_lost_response(trouble):
+    for case in product([Prewrite, Commit], *[[False, True]] * 4):
+        lost, splits, one_phase, is_async, is_pessimistic = case
+        world = Mishap(lost, splits, trouble, one_phase_commit=one_phase, async_commit=is_async)
+        txn = TxnOperations(world.txns, is_pessimistic, None)
+        for key in (b"a", b"z"):
+            assert world.run(txn.put(key, b"v")) is None
+        error = world.run(txn.commit())
+        assert error is None or trouble != "none", case
+        if error is None:
+            assert txn.txn.commit_ts == world.committed_at > 0, case
+        else:
+            assert error.undetermined == bool(world.committed_at), (case, error)
+
+
+@pytest.mark.parametrize("splits", [False, True])
+@pytest.mark.parametrize("then", [NotSent("away"), Rejected("no right"), Refusal(Cause.RAFT_ENTRY_TOO_LARGE, "large")])
+def test_a_repeated_raw_write_stays_undetermined(splits, then):
+    class Raw(Mishap):
+        def take(self, step):
+            if isinstance(step, AskPd):
+                return self.core.learn([route(each) for each in self.regions])
+            return super().take(step)
+
+        def answer(self, _command):
+            if self.trouble:
+                return then
+            self.trouble, self.regions = True, HALVES if splits else self.regions
+            self.core.learn([route(each) for each in self.regions])
+            return LOST
+
+    world = Raw(None, splits, None)
+    error = world.run(Operations(world.core).put_many({b"a": b"v", b"z": b"v"}, None, True, None, None))
+    assert error.undetermined
+
+
+@pytest.mark.parametrize(("outcome", "expected"), [(LOST, UndeterminedError), (NotSent("away"), ClosedError)])
+async def test_closing_the_client_does_not_hide_that_a_write_was_sent(outcome, expected, monkeypatch):
+    core = Script(route(region(1))).core
+    driver, sent = Driver(core, asyncio.get_running_loop()), []
+    monkeypatch.setattr(driver.links, "send", lambda _store, call: sent.append(call))
+    answer = driver.loop.create_future()
+    driver.start(Operations(core).put_many({b"a": b"v"}, None, True, None, None), answer)
+    await driver.close()
+    sent[0].answered(outcome)
+    assert type(answer.exception()) is expected
