@@ -101,6 +101,11 @@ def evidence_on(key: bytes, start_ts: int, rows_of: RowsOf) -> Evidence:
     return Fate(State.UNDECIDED) if found == UNKNOWN else ended(0 if found == ROLLED_BACK else found)
 
 
+def deciding_keys(lock: Lock | LockInfo) -> list[bytes]:
+    """The users' keys named by ``lock`` whose rows decide its fate."""
+    return [] if lock.op == Op.PESSIMISTIC_LOCK else [lock.primary, *lock.secondaries]
+
+
 def ended(commit_ts: int) -> Fate:
     """The fate of a transaction that committed at ``commit_ts``, or with 0 was rolled back."""
     return Fate(State.COMMITTED, commit_ts) if commit_ts else Fate(State.ROLLED_BACK)

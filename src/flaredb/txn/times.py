@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.txn.commands import MAX_TS
 
 
 def physical_ms(ts: int) -> int:
@@ -11,5 +12,5 @@ def physical_ms(ts: int) -> int:
 
 
 def is_expired(start_ts: int, ttl_ms: int, current_ts: int) -> bool:
-    """Whether a lock has outlived its time at ``current_ts``."""
-    return physical_ms(start_ts) + ttl_ms < physical_ms(current_ts)
+    """Whether a lock has outlived its time at ``current_ts``. At MAX_TS every lock has, whatever its TTL."""
+    return current_ts == MAX_TS or physical_ms(start_ts) + ttl_ms < physical_ms(current_ts)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.txn.old_locks import finish_old_locks as _finish_old_locks
+from flaredb.client.core.txn import old_locks
 from flaredb.client.txn.aio_begin import AsyncBegin
 from flaredb.client.txn.cores import txn_core
 
@@ -13,5 +13,13 @@ async def finish_old_locks(db: AsyncBegin, max_ts: int, *, timeout: float = 20.0
     Returns the number of locks removed. ``timeout``: seconds for each 1,024 locks. Errors: ClientError; some
     transactions may then be left.
     """
-    removed: int = await db._run(_finish_old_locks(txn_core(db._core), max_ts, int(timeout * 1000)))
+    removed: int = await db._run(old_locks.finish_old_locks(txn_core(db._core), max_ts, int(timeout * 1000)))
     return removed
+
+
+async def finish_dependent_locks(db: AsyncBegin, start: bytes, end: bytes, *, timeout: float = 20.0) -> None:
+    """Commit or roll back every lock whose fate depends on a key in [start, end), so that its rows can be replaced.
+
+    The bounds are users' keys; empty ones are open. ``timeout`` and errors: as for finish_old_locks.
+    """
+    await db._run(old_locks.finish_dependent_locks(txn_core(db._core), start, end, int(timeout * 1000)))

@@ -1,7 +1,6 @@
 """What to do about another transaction's lock: ask its primary, finish it if its client is gone, or wait.
 
-The outcome of a transaction is decided at its primary key alone; the asynchronous commit is the exception, whose
-outcome is that all of its keys are locked.
+The rule is that of txn/fate.py. Here its evidence is gathered by requests, which also end an undecided transaction.
 """
 
 from __future__ import annotations
@@ -14,7 +13,15 @@ from flaredb.client.core.steps import Background, Plan, Wait
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.txn.answers import Action, LockInfo, PrimaryMismatch, SecondaryLocksAnswer, TxnNotFound, TxnStatusAnswer
+from flaredb.txn.answers import (
+    Action,
+    LockInfo,
+    LockNotFound,
+    PrimaryMismatch,
+    SecondaryLocksAnswer,
+    TxnNotFound,
+    TxnStatusAnswer,
+)
 from flaredb.txn.commands import (
     MAX_TS,
     CheckSecondaryLocks,
@@ -23,6 +30,7 @@ from flaredb.txn.commands import (
     PessimisticRollback,
     ResolveLock,
 )
+from flaredb.txn.fate import Evidence, State, ended, judge
 
 LARGE_TXN_KEYS = 16
 """A finished transaction with this many keys in a region is large: one request resolves all of its locks there."""
@@ -126,7 +134,7 @@ def clear_way(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadlin
     Errors: LockTimeoutError if one is held until the deadline; other ClientErrors.
     """
     held: tuple[LockInfo, int] | None = None
-    for alike in _by_txn(locks):
+    for alike in by_txn(locks):
         lock = alike[0]
         try:
             status: Status = yield from status_of(core, lock, 0, deadline_ms)
@@ -140,7 +148,7 @@ def clear_way(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadlin
         yield from waits.wait(core, *held, deadline_ms)
 
 
-def _by_txn(locks: Iterable[LockInfo]) -> Iterable[list[LockInfo]]:
+def by_txn(locks: Iterable[LockInfo]) -> Iterable[list[LockInfo]]:
     """Group locks that one question about their transaction decides, and one request per region removes."""
     groups: dict[tuple[object, ...], list[LockInfo]] = {}
     for lock in locks:
@@ -189,8 +197,8 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
         if answer.error is not None:
             raise error_of(answer.error, lock.primary)
         if not answer.lock_ttl:
-            is_final = answer.action not in (Action.TTL_EXPIRE_PESSIMISTIC_ROLLBACK, Action.LOCK_NOT_EXIST_DO_NOTHING)
-            if is_final:
+            # A pessimistic lock may name a primary that the transaction gave up before it committed with another.
+            if answer.commit_version or not is_pessimistic:
                 core.note_outcome(lock.start_ts, answer.commit_version)
             return Status(commit_ts=answer.commit_version)
         left_ms = _ttl_left_ms(lock, answer.lock_ttl, current_ts)
@@ -204,36 +212,40 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
 
 
 def _ttl_left_ms(lock: LockInfo, ttl_ms: int, current_ts: int) -> int:
+    if current_ts == MAX_TS:
+        return 0
     return (lock.start_ts >> LOGICAL_BITS) + ttl_ms - (current_ts >> LOGICAL_BITS)
 
 
 def _decide_async(core: TxnCore, primary: LockInfo, deadline_ms: int) -> Plan:
     """Find out whether all keys of an asynchronous commit are locked, and finish them accordingly.
 
-    Result: the commit timestamp, 0 if it was rolled back; None if the transaction has fallen back to two phases.
+    Result: the commit timestamp, 0 if it was rolled back; None if the primary alone decides after all.
     """
-    commit_ts = primary.min_commit_ts
-    if primary.secondaries:
 
-        def ask(items: Items) -> Plan:
-            keys = [key for (key,) in items]
-            return ask_region(core, items, lambda: CheckSecondaryLocks(keys, primary.start_ts), deadline_ms)
+    def ask(items: Items) -> Plan:
+        question = CheckSecondaryLocks([key for (key,) in items], primary.start_ts)
+        answer: SecondaryLocksAnswer = yield from ask_region(core, items, lambda: question, deadline_ms)
+        if answer.error is not None:
+            raise error_of(answer.error, primary.key)
+        return answer.locks if len(answer.locks) == len(items) else [ended(answer.commit_ts)]
 
-        items = [(key,) for key in sorted(primary.secondaries)]
-        answers: list[SecondaryLocksAnswer] = yield from run_by_region(core, items, ask, deadline_ms)
-        locks = [lock for answer in answers for lock in answer.locks]
-        for answer in answers:
-            if answer.error is not None:
-                raise error_of(answer.error, primary.key)
-        if len(locks) < len(items):
-            commit_ts = max(answer.commit_ts for answer in answers)
-        elif all(lock.use_async_commit for lock in locks):
-            commit_ts = max(commit_ts, *(lock.min_commit_ts for lock in locks))
-        else:
-            return None
-    core.note_outcome(primary.start_ts, commit_ts)
-    yield from resolve(core, [primary.primary, *primary.secondaries], primary.start_ts, commit_ts, deadline_ms)
-    return commit_ts
+    items = [(key,) for key in sorted(set(primary.secondaries))]
+    parts: list[list[Evidence]] = (yield from run_by_region(core, items, ask, deadline_ms)) if items else []
+    fate = judge(primary, (found for part in parts for found in part))
+    if fate.state is State.UNDECIDED:
+        return None
+    # The primary goes first: the transaction's own client may be giving it up there at this moment.
+    command = ResolveLock({primary.start_ts: fate.commit_ts}, [primary.primary])
+    error = (yield from _ask_one(core, primary.primary, command, deadline_ms)).error
+    if isinstance(error, LockNotFound):
+        return None
+    if error is not None:
+        raise error_of(error, primary.primary)
+    core.note_outcome(primary.start_ts, fate.commit_ts)
+    if items:
+        yield from resolve(core, primary.secondaries, primary.start_ts, fate.commit_ts, deadline_ms)
+    return fate.commit_ts
 
 
 # ---------------------------------------------------------------- finishing it

@@ -5,16 +5,17 @@ A lock may stand for a version that is not written yet. So versions can only be 
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections.abc import Callable
 from dataclasses import replace
 
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.key_errors import error_of
-from flaredb.client.core.txn.locks import finish, resolve, status_of
+from flaredb.client.core.txn.locks import by_txn, finish, lock_timeout, status_of
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.region import Region
 from flaredb.txn.answers import LockInfo, ScanLockAnswer
-from flaredb.txn.commands import Op, ScanLock
+from flaredb.txn.commands import ScanLock
+from flaredb.txn.fate import deciding_keys
 
 PAGE_LOCKS = 1_024
 
@@ -24,7 +25,26 @@ def finish_old_locks(core: TxnCore, max_ts: int, region_ms: int) -> Plan:
 
     ``region_ms``: what each page of locks may take. Result: number of locks removed. Errors: ClientError.
     """
-    removed = 0
+    return walk_locks(core, max_ts, region_ms, lambda locks, deadline_ms: finish_all(core, locks, deadline_ms))
+
+
+def finish_dependent_locks(core: TxnCore, start: bytes, end: bytes, region_ms: int) -> Plan:
+    """Commit or roll back every lock whose fate depends on a key in [start, end). Errors: ClientError."""
+
+    def finish_some(locks: list[LockInfo], deadline_ms: int) -> Plan:
+        meant = [lock for lock in locks if any(start <= key and (not end or key < end) for key in deciding_keys(lock))]
+        return finish_all(core, meant, deadline_ms)
+
+    now_ts = yield from core.timestamp(core.now_ms() + region_ms)
+    yield from walk_locks(core, now_ts, region_ms, finish_some)
+
+
+def walk_locks(core: TxnCore, max_ts: int, region_ms: int, take: Callable[[list[LockInfo], int], Plan | None]) -> Plan:
+    """Pass each page of the cluster's locks up to ``max_ts`` and a deadline to ``take``, and run the plan it returns.
+
+    Result: number of locks. Errors: ClientError.
+    """
+    count = 0
     low = b""
     while True:
         deadline_ms = core.now_ms() + region_ms
@@ -38,26 +58,21 @@ def finish_old_locks(core: TxnCore, max_ts: int, region_ms: int) -> Plan:
         answer: ScanLockAnswer = yield from core.call_with_retry(low, make, deadline_ms)  # type: ignore[arg-type]
         if answer.error is not None:
             raise error_of(answer.error, low)
-        yield from _finish_all(core, answer.locks, deadline_ms)
-        removed += len(answer.locks)
+        yield from take(answer.locks, deadline_ms) or ()
+        count += len(answer.locks)
         if len(answer.locks) == PAGE_LOCKS:
             low = answer.locks[-1].key + b"\x00"
         elif end:
             low = end
         else:
-            return removed
+            return count
 
 
-def _finish_all(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan:
-    by_txn: defaultdict[int, list[LockInfo]] = defaultdict(list)
-    for lock in locks:
-        by_txn[lock.start_ts].append(lock)
-    for start_ts, held in by_txn.items():
+def finish_all(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan:
+    """Replace locks by the outcome of their transactions. Those that are undecided are rolled back."""
+    for alike in by_txn(locks):
         # Without a TTL the transaction counts as expired.
-        status = yield from status_of(core, replace(held[0], ttl=0), 0, deadline_ms)
-        keys = [lock.key for lock in held if lock.op != Op.PESSIMISTIC_LOCK]
-        if keys:
-            yield from resolve(core, keys, start_ts, status.commit_ts, deadline_ms)
-        for lock in held:
-            if lock.op == Op.PESSIMISTIC_LOCK:
-                yield from finish(core, [lock], 0, deadline_ms)
+        status = yield from status_of(core, replace(alike[0], ttl=0), 0, deadline_ms)
+        if status.ttl_ms:
+            raise lock_timeout(alike[0])
+        yield from finish(core, alike, status.commit_ts, deadline_ms)
