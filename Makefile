@@ -1,4 +1,4 @@
-# Every target sets up what it needs: Python 3.11+ and make are enough.
+# Every target sets up what it needs: Python 3.11 to 3.14 and make are enough.
 VENV   ?= .venv
 JOBS   ?= 4
 SECONDS ?= 600
@@ -11,7 +11,7 @@ SHELL := /bin/bash
 
 # The first of these that runs: a command may be there and belong to a Python that is not.
 PYTHON ?= $(shell for python in python3.11 python3.12 python3.13 python3.14 python3; do \
-	$$python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$python && break; done)
+	$$python -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && echo $$python && break; done)
 BIN     = $(VENV)/bin
 RUN    := $(VENV)/.installed-run
 DEV    := $(VENV)/.installed-dev
@@ -28,7 +28,7 @@ help: ## this list
 
 # requirements/ has the versions and hashes of everything; the project itself is installed from here, and can be edited.
 $(RUN): pyproject.toml requirements/run.txt
-	@test -n "$(PYTHON)" || { echo "FlareDB needs Python 3.11 or newer: make PYTHON=/path/to/python3"; exit 1; }
+	@test -n "$(PYTHON)" || { echo "FlareDB needs Python 3.11 to 3.14: make PYTHON=/path/to/python3"; exit 1; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "installing FlareDB into $(VENV) ..."
 	@$(PIP) --require-hashes -r requirements/run.txt

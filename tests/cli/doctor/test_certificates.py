@@ -62,3 +62,11 @@ def test_files() -> None:
     assert [finding.severity for finding in strangers] == [OK, WARNING]
     missing = list(examine_files(files(own(), "missing"), []))
     assert [finding.severity for finding in missing] == [PROBLEM]
+
+
+@pytest.mark.parametrize(("mode", "severity"), [(0o600, OK), (0o440, OK), (0o640, PROBLEM), (0o444, PROBLEM)])
+def test_who_may_read_a_key(tmp_path, mode, severity):
+    for name in ("node.crt", "node.key"):
+        (tmp_path / name).write_bytes((own() / name).read_bytes())
+    (tmp_path / "node.key").chmod(mode)
+    assert worst(list(examine_files(files(tmp_path, "node"), []))) == severity

@@ -38,9 +38,13 @@ def examine_files(files: TlsFiles, hosts: list[str]) -> Iterator[Finding]:
     except ConfigError as error:
         yield problem("tls", str(error), "mend that: without it the process does not start")
         return
-    if Path(files.key).stat().st_mode & 0o077:
+    mode = Path(files.key).stat().st_mode & 0o777
+    if mode & 0o077 and mode != _MOUNTED_KEY_MODE:
         yield problem("tls", f"other users can read {files.key}", f"chmod 600 {files.key}")
 
+
+_MOUNTED_KEY_MODE = 0o440
+"""Kubernetes mounts a secret read-only and as root's; the process can read it only through its group (fsGroup)."""
 
 _NEW_CA = "make a new CA: flaredb cert create-ca --overwrite, then new certificates"
 

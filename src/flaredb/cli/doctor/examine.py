@@ -103,6 +103,7 @@ def _cluster(facts: ClusterFacts, verdict: Verdict) -> Finding:
 
 def _versions() -> Iterator[Finding]:
     yield machine.judge_python(sys.version_info[:2])
+    yield from machine.judge_platform(sys.platform)
     yield from machine.judge_packages(*observe.packages())
 
 

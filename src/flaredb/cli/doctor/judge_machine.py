@@ -17,6 +17,7 @@ from flaredb.status.words import ago
 CLOCK_WARN_S = 0.5
 CLOCK_PROBLEM_S = 5.0
 
+NEWEST_PYTHON = (3, 14)
 SYNC_WARN_MS = 10.0
 SYNC_PROBLEM_MS = 100.0
 SYNC_SUSPICIOUS_MS = 0.005
@@ -186,7 +187,18 @@ def judge_python(running: tuple[int, int], least: tuple[int, int] = (3, 11)) -> 
     if running < least:
         wanted = ".".join(map(str, least))
         return problem("versions", f"Python {text} runs this, {wanted} is needed", f"install Python {wanted} or newer")
+    if running > NEWEST_PYTHON:
+        wanted = ".".join(map(str, NEWEST_PYTHON))
+        return problem("versions", f"Python {text} runs this, {wanted} is the newest supported", f"use Python {wanted}")
     return ok("versions", f"Python {text}")
+
+
+def judge_platform(platform: str) -> list[Finding]:
+    """Judge the operating system, as ``sys.platform`` names it."""
+    if platform != "darwin":
+        return []
+    what = "macOS is untested, and syncs do not flush the drive's cache there: a power cut can lose acknowledged writes"
+    return [warning("fsync", what, "keep data that matters on Linux")]
 
 
 def judge_cluster_versions(pd: str, stores: Mapping[int, str]) -> Finding:

@@ -78,7 +78,7 @@ def sync_seconds(directory: Path) -> list[float]:
         while len(samples) < SYNC_ROUNDS and (time.monotonic() < end_s or not samples):
             os.write(file.fileno(), bytes(SYNC_BYTES))
             began_s = time.perf_counter()
-            os.fdatasync(file.fileno())
+            getattr(os, "fdatasync", os.fsync)(file.fileno())
             samples.append(time.perf_counter() - began_s)
     return samples
 
