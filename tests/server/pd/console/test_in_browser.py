@@ -43,6 +43,7 @@ async def test_a_region_is_found_explained_and_split(page: Browser) -> None:
     assert await page.run("document.querySelectorAll('#stores tbody tr').length") == 3
     assert await page.run("document.querySelector('#labels span:last-child').textContent") == HOSTILE
     assert await page.run("document.images.length") == 0
+    assert await page.run("/^FlareDB .* cluster [0-9]+ at 127/.test(document.querySelector('h1').textContent)")
 
     await page.click("#asked")
     for key in "zebra":

@@ -74,6 +74,7 @@ async def test_the_overview_is_that_of_the_commands(pd: PdRig) -> None:
     said = judge(await asyncio.to_thread(gather, Pd(f"127.0.0.1:{pd.port}")))
     assert (found["verdict"], found["sentence"]) == (said.level.name.lower(), said.sentence)
     assert [store["id"] for store in found["stores"]] == [1]
+    assert found["cluster_id"] == str((await asyncio.to_thread(Pd(f"127.0.0.1:{pd.port}").cluster)).id)
 
 
 async def test_regions_and_their_traffic(pd: PdRig) -> None:

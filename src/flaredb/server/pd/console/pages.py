@@ -11,6 +11,7 @@ from pathlib import Path
 
 from aiohttp import web
 
+from flaredb import __version__
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import parse_key
 from flaredb.pd.cluster.heat import MINUTES, Traffic
@@ -78,7 +79,8 @@ class ConsolePages:
 
     async def overview(self, _request: web.Request) -> web.Response:
         """The verdict, stores with their rates, and moves: as ``flaredb top -o json``."""
-        return json_answer(await self._overview.read())
+        cluster_id = str(self._api.loop.cluster_id)  # as text: JavaScript rounds numbers of 64 bits
+        return json_answer({**await self._overview.read(), "cluster_id": cluster_id, "release": __version__})
 
     async def keys(self, request: web.Request) -> web.Response:
         """Regions and traffic of the keys from ?start= to ?end= (hexadecimal), in ?minutes= up to ?until= (unix s).

@@ -28,7 +28,9 @@ async function look() {
 }
 
 function showVerdict(view) {
-  document.title = view.verdict === "healthy" ? "FlareDB" : `${view.verdict} – FlareDB`;
+  const name = `FlareDB at ${location.host}`;
+  document.title = view.verdict === "healthy" ? name : `${view.verdict} – ${name}`;
+  byId("cluster").textContent = `${view.release} · cluster ${view.cluster_id} at ${location.host}`;
   byId("verdict").className = view.verdict;
   byId("sentence").textContent = view.sentence;
   const remarks = [view.survives.why, view.pd.survives, view.moving.sentence, view.backups.sentence, ...view.notes].filter(Boolean);
