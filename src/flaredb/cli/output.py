@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+from flaredb.cli.cells import tsv_cell
 from flaredb.cli.terminal import echo, open_console
 
 FORMS = ("table", "tsv", "json", "jsonl")
@@ -106,8 +107,8 @@ def _print_tsv(view: Table | Facts) -> None:
 
 
 def tsv_line(cells: Sequence[str]) -> str:
-    """Join cells with tabs into one line."""
-    return "\t".join(cell.replace("\t", " ").replace("\n", " ") for cell in cells)
+    """Join cells with tabs into one line, in which a spreadsheet finds no formula."""
+    return "\t".join(map(tsv_cell, cells))
 
 
 def _print_prose(text: str) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from flaredb.cli.output import Column, chosen, tsv_line
-from flaredb.cli.terminal import echo
+from flaredb.cli.terminal import echo, visible
 
 HEAD_ROWS = 50
 """The widths of a table's columns are chosen after this many rows, which are printed only then."""
@@ -38,7 +38,7 @@ class Rows:
         if self._form == "jsonl":
             echo(json.dumps(raw, ensure_ascii=False))
         elif self._form == "json":
-            _write(("[\n  " if self.count == 1 else ",\n  ") + json.dumps(raw, ensure_ascii=False))
+            _write(("[\n  " if self.count == 1 else ",\n  ") + visible(json.dumps(raw, ensure_ascii=False)))
         elif self._form == "tsv":
             if self.count == 1:
                 echo(self._tsv_heading())

@@ -29,11 +29,28 @@ class Call:
     session: Session
     cf: str | None
     timeout_s: float | None
+    own_txn: Any = None
+    """The transaction that --txn has begun for this command."""
 
     @property
     def options(self) -> dict[str, Any]:
         """Keyword arguments for every client call."""
         return {"cf": self.cf, "timeout": self.timeout_s}
+
+    @property
+    def is_in_transaction(self) -> bool:
+        """Whether ``db`` is a transaction that has begun in the shell."""
+        return self.session.caller is not None and self.session.caller.txn is not None
+
+    async def commit(self, work: Callable[[Any], Any]) -> None:
+        """Run ``work`` in a new transaction, and again after a conflict."""
+        deadline: dict[str, Any] = {"timeout": self.timeout_s} if self.timeout_s else {}
+        await self.db.run_transaction(work, **deadline)
+
+    async def finish(self) -> None:
+        """Commit the command's own transaction, if it has one. Comes before the command reports success."""
+        if self.own_txn is not None:
+            await self.own_txn.commit()
 
 
 Bounds = dict[str, Any]
@@ -122,7 +139,7 @@ def data_command(
                 from flaredb.cli.kv.in_txn import InTransaction
 
                 async with db.transaction(timeout=timeout_s) as begun:
-                    return await work(Call(InTransaction(begun), session, cf, None), **parameters)
+                    return await work(Call(InTransaction(begun), session, cf, None, begun), **parameters)
 
             try:
                 status: int | None = caller.run(working, is_bulk)

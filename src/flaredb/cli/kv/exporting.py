@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import io
+import math
 import sys
-from collections.abc import Iterator
+import time
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import TextIO
 
@@ -13,10 +17,17 @@ import click
 from flaredb.cli.completion import files as complete_files
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
 from flaredb.cli.kv.formats import FORMATS, ObjectWriter, PairWriter, format_of
+from flaredb.cli.kv.kinds import PLAIN, TXN, kind_options, report_left_out, scanning
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.terminal import echo
 
 TELL_EVERY = 1_000
+ASKED_PAIRS = 128
+ASKED_BYTES = 1024 * 1024
+"""Scans do not return expiry times. They are asked for key by key, for this much of a scan at once."""
+
+_Pair = tuple[bytes, bytes]
+_Timed = tuple[bytes, bytes, int | None]
 
 
 @data_command("export")
@@ -27,6 +38,8 @@ TELL_EVERY = 1_000
 @click.option("--hex", "is_hex", is_flag=True, help="key_hex and value_hex instead of key and value")
 @click.option("--objects", "are_objects", is_flag=True, help="values are JSON objects: write their fields as columns")
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
+@click.option("--expiry", "has_expiry", is_flag=True, help="with the times at which values expire; slower")
+@kind_options
 async def export(
     call: Call,
     name: str,
@@ -36,32 +49,87 @@ async def export(
     is_hex: bool,
     are_objects: bool,
     force: bool,
+    has_expiry: bool,
+    kinds: tuple[str, ...],
 ) -> None:
     """Write the pairs of a range to a csv or jsonl file, in key order; "-" is standard output.
 
-    Import reads it back, byte for byte, but values that would expire stay then; a backup keeps their times. It is not a
-    snapshot: pages of some thousand pairs are read at different moments. FILE appears only when it is complete.
+    Import reads it back, byte for byte. --all-kinds --expiry includes transactional data and expiry times.
+    Transactional pairs are all of one moment; plain ones are read in pages, at different moments. FILE appears only
+    when it is complete.
     """
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
+    if are_objects and (has_expiry or len(kinds) > 1):
+        raise click.UsageError("--objects has no columns for --expiry or --all-kinds: leave one of them out")
+    may_expire = PLAIN in kinds and call.cf in (None, "default")
     count = 0
     with Progress("exported", "pair") as progress, open_target(name, force) as target:
-        writer = ObjectWriter(target, chosen) if are_objects else PairWriter(target, chosen, is_hex)
-        async for key, value in call.db.scan(**bounds, limit=limit, **call.options):
-            writer.write(key, value)
-            count += 1
-            if not count % TELL_EVERY:
-                progress.tell(count)
-    summary = f"{progress.summary(count)}, without the times at which values expire"
+        has_kinds = TXN in kinds or (has_expiry and is_hex)  # or the empty pair would be an empty row
+        writer = (
+            ObjectWriter(target, chosen) if are_objects else PairWriter(target, chosen, is_hex, has_kinds, has_expiry)
+        )
+        for kind in kinds:
+            if count == limit:
+                break
+            async with scanning(call, kind, bounds, limit=limit and limit - count) as pairs:
+                async for key, value, *expiry in (
+                    _with_expiry(call, pairs) if has_expiry and may_expire and kind == PLAIN else pairs
+                ):
+                    if isinstance(writer, ObjectWriter):
+                        writer.write(key, value)
+                    else:
+                        writer.write(key, value, kind, *expiry)
+                    count += 1
+                    if not count % TELL_EVERY:
+                        progress.tell(count)
+    summary = progress.summary(count)
+    if may_expire and not has_expiry:
+        summary += ", without the times at which values expire"
     if name == "-":
         echo(f"flaredb: {summary}", err=True)
     else:
         call.session.show({"pairs": count, "seconds": round(progress.took_s, 3)}, summary)
+        if may_expire and not has_expiry and call.session.form in ("json", "jsonl"):
+            echo("flaredb: not exported: the times at which values expire; use --expiry", err=True)
+    if isinstance(writer, ObjectWriter) and writer.inexact:
+        lost = "types, order or spacing" if chosen == "csv" else "spacing or escapes"
+        text = f"an import would change the {lost} in {writer.inexact:,} of the objects"
+        echo(f"flaredb: {text}; an export without --objects is exact", err=True)
+    for kind in {PLAIN, TXN}.difference(kinds):
+        await report_left_out(call, kind, "exported", bounds)
+
+
+async def _with_expiry(call: Call, pairs: AsyncIterator[_Pair]) -> AsyncIterator[_Timed]:
+    """Each pair with the Unix time in milliseconds at which it expires. Pairs that are gone by now are left out."""
+    batch: list[_Pair] = []
+    size_bytes = 0
+    async for pair in pairs:
+        batch.append(pair)
+        size_bytes += len(pair[1])
+        if len(batch) == ASKED_PAIRS or size_bytes >= ASKED_BYTES:
+            for timed in await _ask_expiry(call, batch):
+                yield timed
+            batch, size_bytes = [], 0
+    for timed in await _ask_expiry(call, batch):
+        yield timed
+
+
+async def _ask_expiry(call: Call, pairs: list[_Pair]) -> list[_Timed]:
+    async def ask(key: bytes, value: bytes) -> _Timed | None:
+        left_s = await call.db.ttl(key, timeout=call.timeout_s)
+        if left_s is None:
+            return None
+        return key, value, None if left_s == math.inf else int((time.time() + left_s) * 1000)
+
+    return [timed for timed in await asyncio.gather(*(ask(*pair) for pair in pairs)) if timed is not None]
 
 
 @contextlib.contextmanager
 def open_target(name: str, force: bool) -> Iterator[TextIO]:
     """The file ``name``, which gets its name when the body ends without an error; "-" is standard output."""
     if name == "-":
+        if isinstance(sys.stdout, io.TextIOWrapper):
+            sys.stdout.reconfigure(encoding="utf-8")  # as import reads it, whatever the locale
         yield sys.stdout
         sys.stdout.flush()
         return

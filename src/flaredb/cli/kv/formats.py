@@ -2,36 +2,37 @@
 
 The columns (csv) or fields (jsonl) are ``key`` and ``value`` in the notation of the command line, or ``key_hex`` and
 ``value_hex`` in hexadecimal digits. If a file has both, the hexadecimal ones are used. A csv file without a header has
-the columns key and value.
+the columns key and value. ``flaredb_kind`` (plain or txn) and ``flaredb_expires`` (ISO 8601) are optional.
 
 A file of objects has any columns. One of them names the key, and the value is the whole object as JSON.
 """
 
 from __future__ import annotations
 
-import csv
 import json
+import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, TextIO
 
+from flaredb.cli.cells import is_active, literal
+from flaredb.cli.kv import exact_json
+from flaredb.cli.kv.csv_layout import ESCAPED, EXPIRES, FIELDS, KIND, Note, Reading, escaped, folded
+from flaredb.cli.kv.csv_rows import read_rows
+from flaredb.cli.kv.kinds import PLAIN, TXN
+from flaredb.cli.kv.lines import NAME_ENCODING, BadLine
 from flaredb.cli.notation import in_file
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_key, parse_key
 
 FORMATS = ("csv", "jsonl")
-LINE_BYTES_MAX = 64 * 1024 * 1024
-"""Maximum length of a line, more than any pair needs. Longer lines are refused instead of read into memory."""
 
-_FIELDS = ("key", "value", "key_hex", "value_hex")
-
-
-class BadLine(FlareDBError):
-    """A line that is not a valid pair. ``line`` counts from 1."""
-
-    def __init__(self, line: int, reason: str) -> None:
-        super().__init__(f"line {line:,}: {reason}")
-        self.line = line
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_MS = timedelta(milliseconds=1)
+_LAST_MS = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MS
+_NEEDS_QUOTES = re.compile('[",\r\n]')
+_ONE_A_LINE = 'write an object on each line, such as {"key": "a", "value": "1"}'
 
 
 class Entry(NamedTuple):
@@ -40,11 +41,14 @@ class Entry(NamedTuple):
     line: int
     key: bytes
     value: bytes
+    kind: str = ""
+    """PLAIN or TXN; "" if the file does not say."""
+
+    expires_ms: int | None = None
+    """Unix time at which the pair expires."""
 
 
 Read = Callable[[str], bytes]
-Make = Callable[[int, dict[str, Any]], Entry]
-"""Makes a pair of the fields on a line."""
 
 
 def format_of(name: str, wanted: str | None) -> str:
@@ -55,95 +59,102 @@ def format_of(name: str, wanted: str | None) -> str:
     raise ValueError(f'"{name}" does not say its format: add --format csv or --format jsonl')
 
 
+def _ignore(_topic: str, _line: int, _sentence: str) -> None:
+    pass
+
+
 def read_objects(
-    lines: Iterable[bytes], form: str, key_field: str, prefix: bytes = b"", skip: int = 0
+    lines: Iterable[bytes],
+    form: str,
+    key_field: str,
+    prefix: bytes = b"",
+    skip: int = 0,
+    delimiter: str | None = None,
+    note: Note = _ignore,
+    is_plain: bool = False,
 ) -> Iterator[Entry]:
     """Read the objects of a file one at a time. A key is ``prefix`` and the text of ``key_field``. Errors: BadLine."""
-
-    def make(line: int, fields: dict[str, Any]) -> Entry:
-        if key_field not in fields:
+    for line, fields in _records(lines, form, Reading(key_field, delimiter, skip, is_plain, note)):
+        name = key_field if key_field in fields else key_field.strip()
+        if name not in fields:
             raise BadLine(line, f'there is no "{key_field}", only {", ".join(fields)[:200]}')
-        key = fields[key_field]
-        if isinstance(key, bool) or not isinstance(key, str | int) or key == "":
-            raise BadLine(line, f'"{key_field}" is {json.dumps(key)[:40]}, which is no key: write a text or a number')
-        value = json.dumps(fields, ensure_ascii=False, separators=(",", ":"))
-        return Entry(line, prefix + str(key).encode(), value.encode())
+        key = fields[name]
+        if isinstance(key, exact_json.Number) and key.text.lstrip("-").isdigit():
+            key = key.text
+        if not isinstance(key, str) or not key:
+            found = exact_json.dump(key)[:40]
+            raise BadLine(line, f'"{key_field}" is {found}, which is no key: write a text or a whole number')
+        try:
+            encoded = key.encode()
+        except UnicodeEncodeError as error:
+            raise BadLine(line, f'"{key_field}" has half of a surrogate pair, which is not a character') from error
+        yield Entry(line, prefix + encoded, exact_json.stored(fields))
 
-    return _csv_entries(lines, make, skip, None) if form == "csv" else _json_entries(lines, make, skip)
 
-
-def read_entries(lines: Iterable[bytes], form: str, is_plain: bool, skip: int = 0) -> Iterator[Entry]:
+def read_entries(
+    lines: Iterable[bytes], form: str, is_plain: bool, skip: int = 0, delimiter: str | None = None, note: Note = _ignore
+) -> Iterator[Entry]:
     """Read the pairs of a file one at a time.
 
     With ``is_plain`` the texts are the values themselves, without notation such as hex:. The first ``skip`` lines are
     left out, but a csv header among them is still used. Errors: BadLine.
     """
     read: Read = str.encode if is_plain else parse_key
+    for line, fields in _records(lines, form, Reading(None, delimiter, skip, is_plain, note)):
+        kind = fields.get(KIND) or ""
+        if kind not in ("", PLAIN, TXN):
+            raise BadLine(line, f'"{KIND}" is {exact_json.dump(kind)[:40]}: write {PLAIN} or {TXN}')
+        key, value = _bytes(line, fields, "key", read), _bytes(line, fields, "value", read)
+        yield Entry(line, key, value, kind, _expires_ms(line, fields.get(EXPIRES)))
 
-    def make(line: int, fields: dict[str, Any]) -> Entry:
-        return Entry(line, _bytes(line, fields, "key", read), _bytes(line, fields, "value", read))
 
-    return _csv_entries(lines, make, skip, ("key", "value")) if form == "csv" else _json_entries(lines, make, skip)
+def _records(lines: Iterable[bytes], form: str, reading: Reading) -> Iterator[tuple[int, dict[str, Any]]]:
+    return read_rows(lines, reading) if form == "csv" else _json_records(lines, reading.skip)
 
 
-def _json_entries(lines: Iterable[bytes], make: Make, skip: int) -> Iterator[Entry]:
+def _json_records(lines: Iterable[bytes], skip: int) -> Iterator[tuple[int, dict[str, Any]]]:
     for number, line in enumerate(lines, 1):
-        if number <= skip or not line.strip():
+        if number <= skip:
             continue
         try:
-            fields = json.loads(line)
-        except (json.JSONDecodeError, UnicodeDecodeError) as error:
-            raise BadLine(number, f"this is no JSON: {error}") from error
-        if not isinstance(fields, dict):
-            raise BadLine(number, 'write an object on each line, such as {"key": "a", "value": "1"}')
-        yield make(number, fields)
-
-
-def _csv_entries(lines: Iterable[bytes], make: Make, skip: int, default_names: Sequence[str] | None) -> Iterator[Entry]:
-    """``default_names``: the columns of a file without a header; None: the first line is one in any case."""
-    csv.field_size_limit(LINE_BYTES_MAX)
-    rows = csv.reader(_decoded(lines, skip), strict=True)
-    names = default_names or ()
-    is_first = True
-    while True:
-        try:
-            row = next(rows)
-        except StopIteration:
-            return
-        except csv.Error as error:
-            if rows.line_num <= skip:
+            text = line.decode().removeprefix("\ufeff").rstrip()
+            if not text:
                 continue
-            raise BadLine(rows.line_num, f"this is no csv: {error}") from error
-        if is_first:
-            is_first = False
-            if default_names is None:
-                names = row
-                continue
-            headings = [name.strip().lower() for name in row]
-            if headings and set(headings) <= set(_FIELDS):
-                names = headings
-                continue
-        if rows.line_num <= skip or not row:
-            continue
-        if len(row) != len(names):
-            raise BadLine(rows.line_num, f"{len(row)} columns, not {len(names)} ({', '.join(names)})")
-        yield make(rows.line_num, dict(zip(names, row, strict=True)))
-
-
-def _decoded(lines: Iterable[bytes], skip: int) -> Iterator[str]:
-    for number, line in enumerate(lines, 1):
-        try:
-            yield line.decode("utf-8-sig" if number == 1 else "utf-8", "replace" if number <= skip else "strict")
+            fields = exact_json.load(text)
         except UnicodeDecodeError as error:
-            raise BadLine(number, f"this is no UTF-8: {error.reason}; write such bytes as hex:..") from error
+            raise BadLine(number, f"this is no JSON in UTF-8: {NAME_ENCODING}") from error
+        except json.JSONDecodeError as error:
+            found = repr(error.doc[error.pos : error.pos + 12]) if error.pos < len(error.doc) else "the end of the line"
+            reason = f"{error.msg} (column {error.pos + 1}, at {found}); {_ONE_A_LINE}, or use --format csv"
+            raise BadLine(number, f"this is no JSON: {reason}") from error
+        except ValueError as error:
+            raise BadLine(number, str(error)) from error
+        if not isinstance(fields, dict):
+            raise BadLine(number, _ONE_A_LINE)
+        yield number, fields
+
+
+def _expires_ms(line: int, text: Any) -> int | None:
+    if text is None or text == "":
+        return None
+    try:
+        return (datetime.fromisoformat(text) - _EPOCH) // _MS
+    except (TypeError, ValueError) as error:  # TypeError: not a text, or without a zone
+        advice = "write a time with its zone, such as 2030-01-31T12:00:00Z"
+        raise BadLine(line, f'"{EXPIRES}" is {exact_json.dump(text)[:40]}: {advice}') from error
+
+
+def format_time(unix_ms: int) -> str:
+    """A time as files have it. One after the year 9999 becomes the end of that year."""
+    return (_EPOCH + min(unix_ms, _LAST_MS) * _MS).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def _bytes(line: int, fields: dict[str, Any], name: str, read: Read) -> bytes:
     hexadecimal = fields.get(f"{name}_hex")
     text = fields.get(name) if hexadecimal is None else hexadecimal
     if not isinstance(text, str):
-        what = "is missing" if text is None else f"is {json.dumps(text)[:40]}, not a text"
-        raise BadLine(line, f'"{name}" {what}')
+        what = "is missing" if text is None else f"is {exact_json.dump(text)[:40]}, not a text"
+        raise BadLine(line, f'"{name}" {what}; --key-column imports objects with any fields')
     try:
         return read(text) if hexadecimal is None else bytes.fromhex(text)
     except ValueError as error:
@@ -152,23 +163,40 @@ def _bytes(line: int, fields: dict[str, Any], name: str, read: Read) -> bytes:
 
 
 class PairWriter:
-    """Writes pairs to a text file."""
+    """Writes pairs to a text file; with ``has_kinds`` and ``has_expiry``, those columns too."""
 
-    def __init__(self, target: TextIO, form: str, is_hex: bool) -> None:
+    def __init__(
+        self, target: TextIO, form: str, is_hex: bool, has_kinds: bool = False, has_expiry: bool = False
+    ) -> None:
         self._target = target
         self._is_hex = is_hex
-        self._csv = csv.writer(target, lineterminator="\n") if form == "csv" else None
-        self._names = ("key_hex", "value_hex") if is_hex else ("key", "value")
-        if self._csv is not None:
-            self._csv.writerow(self._names)
+        self._is_csv = form == "csv"
+        self._has_kinds = has_kinds
+        self._has_expiry = has_expiry
+        self._names = ["key_hex", "value_hex"] if is_hex else ["key", "value"]
+        self._names += [KIND] * has_kinds + [EXPIRES] * has_expiry
+        if self._is_csv:
+            target.write(_csv_line(self._names))
 
-    def write(self, key: bytes, value: bytes) -> None:
+    def write(self, key: bytes, value: bytes, kind: str = PLAIN, expires_ms: int | None = None) -> None:
         """Write one pair. Errors: OSError."""
-        texts = (key.hex(), value.hex()) if self._is_hex else (in_file(key), in_file(value))
-        if self._csv is not None:
-            self._csv.writerow(texts)
+        texts = [key.hex(), value.hex()] if self._is_hex else [in_file(key), in_file(value)]
+        if self._is_csv and not self._is_hex:
+            name = folded(texts[0])
+            if is_active(texts[0]) or name in ("", "sep=") or (name in FIELDS and folded(texts[1]) in FIELDS):
+                texts[0] = literal(key)
+            if is_active(texts[1]):
+                texts[1] = literal(value)
+        if self._has_kinds:
+            texts.append(kind)
+        if expires_ms is not None:
+            texts.append(format_time(expires_ms))
+        elif self._has_expiry and self._is_csv:
+            texts.append("")
+        if self._is_csv:
+            self._target.write(_csv_line(texts))
         else:
-            self._target.write(json.dumps(dict(zip(self._names, texts, strict=True)), ensure_ascii=False) + "\n")
+            self._target.write(exact_json.printable(dict(zip(self._names, texts, strict=False))) + "\n")
 
 
 class ObjectWriter:
@@ -176,27 +204,58 @@ class ObjectWriter:
 
     def __init__(self, target: TextIO, form: str) -> None:
         self._target = target
-        self._csv = csv.writer(target, lineterminator="\n") if form == "csv" else None
-        self._names: list[str] = []
+        self._is_csv = form == "csv"
+        self._is_terminal = target.isatty()
+        self._names: list[str] | None = None
+        self._headings: set[str] = set()
+        self.inexact = 0
+        """How many values an import would store as other bytes."""
 
     def write(self, key: bytes, value: bytes) -> None:
         """Write one object. Errors: OSError; FlareDBError if the value is none, or does not have the csv's columns."""
-        try:
-            fields = json.loads(value)
-        except ValueError:
-            fields = None
-        if not isinstance(fields, dict):
-            raise FlareDBError(f"the value of {format_key(key)} is no JSON object: export it without --objects")
-        if self._csv is None:
-            self._target.write(json.dumps(fields, ensure_ascii=False) + "\n")
-            return
-        if not self._names:
+        fields = _object_of(key, value)
+        if self._is_csv:
+            fields = self._write_row(key, fields)
+        else:
+            self._target.write(exact_json.printable(fields) + "\n")
+        self.inexact += exact_json.stored(fields) != value
+
+    def _write_row(self, key: bytes, fields: dict[str, Any]) -> dict[str, str]:
+        if self._names is None:
             self._names = list(fields)
-            self._csv.writerow(self._names)
+            self._headings = {"", "sep=", *map(folded, fields)}
+            names = [self._cell(name, not name or name != name.strip() or not name.isprintable()) for name in fields]
+            self._target.write(_csv_line(names))
         if fields.keys() != set(self._names):
             raise FlareDBError(f"{format_key(key)} has other fields than the first object: export to jsonl")
-        self._csv.writerow([_cell(fields[name]) for name in self._names])
+        texts = {name: _text(fields[name]) for name in self._names}
+        is_like_headings = all(folded(text) in self._headings for text in texts.values())
+        self._target.write(_csv_line([self._cell(text, is_like_headings and text != "") for text in texts.values()]))
+        return texts
+
+    def _cell(self, text: str, must_escape: bool) -> str:
+        if must_escape or is_active(text) or text.startswith(ESCAPED) or (self._is_terminal and "\r" in text):
+            return escaped(text)
+        return text
 
 
-def _cell(field: Any) -> str:
-    return field if isinstance(field, str) else json.dumps(field, ensure_ascii=False)
+def _object_of(key: bytes, value: bytes) -> dict[str, Any]:
+    try:
+        fields = exact_json.load(value.decode(json.detect_encoding(value)))
+    except (json.JSONDecodeError, UnicodeDecodeError):
+        fields = None
+    except ValueError as error:
+        raise FlareDBError(f"in the value of {format_key(key)}, {error}; or export it without --objects") from error
+    if not isinstance(fields, dict):
+        raise FlareDBError(f"the value of {format_key(key)} is no JSON object: export it without --objects")
+    return fields
+
+
+def _text(field: Any) -> str:
+    return field if isinstance(field, str) else exact_json.dump(field, " ")
+
+
+def _csv_line(cells: Sequence[str]) -> str:
+    """Not by csv.writer: in Python 3.11 it leaves a carriage return without quotes if lines end in a line feed."""
+    quoted = ['"' + cell.replace('"', '""') + '"' if _NEEDS_QUOTES.search(cell) else cell for cell in cells]
+    return (",".join(quoted) or '""') + "\n"

@@ -8,35 +8,77 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import sys
-from collections import deque
+import time
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import BinaryIO
+from typing import Any, BinaryIO
 
 import click
 
 from flaredb.cli.completion import files as complete_files
 from flaredb.cli.exits import EXIT_FAILURE
+from flaredb.cli.grammar import CommonCommand, Session
 from flaredb.cli.kv.calls import Call, check_may_read_stdin, data_command
-from flaredb.cli.kv.formats import FORMATS, LINE_BYTES_MAX, BadLine, Entry, format_of, read_entries, read_objects
+from flaredb.cli.kv.csv_layout import Note
+from flaredb.cli.kv.formats import FORMATS, Entry, format_of, format_time, read_entries, read_objects
+from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
+from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadFile, BadLine, Lines
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.notation import KEY
 from flaredb.cli.terminal import echo
 from flaredb.client.core.errors import LimitError
 from flaredb.client.core.limits import ClientOptions, check_pair
 from flaredb.model.errors import FlareDBError
+from flaredb.status.words import count
 
 BATCH_PAIRS = 512
 BATCH_BYTES = 256 * 1024
 """A batch is sent when it reaches one of the two limits."""
 
 BATCHES_AT_ONCE = 8
+TTLS_AT_ONCE = 32
+"""A batch needs one call for each time to live in it."""
+
 _LIMITS = ClientOptions()
+_OTHER_SUFFIXES = {".tsv": "csv", ".ndjson": "jsonl"}
+_DELIMITER_NAMES = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";", "space": " "}
 
 
-@data_command("import", is_bulk=True)
+class _ImportCommand(CommonCommand):
+    """Notices --key, the common option for TLS, where --key-column is meant."""
+
+    def invoke(self, context: click.Context) -> Any:
+        """Run the command as click does."""
+        key = context.ensure_object(Session).certificates.get("key")
+        if key and (not os.path.exists(key) or os.path.isdir(key)):
+            context.fail(
+                f'--key names a private key for TLS, and there is no file "{key}": did you mean --key-column {key}?'
+            )
+        return super().invoke(context)
+
+
+def _delimiter(_context: click.Context, _option: click.Parameter, text: str | None) -> str | None:
+    if text is None:
+        return None
+    mark = _DELIMITER_NAMES.get(text.lower(), text)
+    if len(mark) != 1 or mark in '"\r\n':
+        raise click.BadParameter("write one character other than a quote or line end, such as ';', or tab")
+    return mark
+
+
+def _encoding(_context: click.Context, _option: click.Parameter, name: str | None) -> str | None:
+    try:
+        b"text".decode("utf-8" if name is None else name, "replace")
+    except (LookupError, ValueError):
+        raise click.BadParameter(f'"{name}" is unknown: write one such as utf-8, utf-16-le or cp1252') from None
+    return name
+
+
+@data_command("import", is_bulk=True, command_class=_ImportCommand)
 @click.argument("name", metavar="FILE", shell_complete=complete_files)
 @click.option("--format", "form", type=click.Choice(FORMATS), help="of the file  [default: as its name ends]")
 @click.option("--skip", type=click.IntRange(min=0), default=0, metavar="N", help="leave out the first N lines")
@@ -46,40 +88,70 @@ _LIMITS = ClientOptions()
 )
 @click.option("--prefix", type=KEY, default=b"", metavar="KEY", help="with --key-column: comes before every key")
 @click.option("--dry-run", is_flag=True, help="read everything, write nothing")
+@click.option(
+    "--delimiter", callback=_delimiter, metavar="CHAR", help="of csv, such as ';' or tab  [default: detected]"
+)
+@click.option(
+    "--encoding", callback=_encoding, metavar="NAME", help="such as cp1252  [default: by byte order mark, or UTF-8]"
+)
+@click.option("--txn", "is_txn", is_flag=True, help="write transactional data, where the file does not name the kind")
+@click.option("--no-expiry", is_flag=True, help="ignore the file's expiry times: all pairs stay")
 async def import_(
-    call: Call, name: str, form: str | None, skip: int, plain: bool, key_field: str | None, prefix: bytes, dry_run: bool
+    call: Call,
+    name: str,
+    form: str | None,
+    skip: int,
+    plain: bool,
+    key_field: str | None,
+    prefix: bytes,
+    dry_run: bool,
+    delimiter: str | None,
+    encoding: str | None,
+    is_txn: bool,
+    no_expiry: bool,
 ) -> int | None:
     """Write the pairs of a csv or jsonl file; "-" is standard input.
 
     Columns of csv, or fields of jsonl: key and value, written as for `kv put`; or key_hex and value_hex. A csv may
     begin with a line of headings. With --key-column a line is an object with any columns, which becomes a value in
     JSON. Writing the same file again does no harm. An error names the line up to which everything was written; go on
-    from there by --skip.
+    from there by --skip. Kinds and expiry times in an export are restored.
     """
     if name == "-":
         check_may_read_stdin(call.session)
+    if is_txn:
+        check_no_family(call.cf)
+    if prefix and key_field is None:
+        _tell("--prefix has no effect without --key-column")
+    suffix = os.path.splitext(name)[1].lower()
+    form = form or _OTHER_SUFFIXES.get(suffix) or ("csv" if delimiter and suffix != ".jsonl" else None)
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
-    with _opened(name) as (file, size_bytes):
-        source = _Counted(file, skip)
+    if delimiter and chosen != "csv":
+        raise click.UsageError("--delimiter is for csv: leave it out, or add --format csv")
+    what = "standard input" if name == "-" else name
+    with _opened(name) as (file, size_bytes), _noting(what) as note:
+        source = Lines(file, encoding, skip, LINE_BYTES_MAX)
         verb = "read" if dry_run else "imported"
         with Progress(verb, "pair", size_bytes) as progress:
             writing = _Writing(call, dry_run, skip)
             try:
                 entries = (
-                    read_entries(source, chosen, plain, skip)
+                    read_entries(source, chosen, plain, skip, delimiter, note)
                     if key_field is None
-                    else read_objects(source, chosen, key_field, prefix, skip)
+                    else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain)
                 )
                 for entry in entries:
-                    await writing.add(entry)
+                    await writing.add(_settled(entry, is_txn, no_expiry, call.cf))
                     if not writing.taken % BATCH_PAIRS:
                         progress.tell(writing.written, source.bytes_read)
                 await writing.end()
             except (FlareDBError, OSError) as error:
                 await writing.give_up()
-                what = "standard input" if name == "-" else name
                 _tell(f"{what}{', ' if isinstance(error, BadLine) else ': '}{error}")
-                _tell_reached(writing, progress, error.line if isinstance(error, BadLine) else 0)
+                if isinstance(error, BadFile):
+                    _tell("nothing was written")
+                else:
+                    _tell_reached(writing, progress, error.line if isinstance(error, BadLine) else 0)
                 return EXIT_FAILURE
             except asyncio.CancelledError:
                 writing.count_done()
@@ -87,11 +159,48 @@ async def import_(
                 raise
             finally:
                 await writing.cancel()
+                if writing.expired:
+                    now = format_time(int(time.time() * 1000))
+                    left_out = f"{count(writing.expired, 'pair')} that expired before {now}, by this machine's clock"
+                    _tell(f"not imported: {left_out}; --no-expiry imports all")
         call.session.show(
             {"pairs": writing.written, "lines": source.lines_read, "seconds": round(progress.took_s, 3)},
             progress.summary(writing.written),
         )
     return None
+
+
+def _settled(entry: Entry, is_txn: bool, no_expiry: bool, cf: str | None) -> Entry:
+    """The entry with the kind and expiry that the options give it. Errors: BadLine if they contradict it."""
+    if is_txn:
+        if entry.kind == PLAIN:
+            raise BadLine(entry.line, "the file says that this pair is plain: leave --txn out")
+        entry = entry._replace(kind=TXN)
+    if no_expiry:
+        entry = entry._replace(expires_ms=None)
+    is_default = cf in (None, "default")
+    if entry.kind == TXN and not is_default:
+        raise BadLine(entry.line, "this pair is transactional, and has no column family: leave --cf out")
+    if entry.expires_ms is not None and (entry.kind == TXN or not is_default):
+        raise BadLine(entry.line, "only plain values in the column family default can expire: add --no-expiry")
+    return entry
+
+
+@contextlib.contextmanager
+def _noting(what: str) -> Iterator[Note]:
+    """Collect doubts about the file ``what``, and at the end print the first of each topic."""
+    first: dict[str, str] = {}
+    times: Counter[str] = Counter()
+
+    def note(topic: str, line: int, sentence: str) -> None:
+        first.setdefault(topic, f"{what}, line {line:,}: {sentence}")
+        times[topic] += 1
+
+    try:
+        yield note
+    finally:
+        for topic, text in first.items():
+            _tell(text + (f" (and {times[topic] - 1:,} more like it)" if times[topic] > 1 else ""))
 
 
 def _tell_reached(writing: _Writing, progress: Progress, bad_line: int = 0) -> None:
@@ -111,12 +220,16 @@ def _tell(sentence: str) -> None:
     echo(f"flaredb: {sentence}", err=True)
 
 
+_Place = tuple[bool, bytes]
+"""Whether a key is transactional, and the key."""
+
+
 @dataclass(slots=True)
 class _Batch:
     last_line: int
     count: int
-    keys: set[bytes]
-    task: asyncio.Task[None]
+    keys: set[_Place]
+    task: asyncio.Task[int]
 
 
 @dataclass(slots=True)
@@ -134,7 +247,8 @@ class _Writing:
 
     written: int = 0
     taken: int = 0
-    _pairs: dict[bytes, bytes] = field(default_factory=dict)
+    expired: int = 0
+    _pairs: dict[_Place, Entry] = field(default_factory=dict)
     _pairs_count: int = 0
     _pairs_bytes: int = 0
     _last_line: int = 0
@@ -154,7 +268,7 @@ class _Writing:
             check_pair(entry.key, entry.value, _LIMITS)
         except LimitError as error:
             raise BadLine(entry.line, str(error)) from error
-        self._pairs[entry.key] = entry.value
+        self._pairs[entry.kind == TXN, entry.key] = entry
         self._pairs_count += 1
         self._pairs_bytes += len(entry.key) + len(entry.value)
         self._last_line = entry.line
@@ -205,11 +319,30 @@ class _Writing:
     def _pop_oldest(self) -> None:
         batch = self._batches.popleft()
         self.line_done = batch.last_line
-        self.written += batch.count
+        expired = batch.task.result()
+        self.expired += expired
+        self.written += batch.count - expired
 
-    async def _write(self, pairs: dict[bytes, bytes]) -> None:
-        if not self.dry_run:
-            await self.call.db.put_many(pairs, idempotent=True, **self.call.options)
+    async def _write(self, entries: dict[_Place, Entry]) -> int:
+        """Returns how many pairs were left out, because they have expired."""
+        in_txn: dict[bytes, bytes] = {}
+        by_ttl: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
+        now_s = time.time()
+        for _, key, value, kind, expires_ms in entries.values():
+            ttl_s = None if expires_ms is None else max(math.ceil(expires_ms / 1000 - now_s), 0)
+            (in_txn if kind == TXN else by_ttl[ttl_s])[key] = value
+        expired = len(by_ttl.pop(0, ()))
+        if self.dry_run:
+            return expired
+        put, options = self.call.db.put_many, {"idempotent": True, **self.call.options}
+        if None in by_ttl:
+            await put(by_ttl.pop(None), **options)
+        groups = list(by_ttl.items())
+        for at in range(0, len(groups), TTLS_AT_ONCE):
+            await asyncio.gather(*(put(pairs, ttl=ttl, **options) for ttl, pairs in groups[at : at + TTLS_AT_ONCE]))
+        if in_txn:
+            await self.call.commit(lambda txn: txn.put_many(in_txn))
+        return expired
 
 
 @contextlib.contextmanager
@@ -220,31 +353,3 @@ def _opened(name: str) -> Iterator[tuple[BinaryIO, int]]:
         return
     with open(name, "rb") as file:
         yield file, os.fstat(file.fileno()).st_size
-
-
-class _Counted(Iterator[bytes]):
-    """Iterates over the lines of a file and counts them. Errors: BadLine for a line that is too long.
-
-    Of the first ``skip`` lines, those that are too long are returned as empty ones.
-    """
-
-    def __init__(self, file: BinaryIO, skip: int) -> None:
-        self._file = file
-        self._skip = skip
-        self.bytes_read = 0
-        self.lines_read = 0
-
-    def __next__(self) -> bytes:
-        line = self._file.readline(LINE_BYTES_MAX)
-        if not line:
-            raise StopIteration
-        self.lines_read += 1
-        self.bytes_read += len(line)
-        if len(line) == LINE_BYTES_MAX:
-            if self.lines_read > self._skip:
-                raise BadLine(self.lines_read, f"longer than {LINE_BYTES_MAX:,} bytes")
-            while line and not line.endswith(b"\n"):
-                line = self._file.readline(LINE_BYTES_MAX)
-                self.bytes_read += len(line)
-            return b"\n"
-        return line

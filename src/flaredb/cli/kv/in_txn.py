@@ -7,11 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from flaredb.cli.kv.kinds import check_no_family
 from flaredb.client.core.results import SwapResult
 from flaredb.errors import KeyExistsError
 
 if TYPE_CHECKING:
     from flaredb.client.txn.aio_transaction import Transaction
+
+BATCH_KEYS = 1_000
 
 
 class InTransaction:
@@ -70,7 +73,8 @@ class InTransaction:
         """See AsyncCalls.delete_range."""
         del everything
         _check(options)
-        await self.txn.delete_many([key async for key in self.txn.scan(start, end, prefix=prefix, keys_only=True)])
+        async for keys in batches(self.txn.scan(start, end, prefix=prefix, keys_only=True)):
+            await self.txn.delete_many(keys)
 
     def __getattr__(self, name: str) -> Any:
         raise click.UsageError(
@@ -78,8 +82,19 @@ class InTransaction:
         )
 
 
+async def batches(keys: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
+    """The keys of a scan in lists of BATCH_KEYS."""
+    batch = []
+    async for key in keys:
+        batch.append(key)
+        if len(batch) == BATCH_KEYS:
+            yield batch
+            batch = []
+    if batch:
+        yield batch
+
+
 def _check(options: dict[str, Any]) -> None:
-    if options.get("cf") is not None:
-        raise click.UsageError("transactions have data of their own, without column families: leave --cf out")
+    check_no_family(options.get("cf"))
     if options.get("ttl") is not None:
         raise click.UsageError("what a transaction writes does not expire: leave --ttl out")

@@ -8,6 +8,7 @@ import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
+from flaredb.cli.kv.kinds import TXN, kind_options, report_left_out, scanning
 from flaredb.cli.notation import KEY, json_key, json_row
 from flaredb.cli.output import Column
 from flaredb.cli.terminal import echo
@@ -31,7 +32,9 @@ async def get(call: Call, keys: tuple[bytes, ...], raw: bool) -> int:
     value = await call.db.get(key, **call.options)
     if value is None:
         return _missing([key])
-    if raw:
+    if raw and sys.stdout.isatty():
+        echo(value.decode(errors="backslashreplace"), nl=False)
+    elif raw:
         sys.stdout.flush()
         sys.stdout.buffer.write(value)
         sys.stdout.buffer.flush()
@@ -86,19 +89,24 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
                 rows.add([shown(key), shown(value)], json_row(key, value))
 
 
-@data_command("count", has_txn=True)
+@data_command("count")
 @range_options
-async def count(call: Call, bounds: Bounds) -> None:
+@kind_options
+async def count(call: Call, bounds: Bounds, kinds: tuple[str, ...]) -> None:
     """Count the keys of a range; without options, of everything. It fetches the keys to count them."""
     from flaredb.cli.kv.progress import Progress
 
     found = 0
     with Progress("counted", "key") as progress:
-        async for _ in call.db.scan(**bounds, keys_only=True, **call.options):
-            found += 1
-            if not found % _TELL_EVERY:
-                progress.tell(found)
+        for kind in kinds:
+            async with scanning(call, kind, bounds, keys_only=True) as keys:
+                async for _ in keys:
+                    found += 1
+                    if not found % _TELL_EVERY:
+                        progress.tell(found)
     call.session.show({"count": found}, str(found))
+    if TXN not in kinds:
+        await report_left_out(call, TXN, "counted", bounds)
 
 
 _PAIR = [Column("key"), Column("value")]

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
+import operator
 import sys
+from collections.abc import Sequence
 
 import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.kv.calls import Bounds, Call, check_may_read_stdin, check_strict_range, data_command, range_options
+from flaredb.cli.kv.kinds import NOUNS, PLAIN, TXN, count_some, kind_options, report_left_out, scanning, some
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
+from flaredb.model.errors import FlareDBError
 from flaredb.model.notation import shown
-from flaredb.status.words import count
-
-COUNTED_MAX = 10_000
-"""Before a range is deleted, its keys are counted up to this number; beyond it the question says "more than"."""
 
 
 @data_command("put", has_txn=True)
@@ -35,6 +35,7 @@ async def put(call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s
             return EXIT_NO
     else:
         await call.db.put(key, value, ttl=ttl_s, **call.options)
+    await call.finish()
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
 
@@ -54,6 +55,7 @@ async def cas(call: Call, key: bytes, old: bytes | None, new: bytes | None, abse
         found = "no value" if result.previous is None else shown(result.previous)
         echo(f"flaredb: {shown(key)} has {found}; nothing was written", err=True)
         return EXIT_NO
+    await call.finish()
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
 
@@ -68,31 +70,82 @@ def _swap(old: bytes | None, new: bytes | None, absent: bool, is_delete: bool) -
     return given[0], None if is_delete else given[1]
 
 
-@data_command("delete", has_txn=True)
+@data_command("delete")
 @click.argument("keys", metavar="[KEY]...", type=KEY, nargs=-1)
 @range_options
 @click.option("--all", "everything", is_flag=True, help="every key of the column family")
 @click.option("--yes", is_flag=True, help="do not ask before deleting a range")
-async def delete(call: Call, keys: tuple[bytes, ...], bounds: Bounds, everything: bool, yes: bool) -> int:
+@click.option("--in-batches", is_flag=True, help="with --txn: in many transactions, for a range too large for one")
+@kind_options
+async def delete(
+    call: Call,
+    keys: tuple[bytes, ...],
+    bounds: Bounds,
+    everything: bool,
+    yes: bool,
+    in_batches: bool,
+    kinds: tuple[str, ...],
+) -> int:
     """Remove keys, or all keys of a range. A key without a value is no error.
 
-    Deleting a range asks first, or takes --yes. It goes region by region: keys written meanwhile may stay.
+    Deleting a range asks first, or takes --yes. It goes region by region: keys written meanwhile may stay. With
+    --txn it is one transaction.
     """
     if bool(keys) + any(bound is not None for bound in bounds.values()) + everything != 1:
         raise click.UsageError("name keys, or one range by --prefix or --start and --end, or --all")
-    if keys:
-        await call.db.delete_many(keys, **call.options)
-        call.session.show([{**json_key(key), "deleted": True} for key in keys], "OK")
-        return EXIT_DONE
+    if in_batches and call.is_in_transaction:
+        raise click.UsageError("--in-batches cannot be used in a transaction")
     check_strict_range(bounds, "--all deletes every key")
     what = _range_text(**bounds)
-    if not yes:
+    if not keys and not yes:
         if not sys.stdin.isatty():
             raise click.UsageError(f"this deletes {what}: say --yes")
-        click.confirm(f"Delete {what} ({await _counted(call, bounds)})?", abort=True, err=True)
-    await call.db.delete_range(**bounds, everything=everything, **call.options)
-    call.session.show({"deleted": what}, "OK")
+        found = [some(await count_some(call, kind, bounds), NOUNS[kind] if len(kinds) > 1 else "key") for kind in kinds]
+        click.confirm(f"Delete {what} ({' and '.join(found)})?", abort=True, err=True)
+    for kind in kinds:
+        if kind == PLAIN or call.is_in_transaction:
+            await _delete(call, keys, bounds, everything)
+        elif not keys and (in_batches or PLAIN in kinds):
+            await _delete_in_batches(call, bounds)
+        else:
+            await _delete_atomically(call, keys, bounds, everything)
+    call.session.show([{**json_key(key), "deleted": True} for key in keys] or {"deleted": what}, "OK")
+    if TXN not in kinds:
+        await report_left_out(call, TXN, "deleted", bounds, keys)
     return EXIT_DONE
+
+
+async def _delete(call: Call, keys: Sequence[bytes], bounds: Bounds, everything: bool) -> None:
+    if keys:
+        await call.db.delete_many(keys, **call.options)
+    else:
+        await call.db.delete_range(**bounds, everything=everything, **call.options)
+
+
+async def _delete_atomically(call: Call, keys: Sequence[bytes], bounds: Bounds, everything: bool) -> None:
+    from flaredb.cli.kv.in_txn import InTransaction
+    from flaredb.errors import TransactionTooLargeError
+
+    try:
+        async with call.db.transaction(timeout=call.timeout_s) as txn:
+            await _delete(Call(InTransaction(txn), call.session, None, None), keys, bounds, everything)
+    except (TransactionTooLargeError, TimeoutError) as error:
+        if keys or isinstance(error, ConnectionError):
+            raise
+        raise FlareDBError(f"{error}; if the range is too large for one transaction, add --in-batches") from error
+
+
+async def _delete_in_batches(call: Call, bounds: Bounds) -> None:
+    from flaredb.cli.kv.in_txn import batches
+
+    deleted = 0
+    try:
+        async with scanning(call, TXN, bounds, keys_only=True) as found:
+            async for keys in batches(found):
+                await call.commit(operator.methodcaller("delete_many", keys))
+                deleted += len(keys)
+    except FlareDBError as error:
+        raise FlareDBError(f"{error}; stopped after {deleted:,} transactional keys: run the command again") from error
 
 
 def _range_text(prefix: bytes | None, start: bytes | None, end: bytes | None) -> str:
@@ -101,12 +154,3 @@ def _range_text(prefix: bytes | None, start: bytes | None, end: bytes | None) ->
     bounds = [f"from {shown(start)} on"] if start else []
     bounds += [f"below {shown(end)}"] if end else []
     return f"every key {', '.join(bounds)}".rstrip()
-
-
-async def _counted(call: Call, bounds: Bounds) -> str:
-    found = 0
-    async for _ in call.db.scan(**bounds, keys_only=True, limit=COUNTED_MAX + 1, **call.options):
-        found += 1
-    if found > COUNTED_MAX:
-        return f"more than {COUNTED_MAX:,} keys"
-    return count(found, "key")

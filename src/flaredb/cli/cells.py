@@ -1,0 +1,41 @@
+"""Keeps users' text from acting as a formula in a spreadsheet, or as a command to a terminal."""
+
+from __future__ import annotations
+
+import re
+
+from flaredb.model.keys import format_key
+
+CONTROL = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]")
+"""Control characters except tab and line ends, those that reorder text, and those that UTF-8 files cannot carry."""
+
+_FORMULA = re.compile(r'[\s"]*+[-=+@\uff1d\uff0b\uff0d\uff20].', re.DOTALL)
+_NUMBER = re.compile(r"[-+]\d*+[.,]?\d*+(?:[eE][-+]?\d+)?")
+_LATER_FORMULA = re.compile(r'[;\t]"?[-=+@]')
+"""In many countries spreadsheets split a csv at semicolons, so a cell can begin there."""
+
+_OWN_WORD = re.compile(r"\+inf|-[-\w ./%]*")
+"""Open bounds, names of flags and negative amounts in tables. Keys and values like these are literals already."""
+
+
+def is_active(text: str) -> bool:
+    """Whether a spreadsheet or a terminal may do more with this cell of a csv than show it."""
+    if _starts_formula(text) or ((";" in text or "\t" in text) and _LATER_FORMULA.search(text)):
+        return True
+    return not text.isprintable() and CONTROL.search(text) is not None
+
+
+def literal(raw: bytes) -> str:
+    """A bytes literal that is not active."""
+    return format_key(raw).replace(";", r"\x3b")
+
+
+def tsv_cell(text: str) -> str:
+    """A cell on one line; a bytes literal if it would be a formula."""
+    if _starts_formula(text) and not _OWN_WORD.fullmatch(text):
+        return literal(text.encode(errors="backslashreplace"))
+    return text.replace("\t", " ").replace("\n", " ")
+
+
+def _starts_formula(text: str) -> bool:
+    return _FORMULA.match(text) is not None and not _NUMBER.fullmatch(text)

@@ -1,0 +1,188 @@
+"""Finds the delimiter and the headings of a csv file in its first lines. What is ambiguous is refused or reported."""
+
+from __future__ import annotations
+
+import contextlib
+import csv
+import json
+import re
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from flaredb.cli.kv.exact_json import printable
+from flaredb.cli.kv.lines import NAME_ENCODING, BadFile
+
+KIND = "flaredb_kind"
+EXPIRES = "flaredb_expires"
+"""These have the product's name, because other fields of jsonl are ignored, and many files have a "kind"."""
+
+FIELDS = frozenset(("key", "value", "key_hex", "value_hex", KIND, EXPIRES))
+DELIMITERS = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}
+ESCAPED = 'escaped:"'
+SEP_LINE = re.compile(r'\ufeff?"?sep=([^\w"\r\n])"?[,;\s]*', re.IGNORECASE)
+
+_NAME = re.compile(r"\s*(?:#.*|[^\W\d][\w ()./%$€-]{0,60})?")
+_UNDECODED = re.compile("[\udc80-\udcff]")
+
+Note = Callable[[str, int, str], None]
+"""Is told of a doubt: its topic, the line, and a sentence."""
+
+_Rows = list[tuple[int, list[str]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """What the user has said about a file."""
+
+    key_field: str | None
+    """The key's column in a file of objects; None: a file of pairs."""
+
+    delimiter: str | None
+    skip: int
+    is_plain: bool
+    note: Note
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """How to read the rows, which begin after ``lines_before``."""
+
+    delimiter: str
+    names: list[str]
+    lines_before: int
+    has_headings: bool = False
+    is_spaced: bool = False
+    """A space follows each delimiter, and is not part of the cell."""
+
+
+def escaped(text: str) -> str:
+    """A cell of a file of objects that stands for ``text``, and is neither a formula nor a heading."""
+    return ESCAPED + printable(text)[1:].replace(";", r"\u003b")
+
+
+def unescaped(cell: str) -> str:
+    """The reverse of :func:`escaped`; other cells stay as they are."""
+    if cell.startswith(ESCAPED):
+        with contextlib.suppress(ValueError):
+            return str(json.loads(cell[len(ESCAPED) - 1 :]))
+    return cell
+
+
+def folded(cell: str) -> str:
+    """A cell as it is compared with headings. After a byte order mark, csv leaves the quotes in."""
+    return (cell[1:].strip('"') if cell.startswith("\ufeff") else cell).strip().lower()
+
+
+def trimmed(row: list[str], width: int) -> list[str]:
+    """A row without the empty cells at its end beyond ``width``."""
+    end = len(row)
+    while end > width and not row[end - 1].strip():
+        end -= 1
+    return row[:end]
+
+
+def find_layout(head: list[str], reading: Reading) -> Layout:
+    """The layout of a file that begins with the lines ``head``. Errors: BadFile."""
+    sep = SEP_LINE.fullmatch(head[0]) if head else None
+    named = reading.delimiter or (sep[1] if sep else None)
+    before = 1 if sep else 0
+    tables = {delimiter: _rows(head, before, delimiter) for delimiter in named or DELIMITERS}
+    found = [
+        (rows[at][0], -len(rows[at][1]), order, delimiter, at)
+        for order, (delimiter, rows) in enumerate(tables.items())
+        if (at := _headings_at(rows, reading)) is not None
+    ]
+    if found:
+        *_, delimiter, at = min(found)
+        return _with_headings(head, tables[delimiter], at, delimiter, reading)
+    if reading.key_field is not None and all(tables.values()):
+        line, row = max((rows[0] for rows in tables.values()), key=lambda first: len(first[1]))
+        _check_decoded(line, row)
+        flags = "--key-column" if len(row) > 1 else "--key-column and --delimiter"
+        raise BadFile(line, f'there is no "{reading.key_field}", only {", ".join(row)[:200]}; check {flags}')
+    if reading.key_field is not None:
+        return Layout(named or ",", [], before)
+    delimiter = named or _delimiter_of_pairs(tables, reading)
+    for line, row in tables[delimiter][:1]:
+        if line > reading.skip and len(trimmed(row, 2)) == 2 and (not row[1] or all(map(_NAME.fullmatch, row))):
+            text = f'"{delimiter.join(row)[:80]}" is taken as data; if it is a heading, use --skip {line}'
+            reading.note("headings", line, f"{text} or --key-column")
+    return Layout(delimiter, ["key", "value"], before)
+
+
+def _rows(head: list[str], before: int, delimiter: str) -> _Rows:
+    """The rows that are not empty, each with its last line."""
+    reader = csv.reader(head[before:], delimiter=delimiter, skipinitialspace=delimiter != " ")
+    rows = []
+    with contextlib.suppress(csv.Error):  # reported when the row is read
+        for row in reader:
+            if any(map(str.strip, row)):
+                rows.append((before + reader.line_num, row))
+    return rows
+
+
+def _headings_at(rows: _Rows, reading: Reading) -> int | None:
+    for at, (_, row) in enumerate(rows):
+        names = set(_names(row, reading))
+        if reading.key_field is not None:
+            if reading.key_field in names or reading.key_field.strip() in names:
+                return at
+        elif (names & {"key", "key_hex"} and names & {"value", "value_hex"}) or (not at and names <= FIELDS):
+            return at
+    return None
+
+
+def _names(row: list[str], reading: Reading) -> list[str]:
+    if reading.key_field is None:
+        return [folded(cell) for cell in row]
+    return [cell.strip() if reading.is_plain else unescaped(cell.strip()) for cell in row]
+
+
+def _with_headings(head: list[str], rows: _Rows, at: int, delimiter: str, reading: Reading) -> Layout:
+    line, row = rows[at]
+    if at and (above := rows[at - 1][0]) > reading.skip:
+        raise BadFile(
+            line, f"these look like headings, below a title or other lines: leave those out by --skip {above}"
+        )
+    _check_decoded(line, row)
+    names = _names(trimmed(row, 0), reading)
+    ((name, times),) = Counter(names).most_common(1)
+    if times > 1:
+        raise BadFile(line, f'{times} columns have the heading "{name}": give each its own')
+    written = head[line - 1]
+    if reading.key_field is not None and reading.is_plain:
+        exact = next(csv.reader([written], delimiter=delimiter))[: len(names)]
+        return Layout(delimiter, exact if [name.strip() for name in exact] == names else names, line, True)
+    gaps = re.sub(r'"[^"]*"', '""', written).count(delimiter + " ")
+    is_spaced = delimiter != " " and 0 < len(names) - 1 <= gaps
+    if reading.key_field is None:
+        if others := [f'"{name}"' for name in names if name not in FIELDS]:
+            reading.note("columns", line, f"not imported: {', '.join(others)[:200]}; --key-column keeps all columns")
+    elif gaps or written.startswith(" ") or any(cell != cell.strip() for cell in row):
+        where = "around headings and after delimiters" if is_spaced else "around headings"
+        reading.note("spaced", line, f"spaces {where} are left out; --plain keeps them")
+    return Layout(delimiter, names, line, True, is_spaced)
+
+
+def _check_decoded(line: int, row: list[str]) -> None:
+    if any(map(_UNDECODED.search, row)):
+        raise BadFile(line, f"this is no UTF-8: {NAME_ENCODING}")
+
+
+def _delimiter_of_pairs(tables: dict[str, _Rows], reading: Reading) -> str:
+    """The delimiter that makes pairs of most rows; of equally good ones, the comma."""
+    pairs = {mark: [(line, row) for line, row in rows if len(trimmed(row, 2)) == 2] for mark, rows in tables.items()}
+    best = max(pairs, key=lambda mark: len(pairs[mark]))
+    if not pairs[best]:
+        return best
+    line = pairs[best][0][0]
+    for other in ",;\t".replace(best, ""):
+        if sum(other in row[0] for _, row in pairs[best]) * 2 > len(pairs[best]) and any(
+            len(row) > 1 for _, row in tables[other]
+        ):
+            marks = f"{DELIMITERS[best]} or {DELIMITERS[other]}"
+            raise BadFile(line, f"{marks} may separate the columns: say which by --delimiter")
+    if best != "," or sum(len(rows) == len(pairs[best]) for rows in pairs.values()) > 1:
+        reading.note("delimiter", line, f"columns are split at {DELIMITERS[best]}; --delimiter chooses")
+    return best

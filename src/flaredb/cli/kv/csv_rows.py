@@ -1,0 +1,218 @@
+"""Reads the data rows of a csv file: without its empty rows and repeated headings.
+
+Exports of version 0.1 wrote pairs that look like those as they are, such as the key "key" with the value "value". An
+export is sorted, so such a row is data if the file is sorted up to the row after it. Today's exports escape them.
+"""
+
+from __future__ import annotations
+
+import csv
+import itertools
+import re
+from collections.abc import Iterable, Iterator
+
+from flaredb.cli.kv.csv_layout import SEP_LINE, Layout, Reading, find_layout, folded, trimmed, unescaped
+from flaredb.cli.kv.lines import LINE_BYTES_MAX, NAME_ENCODING, BadLine
+from flaredb.model.keys import parse_key
+
+HEAD_LINES = 100
+HEAD_BYTES = 1024 * 1024
+"""The layout is found in this much of a file."""
+
+_EXPORT_STARTS = {b"key,value\n": "", b"key_hex,value_hex\n": "hex:"}
+_RETURN = "\ud800"
+"""Stands for a carriage return inside a line, which the csv module refuses without quotes. UTF-8 cannot have it."""
+
+_ROUNDED = re.compile(r"-?\d(?:[.,]\d+)?E\+[1-9]\d")
+_WITH_POINT = re.compile(r"\d+\.0")
+_TOTALS = ("total", "totals", "grand total", "sum")
+
+Row = tuple[int, list[str]]
+"""The last line of a row, and its cells."""
+
+
+def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, dict[str, str]]]:
+    """The last line of each data row, and its cells by heading. Errors: BadLine."""
+    csv.field_size_limit(LINE_BYTES_MAX)
+    head, rest = _split_head(iter(lines))
+    layout = find_layout([_masked(line[:HEAD_BYTES].decode(errors="surrogateescape")) for line in head], reading)
+    rows = _parsed(itertools.chain(head[layout.lines_before :], rest), layout, reading)
+    notation = _EXPORT_STARTS.get(head[0]) if head and reading.key_field is None else None
+    names = [name.replace(_RETURN, "\r") for name in layout.names]
+    has_escapes = reading.key_field is not None and not reading.is_plain
+    last: Row | None = None
+    for line, row in _Sieve(layout, reading).data(rows, notation):
+        if len(row) != len(names):
+            raise BadLine(line, _misfit(row, layout))
+        last = line, row
+        yield line, dict(zip(names, map(unescaped, row) if has_escapes else row, strict=True))
+    if last is not None and folded(last[1][0]).rstrip(":") in _TOTALS:
+        reading.note("total", last[0], f'"{last[1][0]}" looks like a row of totals, and is taken as data')
+
+
+def _misfit(row: list[str], layout: Layout) -> str:
+    if not layout.names:
+        return f"there are no headings in the first {HEAD_LINES} lines"
+    reason = f"{len(row)} columns, not {len(layout.names)} ({', '.join(layout.names)})"
+    if row[0].startswith("```"):
+        return f"{reason}: remove this Markdown code fence"
+    if len(row) > len(layout.names):
+        more = "" if layout.has_headings else ", or import a table with headings by --key-column"
+        return f"{reason}: put quotes around a text with {layout.delimiter!r}{more}"
+    return f"{reason}; check --delimiter" if len(row) == 1 and re.search(r"[,;\t|:= ]", row[0]) else reason
+
+
+def _split_head(lines: Iterator[bytes]) -> tuple[list[bytes], Iterator[bytes]]:
+    """The first lines and the others. An error among the first waits for its turn."""
+    head: list[bytes] = []
+    size_bytes = 0
+    try:
+        for line in lines:
+            head.append(line if head else line.removeprefix(b"\xef\xbb\xbf"))
+            size_bytes += len(line)
+            if len(head) == HEAD_LINES or size_bytes >= HEAD_BYTES:
+                break
+    except BadLine as error:
+        return head, _failing(error)
+    return head, lines
+
+
+def _failing(error: BadLine) -> Iterator[bytes]:
+    yield from ()
+    raise error
+
+
+def _masked(line: str) -> str:
+    return line.replace("\r", _RETURN, line.rstrip("\r\n").count("\r")) if "\r" in line else line
+
+
+def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading) -> Iterator[Row]:
+    """All rows, also the skipped ones, without empty cells beyond the last column."""
+    number = ended = layout.lines_before
+    row_bytes, has_return, width = 0, False, len(layout.names)
+
+    def texts() -> Iterator[str]:
+        nonlocal number, row_bytes, has_return
+        for line in lines:
+            number += 1
+            row_bytes += len(line)
+            if row_bytes > LINE_BYTES_MAX:
+                reason = f"is longer than {LINE_BYTES_MAX:,} bytes; is a closing quote missing?"
+                raise BadLine(number, f"the row that begins on line {ended + 1:,} {reason}")
+            try:
+                text = _masked(line.decode("utf-8", "replace" if number <= reading.skip else "strict"))
+            except UnicodeDecodeError as error:
+                raise BadLine(number, f"this is no UTF-8: {NAME_ENCODING}") from error
+            if layout.delimiter == "\t" and (text.startswith('"') or '\t"' in text):
+                reading.note("quotes", number, "quotes around a cell are removed, as in csv")
+            has_return = has_return or _RETURN in text
+            yield text
+
+    reader = csv.reader(texts(), delimiter=layout.delimiter, skipinitialspace=layout.is_spaced, strict=True)
+    while True:
+        ended, row_bytes, has_return = number, 0, False
+        try:
+            row = next(reader)
+        except StopIteration:
+            return
+        except csv.Error as error:
+            if number <= reading.skip:
+                continue
+            raise BadLine(number, f"this is no csv: {error}; check the quotes from line {ended + 1:,} on") from error
+        if has_return:
+            if len(row) > width and number > reading.skip and any(_RETURN in cell for cell in row[width - 1 :]):
+                raise BadLine(number, "too many columns around a carriage return: save with one kind of line end")
+            row = [cell.replace(_RETURN, "\r") for cell in row]
+        yield number, trimmed(row, width) if len(row) > width else row
+
+
+class _Sieve:
+    """Tells data from what only structures a file, and reports data that looks damaged."""
+
+    def __init__(self, layout: Layout, reading: Reading) -> None:
+        self._layout = layout
+        self._reading = reading
+        self._headings = [folded(name) for name in layout.names]
+        self._starts = {"", "sep=", *self._headings}
+        keys = ("key_hex", "key") if reading.key_field is None else (reading.key_field,)
+        self._key_at = next((layout.names.index(name) for name in keys if name in layout.names), 0)
+
+    def data(self, rows: Iterator[Row], notation: str | None) -> Iterator[Row]:
+        """The data among ``rows``. ``notation``: what makes a key of the first cell, if the file may be an export."""
+        if notation is not None:
+            yield from self._while_sorted(rows, notation)
+        for line, row in rows:
+            if self._accepts(line, row):
+                yield line, row
+
+    def _while_sorted(self, rows: Iterator[Row], notation: str) -> Iterator[Row]:
+        before: bytes | None = None
+        held: list[Row] = []
+        for line, row in rows:
+            key = _key_of(row, notation)
+            if key is None or (before is not None and key <= before):
+                yield from (item for item in (*held, (line, row)) if self._accepts(*item))
+                return
+            before = key
+            if held:
+                yield self._as_exported(held.pop())
+            if line <= self._reading.skip:
+                continue
+            if not row[0] or row[0][0] == "\ufeff" or self._structure(row):
+                held.append((line, row))
+            else:
+                self._report_numbers(line, row)
+                yield line, row
+        yield from map(self._as_exported, held)
+
+    def _as_exported(self, row: Row) -> Row:
+        text = f'"{",".join(row[1])[:80]}" is taken as a pair, because the file is sorted like an export'
+        self._reading.note("exported", row[0], f"{text}; if it is none, delete the key {row[1][0].encode()[:80]!r}")
+        return row
+
+    def _structure(self, row: list[str]) -> str:
+        """What the row is, if it does not look like data."""
+        if row and folded(row[0]) not in self._starts:
+            return ""
+        cells = [folded(cell) for cell in row]
+        if not any(cells) or SEP_LINE.fullmatch(self._layout.delimiter.join(row)):
+            return "empty"
+        if cells == self._headings and self._layout.has_headings:
+            return "repeated"
+        return "headings" if sorted(cells) == sorted(self._headings) else ""
+
+    def _accepts(self, line: int, row: list[str]) -> bool:
+        if line <= self._reading.skip:
+            return False
+        note = self._reading.note
+        if structure := self._structure(row):
+            if structure == "headings":
+                raise BadLine(line, "these look like the headings of another table: import it as a file of its own")
+            if structure == "repeated":
+                note(structure, line, "the headings are repeated, and left out")
+            return False
+        if len(row) == len(self._headings):
+            if row[0].startswith("\ufeff") and not self._reading.is_plain:
+                raise BadLine(line, "a byte order mark, as where files were joined: remove it, or keep it by --plain")
+            key = row[self._key_at]
+            if not key and self._reading.key_field is None and "key_hex" not in self._headings:
+                raise BadLine(line, "the key is empty; if that is meant, write b''")
+            if key != key.strip() or (not self._layout.has_headings and row[1].startswith(" ")):
+                note("spaces", line, "spaces around a key or value are kept")
+            self._report_numbers(line, row)
+        return True
+
+    def _report_numbers(self, line: int, row: list[str]) -> None:
+        for cell in row:
+            if "E+" in cell and _ROUNDED.fullmatch(cell):
+                text = "looks like a long number that a spreadsheet has rounded; it is kept as written"
+                self._reading.note("rounded", line, f"{cell[:40]} {text}")
+        if (key := row[self._key_at]).endswith(".0") and _WITH_POINT.fullmatch(key):
+            self._reading.note("point", line, f"the key is {key[:40]} as written, with its decimal point")
+
+
+def _key_of(row: list[str], notation: str) -> bytes | None:
+    try:
+        return parse_key(notation + row[0]) if len(row) == 2 else None
+    except ValueError:
+        return None

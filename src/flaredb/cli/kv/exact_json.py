@@ -1,0 +1,72 @@
+"""Reads and writes JSON without losing digits of numbers, or one of two fields with the same name."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from dataclasses import dataclass
+from typing import Any
+
+from flaredb.cli.cells import CONTROL
+
+NESTING_MAX = 200
+_TOO_DEEP = f"arrays and objects are nested more than {NESTING_MAX} deep"
+
+
+@dataclass(slots=True)
+class Number:
+    """A number as it was written."""
+
+    text: str
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    fields = dict(pairs)
+    if len(fields) < len(pairs):
+        ((name, _),) = Counter(name for name, _ in pairs).most_common(1)
+        raise ValueError(f'the field "{name}" is there twice: rename or remove one')
+    return fields
+
+
+_decode = json.JSONDecoder(parse_float=Number, parse_int=Number, object_pairs_hook=_object).decode
+_encode = json.JSONEncoder(ensure_ascii=False).encode
+
+
+def load(text: str) -> Any:
+    """Parse JSON. Errors: JSONDecodeError; ValueError for a repeated field and for nesting beyond NESTING_MAX."""
+    try:
+        value = _decode(text)
+    except RecursionError:
+        raise ValueError(_TOO_DEEP) from None
+    if text.count("[") + text.count("{") > NESTING_MAX:
+        _check_nesting(value, 1)
+    return value
+
+
+def _check_nesting(value: Any, depth: int) -> None:
+    if isinstance(value, dict | list):
+        if depth > NESTING_MAX:
+            raise ValueError(_TOO_DEEP)
+        for item in value.values() if isinstance(value, dict) else value:
+            _check_nesting(item, depth + 1)
+
+
+def dump(value: Any, space: str = "") -> str:
+    """Write what :func:`load` returned, with ``space`` after commas and colons."""
+    if isinstance(value, dict):
+        fields = [f"{_encode(name)}:{space}{dump(item, space)}" for name, item in value.items()]
+        return "{" + f",{space}".join(fields) + "}"
+    if isinstance(value, list):
+        return "[" + f",{space}".join([dump(item, space) for item in value]) + "]"
+    return value.text if isinstance(value, Number) else _encode(value)
+
+
+def stored(value: Any) -> bytes:
+    """The bytes that an import stores for an object. Half of a surrogate pair stays an escape."""
+    return dump(value).encode(errors="backslashreplace")
+
+
+def printable(value: Any) -> str:
+    """As :func:`dump`, for people: with spaces, and with every control character escaped."""
+    text = dump(value, " ")
+    return text if text.isprintable() else CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
