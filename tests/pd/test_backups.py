@@ -113,6 +113,5 @@ def test_timestamps_are_raised_for_a_restore_but_never_lowered() -> None:
     driver.ask(RaiseTimestamps(ahead_ms << 18 | 77))
     driver.restart()
     driver.ask(RaiseTimestamps(1))
-    with pytest.raises(PdError, match="more than 24 h ahead"):
-        driver.ask(RaiseTimestamps(driver.wall_ms + 25 * HOUR_MS << 18))
+    assert "more than 24 h ahead" in str(driver.ask(RaiseTimestamps(driver.wall_ms + 25 * HOUR_MS << 18)))
     assert ahead_ms < driver.ask(TakeTimestamps(1)).physical_ms < ahead_ms + 60_000

@@ -39,7 +39,7 @@ class TimestampOracle:
         return self._physical_ms
 
     def raise_above(self, timestamp: int, wall_ms: int) -> None:
-        """Issue only later timestamps from now on. Errors: PdError INVALID_VALUE if it is too far ahead of the clock."""
+        """Issue only later timestamps from now on. Errors: PdError INVALID_VALUE if it is too far ahead."""
         physical_ms = (timestamp >> LOGICAL_BITS) + 1
         if physical_ms <= self._physical_ms:
             return
