@@ -9,7 +9,7 @@ from flaredb.client.core.errors import TransactionError
 from flaredb.client.core.limits import check_key, check_keys, check_pair, check_range, check_timeout
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import commit, reads
-from flaredb.client.core.txn.keeping import SHORT_MS, keep_versions
+from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.reads import ReadView, TxnCursor, open_cursor
@@ -57,7 +57,7 @@ class TxnOperations:
         now_ms = self.core.now_ms()
         deadline_ms = txn.deadline_ms(now_ms)
         view = txn.view
-        if view is None or self._past_ts is not None or now_ms - txn.began_ms > SHORT_MS:  # else _view does nothing
+        if view is None or self._past_ts is not None:  # else _view does nothing
             view = yield from self._view(deadline_ms)
         if txn.is_pessimistic:
             txn.note_read([key])
@@ -119,8 +119,7 @@ class TxnOperations:
         if txn.view is None:
             # Locks may have been waited for since the beginning; what their holders wrote is to be seen.
             txn.view = ReadView(max(txn.start_ts, txn.for_update_ts))
-        if not txn.keeps_versions and self.core.now_ms() - txn.began_ms > SHORT_MS:
-            yield from keep_versions(self.core, txn, deadline_ms)
+            yield from keep_alive(self.core, txn)
         return txn.view
 
     def _begin(self, deadline_ms: int) -> Plan:
@@ -195,6 +194,7 @@ class TxnOperations:
         else:
             yield from self._begin(deadline_ms)
             txn.checked.update(keys)
+            yield from keep_alive(self.core, txn)
 
     # ------------------------------------------------------------ beginning and end
 
