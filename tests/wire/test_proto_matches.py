@@ -58,7 +58,11 @@ RESERVED = {
 }
 
 
-OWN = {"pdpb.RegionHeartbeatResponse 1001 merge_into metapb.Region"}
+OWN = {
+    "pdpb.RegionHeartbeatResponse 1001 merge_into metapb.Region",
+    "pdpb.StoreHeartbeatRequest 1001 clock bytes",
+    "pdpb.StoreHeartbeatResponse 1001 clock bytes",
+}
 """FlareDB's own fields, which others skip."""
 
 

@@ -19,6 +19,7 @@ from collections.abc import Sequence
 from random import Random
 
 from flaredb.engine.base import EngineError
+from flaredb.model.clocks import ClusterClock
 from flaredb.model.ids import ClusterId
 from flaredb.pd.cluster.backups import BackupSchedule
 from flaredb.pd.cluster.config import PdConfig
@@ -28,6 +29,7 @@ from flaredb.pd.cluster.messages import Answer, Called, Effect, Fatal, Input, Sy
 from flaredb.pd.cluster.region_tree import RegionTree
 from flaredb.pd.cluster.state import PdState, Rows
 from flaredb.pd.cluster.stores import Stores
+from flaredb.pd.cluster.timekeeping import Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.pd.handlers import Handlers, NotYet
 from flaredb.pd.schedule.scheduling import Scheduling
@@ -46,20 +48,29 @@ class PdCore:
     An engine failure becomes a Fatal effect; after it the core gives no more answers.
     """
 
-    def __init__(self, config: PdConfig, rows: Rows, rng: Random, *, ids_are_sure: bool = False) -> None:
+    def __init__(
+        self,
+        config: PdConfig,
+        rows: Rows,
+        rng: Random,
+        *,
+        ids_are_sure: bool = False,
+        clock: ClusterClock | None = None,
+    ) -> None:
         """Load the rows. If there are none, create a new cluster with a random id.
 
         ``ids_are_sure``: the rows are no old copy, because PD was running until a moment ago. Otherwise it waits for
         the stores to tell which ids are in use (cluster/ids.py).
 
-        ``rng`` is also used later, to sample regions for balancing.
+        ``rng`` is also used later, to sample regions for balancing. ``clock``: the cluster time of the member; without
+        it the wall clock is believed.
 
         Post: the cluster id is durable, if ``rows`` are when they are synced.
         """
         config.validate()
         fresh_ident = PdIdent(rng.getrandbits(63) + 1)
         self._state = PdState(rows)
-        self._handlers = Handlers(self._state, config, fresh_ident, rng, ids_are_sure=ids_are_sure)
+        self._handlers = Handlers(self._state, config, fresh_ident, rng, ids_are_sure=ids_are_sure, clock=clock)
         if self._state.write_staged():
             rows.sync()
         self._waiting = WaitingCalls(config.hold_ms, config.held_calls_max)
@@ -97,6 +108,11 @@ class PdCore:
     def tso(self) -> TimestampOracle:
         """The source of timestamps."""
         return self._handlers.tso
+
+    @property
+    def time(self) -> Timekeeper:
+        """The cluster time as of the last step."""
+        return self._handlers.time
 
     @property
     def gc(self) -> GcSafePoints:
@@ -172,7 +188,7 @@ class PdCore:
             else:
                 self._call(item)
                 may_change = may_change or type(item.call) is not TakeTimestamps
-        if may_change:  # timestamps come by the thousand, and change nothing else
+        if may_change or self._handlers.time.should_wait:  # timestamps come by the thousand, and change nothing else
             self._go_on()
         return released + self._write(must_confirm)
 

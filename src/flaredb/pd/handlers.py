@@ -7,6 +7,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+from flaredb.model.clocks import ClusterClock
 from flaredb.model.cluster import NodeState, SplitIds
 from flaredb.model.ids import INVALID_ID, ClusterId, PeerId, RegionId
 from flaredb.model.region import Region
@@ -20,6 +21,7 @@ from flaredb.pd.cluster.heat import Heat, Traffic
 from flaredb.pd.cluster.ids import IdAllocator
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import (
+    AdvancedSafePoint,
     AdvanceGcSafePoint,
     AdvanceTxnSafePoint,
     AllocIds,
@@ -27,8 +29,10 @@ from flaredb.pd.cluster.messages import (
     BeginGc,
     Bootstrap,
     Call,
+    CompareClocks,
     DeleteGcBarrier,
     EndBackup,
+    GcState,
     GetAllStores,
     GetClusterConfig,
     GetGcSafePoint,
@@ -54,12 +58,14 @@ from flaredb.pd.cluster.messages import (
     StoreOrders,
     StoreView,
     TakeTimestamps,
+    Timestamps,
     UpdateGcSafePoint,
     UpdateServiceSafePoint,
 )
 from flaredb.pd.cluster.region_tree import RegionTree, StaleRegion, TreeChange
 from flaredb.pd.cluster.state import CLUSTER_KEY, IDENT_KEY, LAYOUT_KEY, PdState
 from flaredb.pd.cluster.stores import Stores, version_on_disk
+from flaredb.pd.cluster.timekeeping import Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.pd.schedule.calls import ScheduleCalls
 from flaredb.pd.schedule.scheduling import Scheduling
@@ -90,7 +96,14 @@ class Handlers:
     """
 
     def __init__(
-        self, state: PdState, config: PdConfig, fresh_ident: PdIdent, rng: Random, *, ids_are_sure: bool
+        self,
+        state: PdState,
+        config: PdConfig,
+        fresh_ident: PdIdent,
+        rng: Random,
+        *,
+        ids_are_sure: bool,
+        clock: ClusterClock | None,
     ) -> None:
         self._config = config
         self._state = state
@@ -118,6 +131,7 @@ class Handlers:
         self._schedule_calls = ScheduleCalls(self.scheduling, self._save_max_replicas)
         self.tso = TimestampOracle(state, config.tso_save_interval_ms)
         self.gc = GcSafePoints(state)
+        self.time = Timekeeper(clock, self.stores, self.gc, self.tso.physical_ms or self.bootstrapped_at_ms or 0)
         self.backups = BackupSchedule(state, self.settings)
         self.notes: list[Note] = []
         """Log lines since the last ``take_notes``."""
@@ -152,6 +166,7 @@ class Handlers:
     def start_step(self, now_ms: int, wall_ms: int) -> None:
         """Set the time for everything that is handled in this step."""
         self._now_ms, self._wall_ms = now_ms, wall_ms
+        self.time.advance(now_ms, wall_ms)
         if self.stores.started_at_ms is None:
             self.stores.started_at_ms = now_ms
         self.regions.now_ms = now_ms
@@ -181,25 +196,24 @@ class Handlers:
             GetRegionById: self._find_region,
             QueryRegions: self._query_regions,
             ScanRegions: self._scan_regions,
-            TakeTimestamps: lambda request: self.tso.take(request.count, self._now_ms, self._wall_ms),
+            TakeTimestamps: self._take_timestamps,
             GetClusterConfig: lambda _: self.max_replicas,
             PutClusterConfig: self._put_cluster_config,
             GetGcSafePoint: lambda _: self.gc.safe_point,
-            GetGcState: lambda _: self.gc.view(self._wall_ms),
-            UpdateGcSafePoint: lambda request: self.gc.update(request.safe_point, self._wall_ms),
-            AdvanceTxnSafePoint: lambda request: self.gc.advance_txn(request.target, self._wall_ms),
+            CompareClocks: self._compare_clocks,
+            GetGcState: self._get_gc_state,
+            UpdateGcSafePoint: lambda request: self.gc.update(request.safe_point, self.time.time_ms),
+            AdvanceTxnSafePoint: lambda request: self.gc.advance_for_client(request.target, self.time.time_ms),
             AdvanceGcSafePoint: lambda request: self.gc.advance_gc(request.target),
-            BeginGc: lambda _: self.gc.begin(
-                self.settings.schedule.gc_life_time_ms, self.tso.physical_ms, self._wall_ms
-            ),
-            SetGcBarrier: lambda request: self.gc.set_barrier(request.name, request.ts, request.ttl_s, self._wall_ms),
-            DeleteGcBarrier: lambda request: self.gc.delete_barrier(request.name, self._wall_ms),
+            BeginGc: self._begin_gc,
+            SetGcBarrier: lambda call: self.gc.set_barrier(call.name, call.ts, call.ttl_s, self.time.time_ms),
+            DeleteGcBarrier: lambda request: self.gc.delete_barrier(request.name, self.time.time_ms),
             UpdateServiceSafePoint: lambda request: self.gc.claim(
-                request.service_id, request.ttl_s, request.safe_point, self._wall_ms
+                request.service_id, request.ttl_s, request.safe_point, self.time.time_ms
             ),
-            RaiseTimestamps: lambda request: self.tso.raise_above(request.timestamp, self._wall_ms),
+            RaiseTimestamps: lambda request: self.tso.raise_above(request.timestamp, self.time.time_ms),
             ReportBackup: self._report_backup,
-            EndBackup: lambda request: self.backups.end(request.place, request.error, self._wall_ms),
+            EndBackup: lambda request: self.backups.end(request.place, request.error, self.time.time_ms),
             AskBatchSplit: self._ask_batch_split,
             ReportBatchSplit: self._report_batch_split,
             **{kind: self._scheduled(answer) for kind, answer in self._schedule_calls.table().items()},
@@ -220,6 +234,31 @@ class Handlers:
         notes = [*self.notes, *self.stores.notes, *self._schedule_calls.notes]
         self.notes, self.stores.notes, self._schedule_calls.notes = [], [], []
         return notes
+
+    # ------------------------------------------------------------ time
+
+    def _compare_clocks(self, request: CompareClocks) -> Any:
+        report = self.time.compare(request.store_id, request.report)
+        if self.time.should_wait:
+            self.time.advance(self._now_ms, self._wall_ms)
+            self.regions_changed = True  # calls for timestamps wait like lookups
+        return report
+
+    def _take_timestamps(self, request: TakeTimestamps) -> Timestamps | NotYet:
+        taken = self.tso.take(request.count, self._now_ms, self.time.time_ms)
+        return NotYet(taken) if self.time.should_wait else taken
+
+    def _get_gc_state(self, request: GetGcState) -> GcState:
+        if request.is_poll:
+            self.gc.note_poll(self._now_ms)
+        return self.gc.view(self.time.time_ms)
+
+    def _begin_gc(self, request: BeginGc) -> AdvancedSafePoint | None:
+        if not self.time.is_confirmed:
+            return None
+        life_ms = self.settings.schedule.gc_life_time_ms
+        life_ms = life_ms and max(life_ms, request.life_ms_min)
+        return self.gc.begin(life_ms, self.tso.physical_ms, self._now_ms, self.time.time_ms)
 
     # ------------------------------------------------------------ start of the cluster
 
@@ -281,7 +320,7 @@ class Handlers:
         for region in regions:
             self.regions.learn(region)
             self._state.put_region(region)
-        self._save_cluster(self._wall_ms)
+        self._save_cluster(self.time.time_ms)
         self._state.delete_layout()
         self.regions_changed = True
         self._note("cluster bootstrapped", cluster_id=ClusterId(self.ident.cluster_id), regions=len(regions))
@@ -321,6 +360,7 @@ class Handlers:
     def _report_store(self, request: ReportStore) -> StoreOrders:
         self._check_claimed()
         record = self.stores.report(request.stats, self._now_ms, self._wall_ms, request.process)
+        self.time.hear_heartbeat(request.stats)
         return StoreOrders(str(self.stores.version), record.meta.node_state)
 
     # ------------------------------------------------------------ regions

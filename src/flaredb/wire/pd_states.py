@@ -56,6 +56,8 @@ class GcRecord(msgspec.Struct, array_like=True, frozen=True):
     safe_point: int = 0
     services: dict[bytes, ServiceClaim] = {}  # msgspec copies the default
     txn_safe_point: int = 0
+    client_until_ms: int = 0
+    """Unix time until which PD leaves garbage collection to a client."""
 
 
 class LayoutRecord(msgspec.Struct, array_like=True, frozen=True):

@@ -3,6 +3,8 @@
 No transaction may read below the txn safe point. Stores remove versions that only reads below the GC safe point would
 need; it follows once no lock of an older transaction is left. A service such as a backup sets a barrier to protect the
 versions that it still reads. Older clients call barriers service safe points.
+
+PD begins rounds itself unless a client does (ADR 35). ``wall_ms`` is the cluster time (timekeeping.py).
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ from __future__ import annotations
 from flaredb.model.keys import format_key
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.messages import AdvancedSafePoint, GcBarrier, GcState, PdError, PdErrorKind
+from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.cluster.state import GC_KEY, PdState
 from flaredb.wire.pd_states import GcRecord, ServiceClaim
 
@@ -25,7 +28,17 @@ AHEAD_MS_MAX = 10_000
 INTERVAL_MS_MAX = 10 * 60_000
 """Longest time between two rounds of garbage collection."""
 
+RENEWAL_S = 60
+"""Time for the owners of barriers to renew them after PD was away or the time has leapt."""
+
+CLIENT_TURN_MS = 25 * 3_600_000
+"""After a client has moved a safe point, PD begins no round for this long. It covers a daily job."""
+
+GO_CLIENT_LIFE_MS = 3 * 3_600_000
+"""Default life of versions while client-go is in use. JuiceFS relies on three hours, and first says so after one."""
+
 _NEVER = 0
+_DEFAULT_LIFE_MS = ScheduleConfig().gc_life_time_ms
 
 
 class GcSafePoints:
@@ -37,6 +50,15 @@ class GcSafePoints:
         self._gc = record.safe_point
         self._txn = max(record.txn_safe_point, record.safe_point)
         self._barriers = {name: claim for name, claim in record.services.items() if name != GC_WORKER}
+        self._client_until_ms = record.client_until_ms
+        self._polled_ms: int | None = None
+        self._paused_ms: int | None = None
+        self._leapt_ms: int | None = None
+        self._mark: tuple[int, int] | None = None
+        """A monotonic time, and the millisecond of the newest timestamp then."""
+        self._marked_life_ms = 0
+        self._aged_ms = 0
+        """Timestamps before this millisecond were given at least a life time ago, whatever they show."""
 
     @property
     def safe_point(self) -> int:
@@ -47,14 +69,14 @@ class GcSafePoints:
         """The safe points and the barriers in force, by name."""
         now_s = wall_ms // 1_000
         shown = (_shown(name, claim, now_s) for name, claim in sorted(self._in_force(now_s).items()))
-        return GcState(self._txn, self._gc, tuple(shown))
+        return GcState(self._txn, self._gc, tuple(shown), self._client_until_ms * (self._client_until_ms > wall_ms))
 
     def advance_txn(self, target: int, wall_ms: int) -> AdvancedSafePoint:
         """Raise the txn safe point to ``target``, or as far as the barriers allow. Removes expired barriers.
 
         Errors: PdError INVALID_VALUE if it would go back, or into the future.
         """
-        _check_past(target, wall_ms)
+        _check_past(target, max(wall_ms, self._aged_ms))
         if target < self._txn:
             raise _invalid(f"the txn safe point cannot go back from {self._txn} to {target}")
         old = self._txn
@@ -67,17 +89,67 @@ class GcSafePoints:
         barrier = f"barrier {format_key(lowest)} at {barriers[lowest].safe_point}"
         return AdvancedSafePoint(old, self._txn, lowest, f"{barrier} holds the txn safe point back")
 
-    def begin(self, life_ms: int, newest_ms: int, wall_ms: int) -> AdvancedSafePoint | None:
+    def advance_for_client(self, target: int, wall_ms: int) -> AdvancedSafePoint:
+        """``advance_txn`` for a client that collects garbage itself."""
+        self._leave_to_client(target, wall_ms)
+        return self.advance_txn(target, wall_ms)
+
+    def note_poll(self, now_ms: int) -> None:
+        """Note that a client has asked for the txn safe point, as client-go does every ten seconds."""
+        self._polled_ms = now_ms
+
+    def pause(self, now_ms: int, before_ms: int, wall_ms: int, *, is_leap: bool) -> None:
+        """Give clients time to show that they are still there: PD was away from ``before_ms`` to ``wall_ms``.
+
+        ``is_leap``: PD was not away, but the time has leapt, so versions look older than they are.
+        """
+        self._paused_ms, self._mark = now_ms, None
+        if is_leap:
+            self._leapt_ms = now_ms
+        until_s = wall_ms // 1_000 + RENEWAL_S
+        for name, claim in self._in_force(before_ms // 1_000).items():
+            if _NEVER < claim.expires_at_s < until_s:
+                self._barriers[name] = ServiceClaim(claim.safe_point, until_s)
+        if self._client_until_ms > before_ms:
+            self._client_until_ms = max(self._client_until_ms, wall_ms + GO_CLIENT_LIFE_MS)
+
+    def begin(self, life_ms: int, newest_ms: int, now_ms: int, wall_ms: int) -> AdvancedSafePoint | None:
         """Raise the txn safe point to ``life_ms`` ago if a round of garbage collection is due.
 
         Rounds are as far apart as versions live. None is due if PD has given no timestamp since the last one;
-        ``newest_ms`` is the time of the newest. A ``life_ms`` of 0 switches them off.
+        ``newest_ms`` is the time of the newest. A ``life_ms`` of 0 switches them off. ``now_ms`` is monotonic.
         """
-        target = (wall_ms - life_ms) << LOGICAL_BITS
-        due = self._gc + (min(life_ms, INTERVAL_MS_MAX) << LOGICAL_BITS)
-        if life_ms == 0 or newest_ms << LOGICAL_BITS <= self._gc or target < max(due, self._txn):
+        if life_ms == _DEFAULT_LIFE_MS and _is_within(self._polled_ms, GO_CLIENT_LIFE_MS, now_ms):
+            life_ms = GO_CLIENT_LIFE_MS
+        interval_ms = min(life_ms, INTERVAL_MS_MAX)
+        self._age_timestamps(life_ms, newest_ms, now_ms)
+        if 0 < self._client_until_ms <= wall_ms:
+            self._end_turn_of_client()
+        is_paused = _is_within(self._paused_ms, interval_ms, now_ms) or _is_within(self._leapt_ms, life_ms, now_ms)
+        if life_ms == 0 or is_paused or self._client_until_ms or newest_ms << LOGICAL_BITS <= self._gc:
+            return None
+        target = max(wall_ms - life_ms, self._aged_ms) << LOGICAL_BITS
+        if target < max(self._gc + (interval_ms << LOGICAL_BITS), self._txn):
             return None
         return self.advance_txn(target, wall_ms)
+
+    def _age_timestamps(self, life_ms: int, newest_ms: int, now_ms: int) -> None:
+        """Timestamps can be ahead of all clocks for long, after a recovery or a restore. Versions still get old."""
+        if self._mark is None or life_ms != self._marked_life_ms:
+            self._aged_ms, self._mark, self._marked_life_ms = 0, (now_ms, newest_ms), life_ms
+        elif now_ms - self._mark[0] >= life_ms:
+            self._aged_ms, self._mark = self._mark[1] - 1, (now_ms, newest_ms)
+
+    def _leave_to_client(self, target: int, wall_ms: int) -> None:
+        """Also for a target that the safe point has passed: that client wants to keep more. 0 only asks."""
+        _check_past(target, max(wall_ms, self._aged_ms))
+        if target and self._client_until_ms != wall_ms + CLIENT_TURN_MS:
+            self._client_until_ms = wall_ms + CLIENT_TURN_MS
+            self._write()
+
+    def _end_turn_of_client(self) -> None:
+        self._client_until_ms = 0
+        self._write()
 
     def advance_gc(self, target: int) -> AdvancedSafePoint:
         """Raise the GC safe point. Errors: PdError INVALID_VALUE if it would go back, or pass the txn safe point."""
@@ -94,6 +166,7 @@ class GcSafePoints:
 
         Returns the GC safe point in force. Errors: PdError INVALID_VALUE for a target in the future.
         """
+        self._leave_to_client(target, wall_ms)
         if target > self._txn:
             self.advance_txn(target, wall_ms)
         if target > self._gc:
@@ -122,7 +195,10 @@ class GcSafePoints:
         return _shown(name, barriers[name], now_s)
 
     def delete_barrier(self, name: bytes, wall_ms: int) -> GcBarrier | None:
-        """Remove a barrier. Returns it; None if there was none."""
+        """Remove a barrier. Returns it; None if there was none. The name gc_worker ends a client's turn."""
+        if name == GC_WORKER and self._client_until_ms:
+            self._end_turn_of_client()
+            return GcBarrier(GC_WORKER, self._txn, FOREVER_S)
         now_s = wall_ms // 1_000
         barriers = self._in_force(now_s)
         removed = barriers.pop(name, None)
@@ -141,6 +217,7 @@ class GcSafePoints:
         if name == GC_WORKER:
             if ttl_s <= 0:
                 raise _invalid("the safe point of gc_worker cannot be removed")
+            self._leave_to_client(ts, wall_ms)
             if ts < self._txn:
                 return worker
             advanced = self.advance_txn(ts, wall_ms)
@@ -159,7 +236,14 @@ class GcSafePoints:
     def _save(self, txn: int, gc: int, barriers: dict[bytes, ServiceClaim]) -> None:
         if (txn, gc, barriers) != (self._txn, self._gc, self._barriers):
             self._txn, self._gc, self._barriers = txn, gc, barriers
-            self._state.put(GC_KEY, GcRecord(gc, dict(barriers), txn))
+            self._write()
+
+    def _write(self) -> None:
+        self._state.put(GC_KEY, GcRecord(self._gc, dict(self._barriers), self._txn, self._client_until_ms))
+
+
+def _is_within(since_ms: int | None, duration_ms: int, now_ms: int) -> bool:
+    return since_ms is not None and now_ms - since_ms < duration_ms
 
 
 def _check_past(target: int, wall_ms: int) -> None:

@@ -7,10 +7,11 @@ durable.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any
 
+from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import NO_PROCESS, NodeState, RegionHeartbeat, StoreMeta, StoreProcess, StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region
@@ -211,6 +212,17 @@ class GetGcSafePoint:
 class GetGcState:
     """Answer: GcState."""
 
+    is_poll: bool = False
+    """A transactional client asks, not an operator."""
+
+
+@dataclass(frozen=True, slots=True)
+class CompareClocks:
+    """A store's clock readings. Answer: PD's ClockReport; None if it compares no clocks."""
+
+    store_id: StoreId
+    report: ClockReport
+
 
 @dataclass(frozen=True, slots=True)
 class UpdateGcSafePoint:
@@ -236,6 +248,9 @@ class AdvanceGcSafePoint:
 @dataclass(frozen=True, slots=True)
 class BeginGc:
     """Raise the txn safe point if garbage collection is due. Answer: AdvancedSafePoint; None: it is not."""
+
+    life_ms_min: int = 0
+    """A shorter gc-life-time counts as this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -308,6 +323,7 @@ Call = (
     | GetStore
     | GetAllStores
     | ReportStore
+    | CompareClocks
     | ReportRegion
     | GetRegion
     | GetPrevRegion
@@ -398,6 +414,8 @@ class GcState:
     txn_safe_point: int
     gc_safe_point: int
     barriers: tuple[GcBarrier, ...]
+    client_until_ms: int = field(default=0, compare=False)
+    """Unix time until which PD leaves garbage collection to a client; 0: it does not."""
 
 
 # ---------------------------------------------------------------- inputs

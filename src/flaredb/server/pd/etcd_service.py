@@ -85,7 +85,7 @@ class EtcdService:
     async def _range(self, request: etcd.RangeRequest, _call: Stream) -> Any:
         response = etcd.RangeResponse(header=self._header())
         if request.key == SAFE_POINT_KEY:
-            safe_point = (await self._loop.call(m.GetGcState())).txn_safe_point
+            safe_point = (await self._loop.call(m.GetGcState(is_poll=True))).txn_safe_point
             response.kvs.append(
                 mvccpb_pb2.KeyValue(
                     key=SAFE_POINT_KEY, value=str(safe_point).encode(), create_revision=1, mod_revision=1, version=1

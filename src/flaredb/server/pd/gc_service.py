@@ -31,7 +31,7 @@ class GcCalls:
         }
 
     async def _get_state(self, request: pdpb_pb2.GetGCStateRequest, _stream: Stream) -> Any:
-        known = await self._loop.call(m.GetGcState())
+        known = await self._loop.call(m.GetGcState(is_poll=True))
         state = pdpb_pb2.GCState(
             keyspace_scope=request.keyspace_scope,
             txn_safe_point=known.txn_safe_point,

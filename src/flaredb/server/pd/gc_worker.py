@@ -22,6 +22,9 @@ from flaredb.server.pd.loop import PdLoop
 LOOK_SECONDS = 10.0
 """How often to check whether a round is due."""
 
+LIFE_MS_MIN = 3_000
+"""Clients need this long to set a barrier for an open transaction (client/core/txn/keeping.py)."""
+
 FinishOldTxns = Callable[[int], Awaitable[int]]
 """Finishes transactions that began up to a timestamp; returns how many locks they held."""
 
@@ -63,7 +66,7 @@ class GcWorker:
         """Run a round if one is due."""
         started_s = time.monotonic()
         try:
-            begun = await self._loop.call(m.BeginGc())
+            begun = await self._loop.call(m.BeginGc(LIFE_MS_MIN))
             if begun is None:
                 return
             count = await self._finish_old_txns(begun.new)

@@ -44,6 +44,7 @@ class GcPages:
                 ],
                 "min_service_gc_safe_point": min(barrier.ts for barrier in barriers),
                 "gc_safe_point": state.gc_safe_point,
+                **({"client_collects_until": state.client_until_ms // 1_000} if state.client_until_ms else {}),
             }
         )
 

@@ -1,0 +1,16 @@
+"""Which machine a process runs on."""
+
+from __future__ import annotations
+
+import hashlib
+import socket
+from pathlib import Path
+
+
+def machine_id() -> int:
+    """A number above 0 that is equal for processes which share a clock, also in different containers."""
+    try:
+        name = Path("/proc/sys/kernel/random/boot_id").read_bytes()
+    except OSError:
+        name = socket.gethostname().encode()
+    return int.from_bytes(hashlib.sha256(name).digest()[:7]) + 1
