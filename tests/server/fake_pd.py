@@ -34,6 +34,8 @@ class FakePd:
         self.cluster_id = cluster_id
         self.address = ""
         self.advertised: list[str] | None = None
+        self.others: list[str] = []
+        """Addresses of further members."""
         self.bootstrapped = False
         self.next_id = 100
         self.safe_point = 0
@@ -102,6 +104,7 @@ class FakePd:
             member = pdpb.Member(name="fake", member_id=1, client_urls=urls)
             response.leader.CopyFrom(member)
             response.members.append(member)
+            response.members.extend(pdpb.Member(client_urls=[other]) for other in self.others)
 
     def AllocID(self, request: Any, response: Any) -> Any:
         self.next_id += 1

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import zip_longest
@@ -41,9 +42,12 @@ from flaredb.model.pd_errors import (
 )
 from flaredb.model.region import Region
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.rpc.channels import address_of_url, open_channel
+from flaredb.rpc.channels import address_of_url
 from flaredb.rpc.outage import Outage
+from flaredb.rpc.pd_channels import PdChannels
 from flaredb.rpc.pd_errors import error_of_header, error_of_status
+from flaredb.rpc.pd_leader import PdLeader
+from flaredb.rpc.pd_search import Membership
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.convert import region_to_pb, store_from_pb, store_to_pb
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
@@ -93,6 +97,9 @@ class PdClientTimes:
     retry_delay_ms_min: int = 50
     retry_delay_ms_max: int = 1_000
 
+    refresh_ms: int = 1_000
+    """How often the leader is asked for the members. This also finds a frozen leader or a silent connection."""
+
 
 class PdClient:
     """Calls the PD cluster at ``endpoints`` (host:port or URLs). Methods raise PdError; see ``pd_errors``.
@@ -117,19 +124,14 @@ class PdClient:
 
         self._on_called = on_called
         self.times = times or PdClientTimes()
-        self._endpoints = [address_of_url(endpoint) for endpoint in endpoints]
-        self._members: list[str] = []
-        self._leader_address = ""
         self._cluster_id = cluster_id
         self.tls = tls
-        self._pem = (b"", b"", b"")
-        """The certificates with which the channels were opened."""
-        self._channels: dict[str, grpc.aio.Channel] = {}
+        self.channels = PdChannels(tls, self.times.call_timeout_ms / 1000)
+        addresses = [address_of_url(endpoint) for endpoint in endpoints]
+        self.tracker = PdLeader(addresses, self._get_members, self._on_found, self.times.refresh_ms / 1000)
         self._heard_s: dict[str, float] = {}
         """Time of the last answer of each member."""
 
-        self._closing: set[asyncio.Task[None]] = set()
-        self._finding = asyncio.Lock()
         self._outage = Outage(log, "reaching PD")
 
     @cached_property
@@ -159,82 +161,36 @@ class PdClient:
         """End the heartbeat stream and all connections."""
         if "heartbeats" in self.__dict__:
             await self.heartbeats.stop()
-        channels = list(self._channels.values())
-        self._channels.clear()
-        await asyncio.gather(*(channel.close() for channel in channels), *self._closing)
+        await self.tracker.close()
+        await self.channels.close()
 
     async def leader(self) -> str:
         """host:port of the leader. Asks the members if it is not known.
 
         Errors: PdUnavailable if no member names a leader; PdClusterMismatch.
         """
-        async with self._finding:
-            if not self._leader_address:
-                self._leader_address = await self._find_leader()
-                self._outage.recovered()
-            return self._leader_address
+        return await self.tracker.address()
 
     def forget_leader(self, address: str) -> None:
         """Note that the leader at ``address`` failed, so that the next call looks for the leader again."""
-        if self._leader_address == address:
-            self._leader_address = ""
+        self.tracker.forget(address)
 
     def channel(self, address: str) -> grpc.aio.Channel:
-        """The connection to a member. There is one for each address, kept until ``close`` or new certificates."""
-        if self.tls and self.tls.pem() != self._pem:
-            self._pem = self.tls.pem()
-            for old in list(self._channels):
-                self._close_channel(old)
-        channel = self._channels.get(address)
-        if channel is None:
-            channel = self._channels[address] = open_channel(address, self.tls)
-        return channel
+        """The connection to a member."""
+        return self.channels.to(address)
 
-    def _drop_channel(self, address: str) -> None:
-        """Use a new connection for the next call to a member that did not answer: its address may have changed.
+    def note_timeout(self, address: str, began_s: float) -> None:
+        """Note that a call got no answer in time. If no other call has got one since it began, connect again."""
+        if self._heard_s.get(address, 0.0) < began_s:
+            self.channels.drop(address)
+            self.forget_leader(address)
 
-        Stores keep their connection, which their heartbeat stream shares: gRPC's pings notice if it is dead.
-        """
-        if "heartbeats" not in self.__dict__ and address in self._channels:
-            self._close_channel(address)
+    def _on_found(self, address: str) -> None:
+        """Calls that still wait for a former leader fail now, and so go to this one."""
+        self.channels.keep_only(address)
+        self._outage.recovered()
 
-    def _close_channel(self, address: str) -> None:
-        """Close a connection after its open calls, which have ``call_timeout_ms``."""
-        channel = self._channels.pop(address)
-        closing = asyncio.get_running_loop().create_task(channel.close(self.times.call_timeout_ms / 1000))
-        self._closing.add(closing)
-        closing.add_done_callback(self._closing.discard)
-
-    async def _find_leader(self) -> str:
-        troubles: list[PdError] = []
-        for address in dict.fromkeys(self._members + self._endpoints):
-            try:
-                return await self._leader_named_by(address)
-            except (PdUnavailable, PdRefused) as error:  # refused: something else than PD listens there
-                troubles.append(error)
-        if all(isinstance(error, PdRefused) for error in troubles):
-            raise troubles[0]
-        kind = PdAbsent if all(isinstance(error, PdAbsent) for error in troubles) else PdUnavailable
-        raise kind("; ".join(map(str, troubles)))
-
-    async def _leader_named_by(self, address: str) -> str:
-        members = await self._get_members(address)
-        named = [address_of_url(url) for url in members.leader.client_urls]
-        if not named:
-            raise PdUnavailable(f"PD {address} knows no leader")
-        self._members = [address_of_url(url) for member in members.members for url in member.client_urls]
-        if address in named:
-            return address
-        try:
-            await self._get_members(named[0])
-        except PdUnavailable:
-            # A single PD may advertise an address that cannot be reached from here. Then use the one that answered.
-            if len(members.members) > 1:
-                raise
-            return address
-        return named[0]
-
-    async def _get_members(self, address: str) -> Any:
+    async def _get_members(self, address: str) -> Membership:
         response = await self._attempt(address, "GetMembers", {})
         cluster_id = response.header.cluster_id
         if self._cluster_id and cluster_id != self._cluster_id:
@@ -244,7 +200,10 @@ class PdClient:
                 found=f"PD {address} belongs to cluster {cluster_id}",
             )
         self._cluster_id = cluster_id
-        return response
+        if not response.leader.client_urls:
+            raise PdUnavailable(f"PD {address} knows no leader")
+        addresses = tuple(address_of_url(url) for member in response.members for url in member.client_urls)
+        return Membership(tuple(map(address_of_url, response.leader.client_urls)), addresses)
 
     # ------------------------------------------------ calls
 
@@ -350,6 +309,12 @@ class PdClient:
         except PdUnavailable:
             self.forget_leader(address)
             raise
+        except PdClusterMismatch as error:
+            self.forget_leader(address)
+            with suppress(PdClusterMismatch):
+                await self.leader()  # PD may have moved away from that address
+                raise PdUnavailable(str(error)) from error
+            raise
 
     async def _retry(self, window_ms: int, attempt: Any) -> Any:
         loop = asyncio.get_running_loop()
@@ -369,15 +334,17 @@ class PdClient:
         method = PD_METHODS[name]
         header = pdpb.RequestHeader(cluster_id=self._cluster_id)
         request = method.request(header=header, **fields)
-        call = method.on(self.channel(address))
         loop = asyncio.get_running_loop()
         began_s = loop.time()
         metadata = (_BOUNDS, *process_metadata(self.process()))
+        timeout_s = (timeout_ms or self.times.call_timeout_ms) / 1000
+        call = method.on(self.channel(address))(request, timeout=timeout_s, metadata=metadata)
         try:
-            response = await call(request, timeout=(timeout_ms or self.times.call_timeout_ms) / 1000, metadata=metadata)
+            with self.channels.using(address, call):
+                response = await call
         except grpc.aio.AioRpcError as error:
-            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED and self._heard_s.get(address, 0.0) < began_s:
-                self._drop_channel(address)
+            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+                self.note_timeout(address, began_s)
             raise error_of_status(name, address, error) from error
         finally:
             self._on_called(name, loop.time() - began_s)

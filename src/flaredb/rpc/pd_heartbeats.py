@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 QUEUED_REGIONS_MAX = 100_000
 REOPEN_DELAY_MS_MIN = 50
-REOPEN_DELAY_MS_MAX = 2_000
+REOPEN_DELAY_MS_MAX = 1_000
 LASTING_STREAM_MS = 1_000
 """After a stream that lasted this long, the delay before the next one starts at its minimum again."""
 
@@ -113,13 +113,13 @@ class HeartbeatStream:
         self._on_connected()
         halves = [asyncio.create_task(self._write(call)), asyncio.create_task(self._read(call))]
         try:
-            await asyncio.wait(halves, return_when=asyncio.FIRST_COMPLETED)
+            with self._client.channels.using(address, call):
+                await asyncio.wait(halves, return_when=asyncio.FIRST_COMPLETED)
             raise _reason_of_end(address, halves)
         finally:
             self._client.forget_leader(address)
             for half in halves:
                 half.cancel()
-            call.cancel()
             await asyncio.gather(*halves, return_exceptions=True)
 
     async def _write(self, call: Any) -> None:

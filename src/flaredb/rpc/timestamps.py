@@ -12,8 +12,9 @@ import grpc
 from flaredb.model.errors import FlareDBError
 from flaredb.model.outcomes import Cause, NotSent
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.rpc.pd import PdAbsent, PdClient
+from flaredb.rpc.pd import PdAbsent, PdClient, PdUnavailable
 from flaredb.rpc.pd_errors import error_of_header, error_of_status
+from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from flaredb.wire.services import PD_METHODS
 
@@ -79,20 +80,20 @@ class Timestamps:
     async def _run(self) -> None:
         """Serve callers until the stream fails. The next call opens another."""
         address = ""
-        stream: Any = None
         failure = NotSent("", Cause.PD_UNREACHABLE)
         try:
             address = await self._pd.leader()
-            stream = PD_METHODS["Tso"].on(self._pd.channel(address))()
-            while True:
-                await self._serve(stream)
+            stream = PD_METHODS["Tso"].on(self._pd.channel(address))(metadata=((BOUNDS_KEY, PLAIN),))
+            with self._pd.channels.using(address, stream):
+                while True:
+                    await self._serve(stream)
+        except TimeoutError as error:
+            failure = _failure(error)
+            self._pd.note_timeout(address, asyncio.get_running_loop().time() - self._pd.times.call_timeout_ms / 1000)
         except grpc.aio.AioRpcError as error:
             failure = _failure(error_of_status("Tso", address, error))
-        except (FlareDBError, TimeoutError, asyncio.InvalidStateError) as error:
+        except (FlareDBError, asyncio.InvalidStateError) as error:
             failure = _failure(error)
-        finally:
-            if stream is not None:
-                stream.cancel()
         self._pd.forget_leader(address)
         self._fail(failure)
 
@@ -111,7 +112,7 @@ class Timestamps:
             await stream.write(pdpb.TsoRequest(header=header, count=count))
             response = await stream.read()
         if response is grpc.aio.EOF:
-            raise TimeoutError("PD closed the stream of timestamps")
+            raise PdUnavailable("PD closed the stream of timestamps")
         refusal = error_of_header("Tso", response.header)
         if refusal is not None:
             raise refusal

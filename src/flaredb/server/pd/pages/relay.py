@@ -12,12 +12,14 @@ from aiohttp import web
 
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import NO_TLS, Tls
+from flaredb.server.pd.deposed import Deposed, unless_deposed
 from flaredb.server.pd.pages.answers import API, CONSOLE_DATA, refusal
 
 if TYPE_CHECKING:
     from aiohttp.typedefs import Middleware
 
     from flaredb.server.pd.loop import PdLoop
+    from flaredb.wire.pd_members import MemberRecord
 
 LOCAL = frozenset({f"{API}/ping", f"{API}/status", f"{API}/version", f"{API}/members"})
 """Pages of the API that every member answers itself, as it does /status, /metrics and the console's files."""
@@ -30,6 +32,8 @@ _NO_LEADER_BODY = f"{NO_LEADER}\n".encode()
 LEADER_WAIT_SECONDS = 3.0
 LOOK_SECONDS = 0.05
 ANSWER_SECONDS_MAX = 60.0
+ORDER_SECONDS = 2.0
+"""How long a former leader has to answer an order, which cannot be repeated and may be the one that replaced it."""
 
 _PASSED_HEADERS = ("Content-Type", "Accept")
 
@@ -47,27 +51,42 @@ def relay(loop: PdLoop, tls: Tls = NO_TLS) -> Middleware:
             if not loop.serves:
                 if RELAYED in request.headers:
                     return refusal(503, NO_LEADER)
-                return await relay_to_leader(loop, request, tls)
+                answer = await relay_to_leader(loop, request, tls)
+                if not (loop.serves and _is_refused(answer)):
+                    return answer
         return await handler(request)
 
     return pass_on
 
 
-async def relay_to_leader(loop: PdLoop, request: web.Request, tls: Tls = NO_TLS) -> web.StreamResponse:
+async def relay_to_leader(loop: PdLoop, request: web.Request, tls: Tls = NO_TLS) -> web.Response:
     """Return the leader's response, or 503 if there is no leader or it does not answer."""
     until = time.monotonic() + LEADER_WAIT_SECONDS
     while True:
         answer = await _ask_leader(loop, request, tls)
-        is_refused = answer.status == 503 and answer.body == _NO_LEADER_BODY
-        if not is_refused or time.monotonic() >= until:
+        if not _is_refused(answer) or loop.serves or time.monotonic() >= until:
             return answer
         await asyncio.sleep(LOOK_SECONDS)  # while leadership moves, the member asked may not know yet that it leads
+
+
+def _is_refused(answer: web.Response) -> bool:
+    return answer.status == 503 and answer.body == _NO_LEADER_BODY
 
 
 async def _ask_leader(loop: PdLoop, request: web.Request, tls: Tls) -> web.Response:
     leader = await loop.wait_for_leader(LEADER_WAIT_SECONDS)
     if leader is None or loop.leads:
         return refusal(503, NO_LEADER)
+    is_read = request.method in ("GET", "HEAD")
+    try:
+        return await unless_deposed(loop, leader, _ask(loop, leader, request, tls), 0 if is_read else ORDER_SECONDS)
+    except Deposed:
+        if is_read:
+            return refusal(503, NO_LEADER)
+        return refusal(503, "PD's leader was replaced before it answered: check whether the order was carried out")
+
+
+async def _ask(loop: PdLoop, leader: MemberRecord, request: web.Request, tls: Tls) -> web.Response:
     headers = {name: request.headers[name] for name in _PASSED_HEADERS if name in request.headers}
     url = f"{'https' if tls else 'http'}://{address_of_url(leader.client_urls[0])}{request.raw_path}"
     body = await request.read()

@@ -1,0 +1,98 @@
+"""Keeps track of PD's leader and members as they change (ADR 51)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+
+from flaredb.model.pd_errors import PdUnavailable
+from flaredb.rpc.background import Background
+from flaredb.rpc.pd_search import LeaderSearch, Membership
+
+log = logging.getLogger(__name__)
+
+
+class PdLeader:
+    """Searches when the leader is unknown, and every ``refresh_s`` once PD has answered. One search runs at a time."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        ask: Callable[[str], Awaitable[Membership]],
+        on_found: Callable[[str], None],
+        refresh_s: float,
+    ) -> None:
+        """``on_found`` is called with the leader's address after each search that found one."""
+        self.members: tuple[str, ...] = ()
+        """The addresses that the leader named last. They are asked after ``endpoints``."""
+
+        self.on_members: Callable[[tuple[str, ...]], None] = lambda _members: None
+        """Called when they have changed."""
+
+        self._endpoints = endpoints
+        self._ask = ask
+        self._on_found = on_found
+        self._refresh_s = refresh_s
+        self._address = ""
+        self._failed = ""
+        """The leader that failed last. It is asked last."""
+
+        self._background = Background(log)
+        self._search: asyncio.Future[str | Exception] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
+
+    async def address(self) -> str:
+        """host:port of the leader. Errors: PdError; ConfigError if the certificates cannot be read."""
+        if self._is_closed:
+            raise PdUnavailable("the client was closed")
+        if self._address:
+            return self._address
+        found = await asyncio.shield(self._refresh())
+        if isinstance(found, Exception):
+            raise found
+        return found
+
+    def forget(self, address: str) -> None:
+        """Note that a call to ``address`` failed."""
+        if address and self._address == address:
+            self._address, self._failed = "", address
+
+    async def close(self) -> None:
+        """Stop searching."""
+        self._is_closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+        await self._background.stop()
+        self._end(PdUnavailable("the client was closed"))
+
+    def _refresh(self) -> asyncio.Future[str | Exception]:
+        if self._search is None:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._search = asyncio.get_running_loop().create_future()
+            self._background.run("looking for PD's leader", self._find())
+        return self._search
+
+    async def _find(self) -> None:
+        known = dict.fromkeys(filter(None, (self._address, *self._endpoints, *self.members)))
+        ordered = sorted(known, key=lambda address: address == self._failed)
+        try:
+            self._address, said = await LeaderSearch(self._ask, self.members).run(ordered)
+        except Exception as error:
+            self._end(error)
+            return
+        self._failed = ""
+        self._end(self._address)
+        self._on_found(self._address)
+        if said.addresses != self.members:
+            self.members = said.addresses
+            self.on_members(self.members)
+
+    def _end(self, outcome: str | Exception) -> None:
+        search, self._search = self._search, None
+        if search is not None:
+            search.set_result(outcome)
+        if (self.members or self._address) and not self._is_closed:
+            self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh)

@@ -1,0 +1,92 @@
+"""Callers follow PD's leader and members. Calls here have no timeout to speak of, so none may wait for one."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+import pytest
+
+from flaredb.rpc.pd import PdClient, PdClientTimes
+from tests.server.fake_pd import FakePd, eventually
+from tests.silent_relay import SilentRelay
+
+
+class Group:
+    """Two members; the first leads, behind a relay."""
+
+    def __init__(self, stack, first, second, relay):
+        self.stack, self.first, self.second, self.relay = stack, first, second, relay
+        first.advertised = second.advertised = [relay.address]
+        first.others = second.others = [second.address]
+        second.next_id = 200
+
+    def elect_second(self):
+        self.second.advertised, self.second.others = [self.second.address], [self.relay.address]
+
+    def client(self, *endpoints, call_timeout_ms=3_600_000):
+        client = PdClient(endpoints, PdClientTimes(call_timeout_ms, retry_window_ms=60_000, refresh_ms=20))
+        self.stack.push_async_callback(client.close)
+        return client
+
+
+@pytest.fixture
+async def group():
+    async with AsyncExitStack() as stack:
+        members = [await FakePd().start(), await FakePd().start()]
+        for member in members:
+            stack.push_async_callback(member.stop)
+        yield Group(stack, *members, await stack.enter_async_context(SilentRelay(members[0].address)))
+
+
+async def test_a_new_client_passes_a_frozen_leader_that_the_followers_still_name(group):
+    group.relay.freeze()
+    call = asyncio.create_task(group.client(group.relay.address, group.second.address).alloc_id())
+    await eventually(lambda: group.second.calls["GetMembers"])
+    group.elect_second()
+    await eventually(call.done, 8)
+    assert call.result() == 201
+
+
+async def test_calls_and_heartbeats_leave_a_frozen_leader_once_another_leads(group):
+    client = group.client(group.relay.address)
+    await client.connect()
+    client.heartbeats.start(lambda: None)
+    await eventually(lambda: group.first.calls["RegionHeartbeat"])
+    group.relay.freeze()
+    call = asyncio.create_task(client.alloc_id())
+    group.elect_second()
+    await eventually(lambda: call.done() and group.second.calls["RegionHeartbeat"], 8)
+    assert call.result() == 201
+
+
+async def test_a_slow_leader_keeps_its_calls_and_its_connection(group):
+    client = group.client(group.relay.address)
+    await client.connect()
+    group.relay.freeze()
+    call = asyncio.create_task(client.alloc_id())
+    await eventually(lambda: group.second.calls["GetMembers"] >= 2)
+    group.relay.heal()
+    assert (await call, group.relay.connections) == (101, 1)
+
+
+async def test_a_silent_heartbeat_stream_is_replaced(group):
+    client = group.client(group.relay.address, call_timeout_ms=500)
+    await client.connect()
+    client.heartbeats.start(lambda: None)
+    await eventually(lambda: group.first.calls["RegionHeartbeat"])
+    group.relay.silence()
+    await eventually(lambda: group.first.calls["RegionHeartbeat"] >= 2, 8)
+
+
+@pytest.mark.parametrize("is_address_reused", [False, True])
+async def test_an_idle_client_learns_of_a_new_member_and_outlives_the_old_one(group, is_address_reused):
+    group.first.others = []
+    client = group.client(group.relay.address)
+    await client.connect()
+    group.first.others = [group.second.address]
+    await eventually(lambda: group.second.address in client.tracker.members)
+    group.elect_second()
+    if is_address_reused:
+        group.first.cluster_id += 1
+    else:
+        await group.first.stop()
+    assert await client.alloc_id() == 201

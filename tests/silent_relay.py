@@ -1,0 +1,73 @@
+"""A TCP relay whose connections can go silent, and deliver later what was sent meanwhile."""
+
+import asyncio
+from contextlib import suppress
+
+
+class SilentRelay:
+    def __init__(self, target):
+        self.target = target
+        self.connections = 0
+        self._gates = []
+        self._is_frozen = False
+        self._tasks = set()
+
+    async def __aenter__(self):
+        self._server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
+        self.address = f"127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
+        return self
+
+    async def __aexit__(self, *_):
+        self._server.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    @property
+    def open(self):
+        return sum(not task.done() for task in self._tasks)
+
+    def silence(self):
+        """The connections that are open now carry nothing any more; new ones work."""
+        for gate in self._gates:
+            gate.clear()
+
+    def freeze(self):
+        """New connections are silent, too, like those to a frozen process."""
+        self._is_frozen = True
+        self.silence()
+
+    def heal(self):
+        self._is_frozen = False
+        for gate in self._gates:
+            gate.set()
+
+    def _accept(self, reader, writer):
+        self.connections += 1
+        gate = asyncio.Event()
+        self._gates.append(gate)
+        if not self._is_frozen:
+            gate.set()
+        self._tasks.add(asyncio.create_task(self._relay(gate, reader, writer)))
+
+    async def _relay(self, gate, reader, writer):
+        try:
+            far_reader, far_writer = await asyncio.open_connection(*self.target.split(":"))
+            await asyncio.gather(self._pass(gate, reader, far_writer), self._pass(gate, far_reader, writer))
+        finally:
+            writer.close()
+
+    async def _pass(self, gate, reader, writer):
+        try:
+            with suppress(OSError):
+                while data := await reader.read(1 << 18):
+                    if not gate.is_set():
+                        await gate.wait()
+                        writer.write(data)
+                        await asyncio.sleep(0.05)  # what was held up arrives before the news that the sender has left
+                    else:
+                        writer.write(data)
+                    await writer.drain()
+            await gate.wait()
+        finally:
+            writer.close()
