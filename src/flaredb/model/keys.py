@@ -4,7 +4,8 @@ Column families ``default``, ``lock`` and ``write`` hold raw keys unchanged; ``e
 expire (store/expiry/rows.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` the rows of transactions
 (``flaredb.txn.rows``). ``meta`` holds the store's own records, ``raft`` the state and log of each region:
 
-    meta   01                                   store ident
+    meta   00 "probe"                           written to measure the disk, never read
+           01                                   store ident
            02                                   bootstrap marker: this store has been given its first regions
            03 region_id:u64be                   region, as its replica here last applied it
            04 region_id:u64be                   tombstone: this store had a replica that was removed
@@ -28,6 +29,7 @@ import struct
 from flaredb.model.commands import TXN_CFS
 from flaredb.model.ids import RegionId, StoreId
 
+PROBE_KEY = b"\x00probe"
 STORE_IDENT_KEY = b"\x01"
 BOOTSTRAP_MARKER_KEY = b"\x02"
 _REGION_STATE_PREFIX = b"\x03"

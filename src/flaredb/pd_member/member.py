@@ -164,6 +164,12 @@ class PdMember:
         leader_id = int(peer.node.raft.leader_id) if peer.hears_leader() else self.me.id
         return {self.me.id, leader_id, *(member_id for member_id, pr in progress.items() if pr.is_alive())}
 
+    def slow_ids(self) -> set[int]:
+        """The members whose disks are slow or hang, or have not been fast again for long."""
+        speed = self.store.speed
+        others = {record.id for record in self.members() if speed.of(StoreId(record.id)).is_slow}
+        return others | {self.me.id} if speed.own.is_slow else others
+
     def learner_ids(self) -> set[int]:
         """The members that have no vote yet, because they have not caught up."""
         peer = self._peer()
@@ -286,7 +292,7 @@ class PdMember:
             writer.stage(recover_rows(self._engine, self.me.id, self._wall_ms))
             writer.when_applied(self._go_on_recovered)
             return
-        self._membership = Membership(self.me.id, self._engine, writer, self._rng)
+        self._membership = Membership(self.me.id, self._engine, writer, self._rng, self.store.speed)
         self._membership.write_own(self.me)
         self._are_ids_sure = self._engine.get(CF_DEFAULT, IDS_SURE_KEY) is not None
         rows = ReplicatedRows(self._engine, writer.stage)

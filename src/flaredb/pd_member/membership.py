@@ -32,6 +32,7 @@ from flaredb.pd_member.messages import (
 from flaredb.pd_member.region_writer import RegionWriter
 from flaredb.pd_member.rows import delete_operation, put_operation
 from flaredb.pd_member.start import outdated
+from flaredb.store.health.speed import StoreSpeed
 from flaredb.store.messages import Input, OrderReceived, RequestsReceived
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.transfer_leader import refusal
@@ -50,7 +51,7 @@ Answer = Callable[[Any], None]
 class Membership:
     """Membership changes of one leadership."""
 
-    def __init__(self, own_id: int, engine: Engine, writer: RegionWriter, rng: Random) -> None:
+    def __init__(self, own_id: int, engine: Engine, writer: RegionWriter, rng: Random, speed: StoreSpeed) -> None:
         self.inputs: list[Input] = []
         """Inputs for the region's store. The member takes them."""
 
@@ -58,6 +59,7 @@ class Membership:
         self._engine = engine
         self._writer = writer
         self._rng = rng
+        self._speed = speed
         self._next_look_ms = 0
 
     def handle(self, call: MemberCall, peer: Peer, answer: Answer) -> None:
@@ -175,7 +177,10 @@ class Membership:
             return None
         if not others:
             return _refused("no other member of PD could lead" if not member_id else f"PD has no member {member_id}")
-        refusals = [refusal(peer, meta) for meta in others]
+        refusals = [
+            f"the disk of member {meta.id} is slow" if self._speed.avoids(meta.store_id) else refusal(peer, meta)
+            for meta in others
+        ]
         if None not in refusals:
             return _refused("; ".join(filter(None, refusals)))
         region = peer.region

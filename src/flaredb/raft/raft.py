@@ -63,6 +63,7 @@ class Raft:
         "batch_append",
         "check_quorum",
         "disable_proposal_forwarding",
+        "election_delay",
         "election_elapsed",
         "election_timeout",
         "heartbeat_elapsed",
@@ -164,6 +165,8 @@ class Raft:
         self.min_election_timeout = config.min_election_ticks()
         self.max_election_timeout = config.max_election_ticks()
         self.randomized_election_timeout = 0
+        self.election_delay = 0
+        """Ticks that this node waits beyond its election timeout before it stands."""
         self.election_elapsed = 0
         """Ticks since the leader was heard, a vote was given, or (leader) the quorum was checked."""
         self.heartbeat_elapsed = 0
@@ -266,7 +269,7 @@ class Raft:
         self.election_elapsed += 1
         if self.state is _LEADER:
             return leader.tick_heartbeat(self)
-        if self.election_elapsed >= self.randomized_election_timeout:
+        if self.election_elapsed >= self.randomized_election_timeout + self.election_delay:
             return election.tick_election(self)
         return self.state is not _FOLLOWER and election.ask_again(self)
 

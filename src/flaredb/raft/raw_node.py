@@ -191,6 +191,10 @@ class RawNode:
         """Stand for election now."""
         self.raft.step(Message(MessageType.MsgHup))
 
+    def delay_election(self, ticks: int) -> None:
+        """From now on, stand for election only so many ticks after the timeout. Votes and transfers are as before."""
+        self.raft.election_delay = ticks
+
     def ping(self) -> None:
         """Send heartbeats now, if leader."""
         if self.raft.state is _LEADER:
@@ -486,6 +490,21 @@ class RawNode:
         self.raft.commit_apply(applied)
 
     # Looking.
+
+    @property
+    def is_vote_persisted(self) -> bool:
+        """True if term and vote of all Readys so far survive a crash."""
+        return not self._unsynced_vote
+
+    @property
+    def is_electing(self) -> bool:
+        """True if this term has no known leader, and this node has not given up on it yet."""
+        return not self.raft.leader_id and self.raft.state is not StateRole.PreCandidate
+
+    @property
+    def is_transferring(self) -> bool:
+        """True while this leader hands over to another member."""
+        return self.raft.lead_transferee is not None
 
     def status(self) -> Status:
         """The node's state now."""

@@ -27,6 +27,7 @@ from flaredb.model.errors import (
 from flaredb.model.ids import RegionId
 from flaredb.store.checks import LeaderUnknown, check
 from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.health.slow_disks import proposal_timeout_ms
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.messages import AskTimestamp, RefreshRoutes, TimestampGranted
 from flaredb.store.ranges.split import ask_split, give_up_split
@@ -238,11 +239,12 @@ def expire(store: StoreState, peer: Peer) -> None:
     limit_ms = store.now_ms - store.config.write_timeout_ms
     if peer.split is not None and peer.split.asked_ms <= limit_ms:
         give_up_split(store, peer, ServerIsBusy("PD granted no ids for a split in time", BUSY_BACKOFF_MS))
+    timeout_ms = proposal_timeout_ms(store, peer)
     for proposals in peer.proposals.values():
         for proposal in proposals:
-            if proposal.requests and proposal.proposed_ms <= limit_ms:
+            if proposal.requests and proposal.proposed_ms + timeout_ms <= store.now_ms:
                 for request in proposal.requests:
-                    store.answer(request, undetermined(request, peer.region.id, store.config.write_timeout_ms))
+                    store.answer(request, undetermined(request, peer.region.id, timeout_ms))
                 proposal.requests = []
 
 

@@ -364,6 +364,14 @@ class Note:
     level: str = "INFO"
 
 
+SLOW = "the disk is slow or hangs"
+RECOVERED = "the disk is fast again"
+STUCK = "regions have no leader or cannot commit"
+NOT_STUCK = "all regions have a leader and commit again"
+HEALTH_EVENTS = frozenset({SLOW, RECOVERED, STUCK, NOT_STUCK})
+"""Events of Notes after which PD should get a store heartbeat at once."""
+
+
 @dataclass(frozen=True, slots=True)
 class Fatal:
     """The engine failed or data is corrupt: stop the process with this exit status."""

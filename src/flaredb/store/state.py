@@ -18,6 +18,8 @@ from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import Region
 from flaredb.raft import LeaseClock
 from flaredb.store.config import StoreConfig
+from flaredb.store.health.speed import StoreSpeed
+from flaredb.store.health.stuck import StuckReplicas
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.messages import Effect, Note, Reply, ReportRegion, SnapshotFiles
@@ -136,6 +138,9 @@ class StoreState:
         """Hibernating replicas that PD is still to be asked about in this round, from the end of the list."""
         self.check_interval_ms = 0
         self.next_check_ms = now_ms + config.raftstore.abnormal_leader_missing_duration_ms
+        election_ticks = config.raftstore.election_timeout_ticks_min
+        self.speed = StoreSpeed(config.raftstore.raft_base_tick_interval_ms, election_ticks, now_ms)
+        self.stuck = StuckReplicas(election_ticks)
         self.region_map = RegionMap()
         self.routes = RouteCache()
         self.early = EarlyMessages()

@@ -22,6 +22,7 @@ from flaredb.store.admission import admit, admit_held, expire, expire_held, may_
 from flaredb.store.checks import epoch_not_match
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import has_expiring_rows
+from flaredb.store.health.slow_disks import SlowDisks
 from flaredb.store.hibernation.sleep import (
     check_membership,
     count_idle,
@@ -138,6 +139,7 @@ class Store(StoreState):
         self._synced: int | None = None
         self._executor = ReadExecutor(engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes)
         self._upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
+        self._slow_disks = SlowDisks()
         self._load()
 
     def _load(self) -> None:
@@ -412,8 +414,7 @@ class Store(StoreState):
         if self.now_ms < self._next_tick_ms:
             return
         self._next_tick_ms = self.now_ms + self.config.raftstore.raft_base_tick_interval_ms
-        if self.config.raftstore.hibernate_regions or self.config.raftstore.reads_by_lease:
-            self._tick_stores()
+        self._tick_stores()
         for peer in list(self.awake.values()):
             self._tick(peer)
         if self.is_leaving:
@@ -435,10 +436,14 @@ class Store(StoreState):
         tick_liveness(self)
         update_lease_trust(self)
         wake_affected(self)
+        self._slow_disks.tick(self, self._unsynced[0][0] if self._unsynced else 0, self._sequence)
+        for effect in self.stuck.tick(self.awake.values()):
+            self.emit(effect)
         self._ticks_to_beat -= 1
         if self._ticks_to_beat <= 0:
             self._ticks_to_beat = self.config.raftstore.raft_heartbeat_ticks
             for beat in self.liveness.beats(self.store_id, self.now_ms):
+                self.speed.tell(beat)
                 self.outbox.put(beat)
         report_hibernated(self)
         check_membership(self)

@@ -56,6 +56,7 @@ class Beat(_BeatBase):
 
     Region 0 marks a heartbeat of a store itself. It reuses the fields: ``term`` is a random number that the sender drew
     at its start, ``index``, ``commit`` and ``version`` are clock readings (store/hibernation/store_liveness.py).
+    ``conf_ver`` and ``hibernate`` say how slow its disk is (store/health/speed.py).
     """
 
     region_id: Annotated[RegionId, _COUNT]

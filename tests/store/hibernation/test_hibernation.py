@@ -105,7 +105,7 @@ def test_nobody_sleeps_where_it_is_switched_off() -> None:
     cluster.await_leader(1)
     cluster.run_for(2 * SLEEPY_MS)
     assert asleep(cluster) == set()
-    assert all(envelope.region_id for envelope in cluster.sent), "stores beat although nobody sleeps or reads by lease"
+    assert any(not envelope.region_id for envelope in cluster.sent), "stores tell each other about their disks anyway"
 
 
 def test_a_leader_does_not_sleep_while_a_follower_lacks_something() -> None:

@@ -43,6 +43,7 @@ class _Partner:
     """The other store's time in its last heartbeat; 0: none came since it started."""
 
     beat_came_ms: int = 0
+    echo_ms: int = 0
     watch: ClockWatch = field(default_factory=ClockWatch)
 
 
@@ -98,7 +99,7 @@ class StoreLiveness:
         shown_ms, sent_ms, noted_ms = beat.index, beat.commit, beat.version
         if shown_ms <= partner.beat_ms:
             return False  # a later one came first
-        partner.beat_ms, partner.beat_came_ms = shown_ms, now_ms
+        partner.beat_ms, partner.beat_came_ms, partner.echo_ms = shown_ms, now_ms, sent_ms
         if not self._started_ms <= sent_ms <= now_ms:
             return False  # it has not had a heartbeat since this store started
         return partner.watch.take(Sample(sent_ms, noted_ms, shown_ms, now_ms))
@@ -125,6 +126,11 @@ class StoreLiveness:
         """How many ticks ago the last message came from a store; 0 for one that shares no region with this one."""
         partner = self._known.get(store_id) if store_id is not None else None
         return partner.silent_ticks if partner is not None else 0
+
+    def echo_ms(self, store_id: StoreId) -> int | None:
+        """When the last heartbeat was sent that a store has confirmed; None if it shares no region with this one."""
+        partner = self._known.get(store_id)
+        return partner.echo_ms if partner is not None else None
 
     def is_silent(self, store_id: StoreId | None) -> bool:
         """True for a store that is probably down or cut off."""

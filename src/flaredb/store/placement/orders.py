@@ -15,7 +15,7 @@ from flaredb.store.messages import SplitRequested
 from flaredb.store.ranges.merging import begin_merge
 from flaredb.store.ranges.split import split_request
 from flaredb.store.replicas.peer import Peer
-from flaredb.store.replication.transfer_leader import transfer_leader, transfer_to_anyone
+from flaredb.store.replication.transfer_leader import transfer_leader
 from flaredb.store.state import StoreState
 
 
@@ -36,7 +36,8 @@ def on_order(store: StoreState, order: RegionOrder) -> None:
         command = ChangeMembers(step, epoch.conf_ver)
         take_request(store, Request(None, command, order.region_id, epoch.version, peer.meta.id, store.store_id))
     elif isinstance(step, TransferLeader):
-        reason = transfer_leader(peer, step.peers)
+        fast = [meta for meta in step.peers if not store.speed.avoids(meta.store_id)]
+        reason = transfer_leader(peer, fast) if fast else "the disk of the store that should lead is slow"
         if reason is not None:
             store.note("leadership is not transferred", region_id=order.region_id, reason=reason)
         store.touched.add(order.region_id)
@@ -59,5 +60,7 @@ def hand_over(store: StoreState) -> None:
     """Ask another replica of every region led here to lead it. Repeated at every tick until none is left."""
     for peer in store.awake.values():
         if leads_others(peer) and peer.node.raft.lead_transferee is None:
-            transfer_to_anyone(peer)
+            others = [meta for meta in peer.region.peers if meta.id != peer.meta.id]
+            if transfer_leader(peer, [meta for meta in others if not store.speed.avoids(meta.store_id)]) is not None:
+                transfer_leader(peer, others)
             store.touched.add(peer.region.id)

@@ -8,6 +8,7 @@ what contradicts the state here (sanity.py); then Raft.
 from __future__ import annotations
 
 from flaredb.raft import Message, MessageType, RaftError, SnapshotStatus
+from flaredb.store.health.slow_disks import steps_aside
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_accepted, respond, wake
 from flaredb.store.hibernation.store_liveness import NO_REGION
@@ -44,6 +45,7 @@ def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
     """Hand a message to its replica. A message without one is dropped, as if the network had lost it."""
     if type(envelope) is Beat:
         if envelope.region_id == NO_REGION:
+            store.speed.hear(envelope)
             if store.liveness.heard_beat(envelope, store.now_ms):
                 update_lease_trust(store)
             return
@@ -134,7 +136,7 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
         # As if the network had lost it: its leader sends it again, one at a time, until the disk has caught up.
         store.appends_dropped += 1
         return
-    if peer.install is not None and message.msg_type is _TIMEOUT_NOW:
+    if message.msg_type is _TIMEOUT_NOW and (peer.install is not None or steps_aside(store, peer.region)):
         return  # it could not serve as leader, so the transfer fails
     if sender not in peer.store_of:
         peer.store_of[sender] = envelope.from_store

@@ -1,0 +1,57 @@
+"""Finds replicas that get nowhere: leaders that cannot commit, and replicas without a leader.
+
+PD cannot see this, because only leaders report regions, and rarely. So the store names them in its own heartbeat.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from flaredb.model.ids import RegionId
+from flaredb.store.messages import NOT_STUCK, STUCK, CheckRegion, Effect, Note
+from flaredb.store.replicas.peer import Peer
+
+ASK_AFTER = 5
+"""Election timeouts after which PD is asked whether the replica was removed. That mostly ends it."""
+
+STUCK_AFTER = 7
+
+QUESTIONS_MAX = 64
+"""Per election timeout. Other replicas ask after ``abnormal-leader-missing-duration``."""
+
+
+class StuckReplicas:
+    """Looks at the awake replicas once per election timeout. Those that hibernate have nothing to do."""
+
+    def __init__(self, election_ticks: int) -> None:
+        self.region_ids: tuple[RegionId, ...] = ()
+        """Ascending."""
+        self._election_ticks = election_ticks
+        self._ticks = 0
+        self._waiting: dict[RegionId, tuple[int, int]] = {}
+        """(applied index, for how many looks it has not changed)"""
+
+    def tick(self, awake: Iterable[Peer]) -> list[Effect]:
+        """Count a tick. Returns questions to PD, and a log line if the first replica is stuck or the last goes on."""
+        self._ticks += 1
+        if self._ticks % self._election_ticks:
+            return []
+        effects: list[Effect] = []
+        before, self._waiting = self._waiting, {}
+        for peer in filter(_is_waiting, awake):
+            index, looks = before.get(peer.region.id, (0, 0))
+            looks = looks + 1 if index == peer.applied_index else 1
+            self._waiting[peer.region.id] = (peer.applied_index, looks)
+            if looks == ASK_AFTER and not peer.is_leader and len(effects) < QUESTIONS_MAX:
+                effects.append(CheckRegion(peer.region.id, peer.region.start_key))
+        stuck = tuple(sorted(region_id for region_id, (_, looks) in self._waiting.items() if looks >= STUCK_AFTER))
+        if stuck and not self.region_ids:
+            effects.append(Note(STUCK, (("count", len(stuck)), ("region_id", stuck[0])), "WARNING"))
+        elif self.region_ids and not stuck:
+            effects.append(Note(NOT_STUCK))
+        self.region_ids = stuck
+        return effects
+
+
+def _is_waiting(peer: Peer) -> bool:
+    return peer.applied_index < peer.last_index if peer.is_leader else not peer.hears_leader()

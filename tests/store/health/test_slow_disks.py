@@ -1,0 +1,181 @@
+"""Stores with default settings whose syncs take long or never end."""
+
+import pytest
+
+from flaredb.model.errors import NotLeader, RegionError, UndeterminedResult
+from flaredb.model.orders import TransferLeader
+from flaredb.store.config import StoreConfig
+from flaredb.store.health.slow_disks import HELD_MESSAGES_MAX
+from flaredb.store.messages import LeadersHandedOver, Sync, SyncDone
+from tests.store.harness import Cluster, put, region
+
+R = region(1)
+HANGS = 10**9
+
+
+class Disks(Cluster):
+    """Each store runs one sync at a time, which takes ``sync_ms[store]``. Store 1 leads."""
+
+    def __init__(self, first=R, seed=1):
+        super().__init__([first], len(first.peers), StoreConfig(), seed)
+        self.sync_ms = dict.fromkeys(self.nodes, 0)
+        self._wanted, self._running = {}, {}
+        self.put(first, b"k", b"0")
+        assert self.leader_of(1).id == 1
+
+    def _perform(self, node, effect):
+        if isinstance(effect, Sync):
+            self._wanted[node.id] = effect.sequence
+        else:
+            super()._perform(node, effect)
+
+    def round(self, advance_ms=20):
+        super().round(advance_ms)
+        for node in self.live():
+            if node.id not in self._running and node.id in self._wanted:
+                self._running[node.id] = (self.now_ms, self._wanted.pop(node.id))
+            if node.id in self._running and self.now_ms >= self._running[node.id][0] + self.sync_ms[node.id]:
+                node.engine.sync()
+                node.inbox.append(SyncDone(self._running.pop(node.id)[1]))
+
+    def terms(self):
+        return {node.store.peers[1].term for node in self.live()}
+
+    def slow(self):
+        return {node.id for node in self.live() if node.store.speed.own.is_slow}
+
+    def write(self):
+        assert not isinstance(self.put(R, b"k", b"v"), RegionError)
+
+    def stall_leader(self, sync_ms=HANGS):
+        """Returns the answer to a write that was waiting there, once another store leads."""
+        sick = self.leader_of(1)
+        self.sync_ms[sick.id] = sync_ms
+        token = self.send(sick, R, put(b"k", b"waits"))
+        self.run_until(lambda: token in sick.answers and self.leader_of(1) not in (None, sick), 3_500)
+        return sick.answers[token]
+
+
+@pytest.mark.parametrize("sync_ms", [HANGS, 3_000])
+@pytest.mark.parametrize("idle_ms", [0, 4_000])
+def test_a_stalled_leader_hands_over_and_answers_what_waits(sync_ms, idle_ms):
+    cluster = Disks()
+    cluster.run_for(idle_ms)
+    assert isinstance(cluster.stall_leader(sync_ms), UndeterminedResult)
+    cluster.write()
+    refusal = cluster.call(cluster.nodes[1], R, put(b"k", b"late"))
+    assert isinstance(refusal, NotLeader)
+    assert refusal.leader.store_id == cluster.leader_of(1).id
+
+
+def test_a_leader_on_a_crawling_disk_hands_over_without_failing_a_write():
+    assert not isinstance(Disks().stall_leader(700), RegionError)
+
+
+def test_an_idle_store_notices_its_disk_and_gives_hibernated_leaders_away():
+    cluster = Disks()
+    cluster.run_until(lambda: not cluster.nodes[1].store.awake)
+    cluster.sync_ms[1] = HANGS
+    cluster.run_until(lambda: cluster.leader_of(1) in (cluster.nodes[2], cluster.nodes[3]), 7_000)
+    assert cluster.slow() == {1}
+
+
+def test_leaders_return_only_after_recovery_which_takes_longer_after_a_relapse():
+    cluster = Disks()
+    took_ms = []
+    for _ in range(2):
+        cluster.stall_leader()
+        cluster.sync_ms[1], began_ms = 0, cluster.now_ms
+        while cluster.order(1, TransferLeader((R.peer_on(1),))).id != 1:
+            cluster.run_for(500)
+            assert cluster.now_ms - began_ms < 30_000
+        took_ms.append(cluster.now_ms - began_ms)
+    assert 8_000 <= took_ms[0] < 10_000
+    assert 16_000 <= took_ms[1] < 18_000
+
+
+def test_disks_that_hang_in_turn_are_survived():
+    cluster = Disks()
+    for _ in range(4):
+        sick = cluster.leader_of(1).id
+        cluster.stall_leader()
+        cluster.write()
+        cluster.sync_ms[sick] = 0
+
+
+def test_a_stopping_store_prefers_a_successor_that_was_not_slow():
+    cluster = Disks()
+    cluster.sync_ms[2] = HANGS
+    cluster.run_until(cluster.slow)
+    cluster.sync_ms[2] = 0
+    cluster.run_for(3_000)
+    cluster.nodes[1].inbox.append(LeadersHandedOver())
+    cluster.run_for(500)
+    assert cluster.leader_of(1).id == 3
+
+
+@pytest.mark.parametrize("sync_ms", [(3_000, 3_000, 3_000), (2_000, 900, 1_200), (0, 2_000, 2_000), (2_000, 2_000, 0)])
+@pytest.mark.parametrize("idle_ms", [0, 12_000])
+def test_the_leader_stays_if_no_majority_is_faster(sync_ms, idle_ms):
+    cluster = Disks()
+    terms = cluster.terms()
+    cluster.sync_ms.update(enumerate(sync_ms, 1))
+    cluster.run_for(idle_ms)
+    for _ in range(4):
+        cluster.write()
+    cluster.sync_ms = dict.fromkeys(cluster.nodes, 0)
+    cluster.run_until(lambda: not cluster.slow())
+    assert cluster.terms() == terms
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("slow", [(2, 3), (2,)])
+def test_slow_stores_elect_a_leader_and_keep_it(seed, slow):
+    cluster = Disks(seed=seed)
+    cluster.sync_ms.update(dict.fromkeys(slow, 2_000))
+    cluster.write()
+    cluster.crash(1)
+    cluster.run_until(lambda: cluster.leader_of(1), 30_000)
+    terms = cluster.terms()
+    for _ in range(3):
+        cluster.write()
+    assert cluster.terms() == terms
+
+
+def test_a_single_replica_waits_for_its_disk_and_says_so():
+    cluster = Disks(region(1, stores=(1,)))
+    node = cluster.nodes[1]
+    cluster.sync_ms[1] = 8_000
+    token = cluster.send(node, R, put(b"k", b"v"))
+    cluster.run_until(lambda: node.store.stuck.region_ids == (1,))
+    assert cluster.slow() == {1}
+    cluster.run_until(lambda: not node.store.stuck.region_ids)
+    assert not isinstance(node.answers[token], RegionError)
+
+
+def test_a_leader_that_is_cut_off_answers_its_writes_soon_and_is_stuck():
+    cluster = Disks()
+    cluster.drop = lambda envelope: 1 in (envelope.from_store, envelope.to_store)
+    assert isinstance(cluster.stall_leader(0), UndeterminedResult)
+    cluster.run_for(6_000)
+    assert [node.store.stuck.region_ids for node in cluster.live()] == [(1,), (), ()]
+
+
+def test_one_pause_is_forgiven_and_repeated_ones_are_not():
+    cluster = Disks()
+    cluster.send(cluster.nodes[1], R, put(b"k", b"v"))
+    cluster.round()
+    cluster.round(60_000)
+    cluster.run_for(200)
+    assert not cluster.slow()
+    cluster.round(2_000)
+    assert cluster.slow() == {1, 2, 3}
+
+
+def test_responses_do_not_pile_up_behind_a_hanging_sync():
+    cluster = Disks()
+    cluster.sync_ms[2] = HANGS
+    cluster.write()
+    cluster.run_for(40_000)
+    held = sum(len(waiting.messages) for waiting in cluster.nodes[2].store.awake[1].unsynced)
+    assert held < 2 * HELD_MESSAGES_MAX
