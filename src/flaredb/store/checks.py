@@ -46,6 +46,7 @@ from flaredb.store.replicas.region_map import RegionMap
 from flaredb.txn.commands import KvBatchGet, KvGet
 from flaredb.txn.decide import keys_of
 from flaredb.txn.rows import encode_key
+from flaredb.wire.encoded_bounds import encoded_region
 
 REGIONS_IN_ERROR_MAX = 64
 """Largest number of regions in one EpochNotMatch error."""
@@ -168,6 +169,14 @@ def _check_range(region: Region, command: TxnDelete | Watch) -> None:
         raise KeyNotInRegion(command.end, region)
 
 
+def _check_txn_delete(region: Region, command: TxnDelete) -> None:
+    """Transactional clients know the region by its rounded bounds, between which it has all rows of transactions."""
+    try:
+        _check_range(region, command)
+    except KeyNotInRegion:
+        _check_range(encoded_region(region) or region, command)
+
+
 def _check_txn_read(region: Region, command: TxnRead) -> None:
     """A scan is cut to the region instead."""
     asked = command.command
@@ -239,7 +248,7 @@ _KEY_CHECKS: dict[type, Callable[[Region, Any], None]] = {
     Checksum: _check_checksum,
     TxnRead: _check_txn_read,
     TxnWrite: _check_txn_write,
-    TxnDelete: _check_range,
+    TxnDelete: _check_txn_delete,
     Watch: _check_range,
     Split: lambda region, command: check_split_keys(region, command.keys),
 }

@@ -1,8 +1,7 @@
 """Region bounds for transactional clients, which encode keys (memcomparable) and must be able to decode every bound.
 
 Regions also split between raw keys, where there may be no encoded key. So each bound is rounded up to the next encoded
-key. This moves no encoded key to another region, because no region begins between the rows of one
-(``model.keys.whole_key``). A region that holds no encoded key at all is left out (docs/adr/0034).
+key, which moves no encoded key to another region. A region that holds no encoded key is left out (docs/adr/0034).
 """
 
 from __future__ import annotations
@@ -10,18 +9,31 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from flaredb.model.ids import RegionId
 from flaredb.model.keys import decode_memcomparable, encode_memcomparable, plain_key_from
 from flaredb.model.region import Region
 
 BOUNDS_KEY = "flaredb-bounds"
-"""Metadata of a lookup: the form in which the caller wants region bounds. Without it PD has to guess."""
+"""Metadata of a lookup: the form in which the caller wants region bounds."""
 
 PLAIN = "plain"
 ENCODED = "encoded"
 
+ROUNDED_IDS = 10**18
+"""PD adds this to the id of a region whose bounds it has rounded. Clients repeat the id in each request to a store."""
+
+USE_KIND_URLS = (
+    "connect raw clients to PD's raw-client-urls and transactional ones to its txn-client-urls (docs/compatibility.md)"
+)
+
+
+def real_id(region_id: int) -> RegionId:
+    """The id of the region that a client knows by this one."""
+    return RegionId(region_id - ROUNDED_IDS if region_id >= ROUNDED_IDS else region_id)
+
 
 def is_encoded(key: bytes) -> bool:
-    """True if a transactional client may have sent this key. A raw key hardly ever looks like an encoded one."""
+    """True if a transactional client may have sent this key. A raw key may look the same."""
     if len(key) % 9 or not key:
         return False
     try:

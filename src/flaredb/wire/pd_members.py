@@ -47,6 +47,10 @@ class MemberRecord(msgspec.Struct, array_like=True, frozen=True):
     token: int = 0
     """The StoreProcess of the member, by which others recognise an empty or older data directory."""
 
+    raw_url: str = ""
+    txn_url: str = ""
+    """URLs for raw and for transactional clients only, if the member has them."""
+
     def outdates(self, generation: int, token: int) -> bool:
         """True if a process with these has an empty or older data directory: it has forgotten votes and writes."""
         return token != self.token and generation <= self.generation

@@ -22,6 +22,7 @@ from flaredb.server.kv.long_answers import VALUE_BYTES_UNCOPIED, encode_long, lo
 from flaredb.server.kv.not_built import not_built_text
 from flaredb.store.messages import RequestsReceived
 from flaredb.wire import lazy_context
+from flaredb.wire.encoded_bounds import ROUNDED_IDS
 from flaredb.wire.pb import tikvpb_pb2 as pb
 from flaredb.wire.raw_calls import EMPTY_ENTRY, RawCall, frame, frame_entry
 from flaredb.wire.replies import member_tag, refusal
@@ -250,6 +251,8 @@ class BatchStream:
                 self._context.counts.failed(call.name)
                 self._answer_now(request_id, call.entry(call.refuse(str(error))))
                 continue
+            if route.region_id >= ROUNDED_IDS:
+                route = self._context.rounded.resolve(call, route, command, self._stream.user_agent)
             if type(command) is Immediate:
                 self._answer_now(request_id, call.answer_in_frame(command.result))
                 continue

@@ -21,3 +21,8 @@ def scan_loses_rows(user_agent: str) -> bool:
     if tonic:
         return (int(tonic[1]), int(tonic[2])) < _TONIC_THAT_READS_REGION_ERRORS
     return _GRPC_LIBRARY.search(user_agent) is None
+
+
+def learns_bounds_from_errors(user_agent: str) -> bool:
+    """True if this client goes on with the regions in an EpochNotMatch. Others ask PD again."""
+    return "grpc-go" in user_agent or "grpc-java" in user_agent

@@ -8,6 +8,7 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.server.kv.call_counts import CallCounts
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.long_requests import LongRequests, RefuseWrite, refuse_none
+from flaredb.server.kv.rounded_routes import RegionsIn, RoundedRoutes, no_regions
 from flaredb.server.observe.counters import Counters
 from flaredb.store.messages import Input
 from flaredb.wire.pb import kvrpcpb_pb2
@@ -28,12 +29,14 @@ class ServiceContext:
         now_ms: Callable[[], int],
         counters: Counters | None = None,
         refuse_write: RefuseWrite = refuse_none,
+        regions_in: RegionsIn = no_regions,
     ) -> None:
         self.submit = submit
         self.settings = settings
         self.counts = CallCounts(counters or Counters())
         self.rules = RequestRules(settings.key_size_bytes_max)
         self.routes = RouteReader(cluster_id)
+        self.rounded = RoundedRoutes(regions_in)
         self.long_requests = LongRequests(refuse_write)
         self.store_id = store_id
         self._now_ms = now_ms

@@ -13,6 +13,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from flaredb.engine.base import Engine
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.server.grpc.call import Reply, Route, RouteKind, Status
 from flaredb.server.kv.batch_commands import BatchStream
@@ -21,10 +22,12 @@ from flaredb.server.kv.destroy_range import LedRegions, RangeDestroyer
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.long_requests import RefuseWrite, refuse_none
 from flaredb.server.kv.not_built import not_built_text
+from flaredb.server.kv.rounded_routes import RegionsIn, no_regions
 from flaredb.server.kv.split_calls import RegionCalls
 from flaredb.server.kv.unary import UnaryCalls
 from flaredb.server.observe.counters import Counters
 from flaredb.store.messages import Input
+from flaredb.wire.data_kinds import DATA_KINDS
 from flaredb.wire.pb import kvrpcpb_pb2
 from flaredb.wire.requests import WrongCluster
 from flaredb.wire.services import TIKV_METHODS, Method
@@ -57,10 +60,13 @@ class KvService:
         counters: Counters | None = None,
         led_regions: LedRegions = tuple,
         refuse_write: RefuseWrite = refuse_none,
+        regions_in: RegionsIn = no_regions,
     ) -> None:
         """``led_regions``: the regions that the store leads now. ``refuse_write``: see long_requests.py."""
         settings = settings or KvServiceSettings()
-        self._context = ServiceContext(submit, cluster_id, store_id, settings, now_ms, counters, refuse_write)
+        self._context = ServiceContext(
+            submit, cluster_id, store_id, settings, now_ms, counters, refuse_write, regions_in
+        )
         self._unary = UnaryCalls(self._context)
         self._regions = RegionCalls(self._context, self._unary)
         self._destroyer = RangeDestroyer(self._context, self._unary, led_regions)
@@ -83,6 +89,10 @@ class KvService:
         routes = {method.path: self._route(method) for method in TIKV_METHODS.values()}
         routes[TIKV_METHODS["BatchCommands"].path] = Route("stream", partial(BatchStream, self._context))
         return routes
+
+    def routes_for_pd(self, engine: Engine) -> dict[str, Route]:
+        """The route by which PD asks for the kinds of data in ``engine``."""
+        return {DATA_KINDS: Route("unary", partial(self._context.rounded.report, engine))}
 
     def submit_gathered(self) -> None:
         """Give the unary calls received since the last call to the store, as one input."""

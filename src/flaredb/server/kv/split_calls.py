@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -9,6 +10,7 @@ from google.protobuf.message import DecodeError
 from flaredb.model.errors import InvalidRequest
 from flaredb.server.grpc.call import Reply, Status
 from flaredb.server.kv.context import ServiceContext
+from flaredb.server.kv.rounded_routes import real_route
 from flaredb.server.kv.unary import UnaryCalls
 from flaredb.wire.requests import WrongCluster
 from flaredb.wire.split_calls import encode_split_result, read_split
@@ -26,13 +28,13 @@ class RegionCalls:
         answered with a gRPC status.
         """
         try:
-            encoded_context, command = read_split(data)
-            route = self._context.routes.read(encoded_context)
+            encoded_context, command, is_raw = read_split(data)
+            route = real_route(self._context.routes.read(encoded_context))
         except (WrongCluster, DecodeError, InvalidRequest) as error:
             reply.fail(Status.INVALID_ARGUMENT, f"SplitRegion: {error}")
             return
-        self._unary.ask(command, route, len(data), _finish_split, reply, 0.0)
+        self._unary.ask(command, route, len(data), partial(_finish_split, is_raw), reply, 0.0)
 
 
-def _finish_split(reply: Reply, result: Any, _arrived_s: float) -> None:
-    reply.answer(encode_split_result(result))
+def _finish_split(is_raw: bool, reply: Reply, result: Any, _arrived_s: float) -> None:
+    reply.answer(encode_split_result(result, is_raw))

@@ -15,9 +15,11 @@ from flaredb.server.grpc.call import Reply, Status, UnaryHandler
 from flaredb.server.kv.client_kind import scan_loses_rows
 from flaredb.server.kv.context import ServiceContext
 from flaredb.server.kv.long_answers import encode_long, long_rows
-from flaredb.server.kv.split_scan import SplitScan
+from flaredb.server.kv.rounded_routes import real_route
+from flaredb.server.kv.split_scan import ANY_OTHER_VERSION, SplitScan
 from flaredb.server.kv.watches import WatchCalls
 from flaredb.store.messages import RequestsReceived
+from flaredb.wire.encoded_bounds import ROUNDED_IDS, USE_KIND_URLS
 from flaredb.wire.raw_calls import RawCall
 from flaredb.wire.requests import Immediate, Route, WriteParts, WrongCluster
 
@@ -89,6 +91,8 @@ class UnaryCalls:
             counts.failed(call.name)
             reply.fail(Status.INVALID_ARGUMENT, _status_text(call, error))
             return
+        if route.region_id >= ROUNDED_IDS:
+            route = self._context.rounded.resolve(call, route, command, reply.user_agent)
         if type(command) is Immediate:
             finish(reply, command.result, arrived_s)
         elif type(command) is WriteParts:
@@ -116,6 +120,10 @@ class UnaryCalls:
             return
         if type(command) is Immediate:
             finish(reply, command.result, arrived_s)
+        elif route.region_id >= ROUNDED_IDS:
+            route = real_route(route)._replace(replica_read=True, version=ANY_OTHER_VERSION)
+            finish = partial(self._finish_rounded_scan, call, command, route)
+            self.ask(command, route, len(data), finish, reply, arrived_s)
         else:
             route = route._replace(replica_read=True)
             finish = partial(self._finish_first_scan, call, command, route)
@@ -128,6 +136,21 @@ class UnaryCalls:
         else:
             reply.answer(call.answer(result))
         self._context.counts.answered(call.name, arrived_s, 1, self._region_id)
+
+    def _finish_rounded_scan(
+        self, call: RawCall, scan: Scan, route: Route, reply: Reply, result: Any, arrived_s: float
+    ) -> None:
+        """The client will go on at the rounded end of the region, whatever the response: scan all regions up to it."""
+        if type(result) is EpochNotMatch:
+            covered = self._context.rounded.cover(scan, result.current_regions[0])
+            if covered is None:
+                self._context.counts.failed(call.name)
+                text = f"PD took this raw client for a transactional one, and its scan would skip rows: {USE_KIND_URLS}"
+                reply.fail(Status.FAILED_PRECONDITION, text)
+                return
+            scan, regions = covered
+            result = EpochNotMatch(route.region_id, route.version, regions)
+        self._finish_first_scan(call, scan, route, reply, result, arrived_s)
 
     def _finish_first_scan(
         self, call: RawCall, scan: Scan, route: Route, reply: Reply, result: Any, arrived_s: float

@@ -1,82 +1,212 @@
-"""Gives each client of PD the region bounds that it can read: raw clients as they are, transactional ones encoded."""
+"""Chooses the form of the region bounds for a lookup: as they are, or rounded to encoded keys (docs/adr/0034)."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+import logging
+import secrets
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from google.protobuf.message import DecodeError
-
+from flaredb.model.ids import RegionId
+from flaredb.model.keys import format_key
 from flaredb.model.region import Region
+from flaredb.server.grpc.call import Status
+from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.grpc.stream import Stream
-from flaredb.wire.encoded_bounds import BOUNDS_KEY, ENCODED, PLAIN, encoded_region, is_encoded
-from flaredb.wire.services import PD_METHODS
-
-_LOOKUPS: dict[str, tuple[type[Any], Callable[[Any], Iterable[bytes]]]] = {
-    PD_METHODS[name].path: (PD_METHODS[name].request, keys_of)
-    for name, keys_of in (
-        ("GetRegion", lambda request: (request.region_key,)),
-        ("GetPrevRegion", lambda request: (request.region_key,)),
-        ("GetRegionByID", lambda _request: ()),
-        ("ScanRegions", lambda request: (request.start_key,)),
-        ("BatchScanRegions", lambda request: (part.start_key for part in request.ranges)),
-    )
-}
-
+from flaredb.server.observe.logs import log_event
+from flaredb.server.pd.kind_urls import RAW, TXN, kind_of
+from flaredb.server.pd.store_survey import StoreSurvey
+from flaredb.wire.encoded_bounds import (
+    BOUNDS_KEY,
+    ENCODED,
+    PLAIN,
+    ROUNDED_IDS,
+    USE_KIND_URLS,
+    encoded_region,
+    is_encoded,
+)
 
 FORWARDED = "flaredb-forwarded"
 """Metadata of a call that another member of PD passes on."""
 
+CALLER = "flaredb-caller"
+"""Metadata of such a call: stands for the client's connection to that member."""
+
+FORWARDED_CALLERS_MAX = 4_096
+GUESSES_MAX = 64
+"""Lookups that are remembered for one connection."""
+
+RETRY_SECONDS = 2.0
+"""A client that a store has refused asks PD again within this time."""
+
+GO_TIMESTAMP_SECONDS = 3.0
+"""A transactional client-go asks for a timestamp every two seconds, even while it is idle."""
+
+ADVICE_SECONDS = 600.0
+
+log = logging.getLogger(__name__)
+
+
+class Form(Enum):
+    """How a client is shown regions."""
+
+    PLAIN = auto()
+    ROUNDED = auto()
+    """With an id by which stores recognise that the bounds were changed."""
+    UNMARKED = auto()
+    """Rounded, with the real id: for stores of FlareDB 0.1."""
+
+    def of(self, region: Region) -> Region | None:
+        """The region in this form. None if it is left out, because no transaction can have a key in it."""
+        shown = region if self is Form.PLAIN else encoded_region(region)
+        if shown is None or shown is region or self is Form.UNMARKED:
+            return shown
+        return replace(shown, id=RegionId(ROUNDED_IDS + region.id))
+
+
+@dataclass(slots=True)
+class _Guess:
+    """When the lookup of one key was answered with rounded bounds, and with which regions."""
+
+    first_s: float
+    last_s: float = 0.0
+    region_ids: set[int] = field(default_factory=set)
+
+
+@dataclass(slots=True)
+class _Caller:
+    """What was asked on one connection. A proxy has one for many clients, so these are hints only."""
+
+    token: str = field(default_factory=lambda: secrets.token_hex(8))
+    has_timestamps: bool = False
+    has_raw_keys: bool = False
+    is_timestamp_last: bool = False
+    guesses: dict[int, _Guess] = field(default_factory=dict)
+    """By hash of the key."""
+
+    @property
+    def is_only_txn(self) -> bool:
+        return self.has_timestamps and not self.has_raw_keys
+
 
 class ClientBounds:
-    """Tells the two kinds of official clients apart, by what they have asked for on one connection.
+    """Use it on the event loop's thread only."""
 
-    A transactional client encodes every key, and needs timestamps before anything else. A raw one does not encode, but
-    goes on at the end of a region, which may be an encoded key: bounds for a transactional client would then let it
-    pass over rows. So a client gets plain bounds until it is known: a transactional one cannot read them, and asks
-    again.
-    """
-
-    def __init__(self) -> None:
-        self._are_raw: WeakKeyDictionary[object, bool] = WeakKeyDictionary()
-        """By connection."""
+    def __init__(self, survey: StoreSurvey) -> None:
+        self._survey = survey
+        self._callers: WeakKeyDictionary[object, _Caller] = WeakKeyDictionary()
+        self._forwarded: dict[str, _Caller] = {}
+        self._next_advice_s = 0.0
 
     def note_timestamp(self, stream: Stream) -> None:
         """A client has asked for a timestamp."""
-        if not _is_forwarded(stream):
-            self._are_raw.setdefault(stream.connection, False)
+        if not _stated(stream):
+            caller = self._caller(stream)
+            caller.has_timestamps = caller.is_timestamp_last = True
 
-    def are_encoded(self, stream: Stream, keys: Iterable[bytes] = ()) -> bool:
-        """Whether the client wants encoded bounds. ``keys``: those that it looks up, if any."""
-        for name, value in stream.head.metadata:
-            if name == BOUNDS_KEY:
-                return value == ENCODED
-        given = list(keys)
-        look_encoded = all(map(is_encoded, given))
-        if _is_forwarded(stream):
-            return bool(given) and look_encoded  # the connection belongs to several clients
-        if not look_encoded:
-            self._are_raw[stream.connection] = True
-        return self._are_raw.get(stream.connection) is False
+    async def form(
+        self, stream: Stream, regions: Sequence[Region], keys: Sequence[bytes] = (), ids: Sequence[int] = ()
+    ) -> Form:
+        """The form for a client that has looked up these keys and ids, and is to get these regions.
 
-    def metadata(self, path: str, data: bytes, stream: Stream) -> tuple[tuple[str, str], ...]:
-        """What tells another member of PD the form, when a call is passed on to it; empty for other calls than
-        lookups."""
-        if path not in _LOOKUPS:
+        Errors: CallFailed for a raw key at the URL for transactional clients.
+        """
+        stated, kind = _stated(stream), kind_of(stream)
+        if stated == PLAIN or kind == RAW:
+            return Form.PLAIN
+        raw_keys = [key for key in keys if not is_encoded(key)]
+        if kind == TXN and any(raw_keys):
+            text = f"{format_key(max(raw_keys))} is a raw key, but this is PD's txn-client-urls: {USE_KIND_URLS}"
+            raise CallFailed(Status.INVALID_ARGUMENT, text)
+        is_txn = kind == TXN or stated == ENCODED or any(region_id >= ROUNDED_IDS for region_id in ids)
+        caller = self._caller(stream)
+        if raw_keys and kind != TXN:
+            caller.has_raw_keys, caller.is_timestamp_last = True, False
+            return Form.PLAIN
+        if all(encoded_region(region) is region for region in regions):
+            return Form.PLAIN
+        if not self._survey.knows_rounded_ids():
+            return Form.UNMARKED if is_txn or caller.is_only_txn else Form.PLAIN
+        return Form.ROUNDED if is_txn else await self._guess(caller, "grpc-go" in stream.user_agent, regions, keys)
+
+    def metadata(self, stream: Stream, keys: Sequence[bytes] | None = None) -> tuple[tuple[str, str], ...]:
+        """What tells PD's leader about the client, when a call is passed on. ``keys``: those of a unary lookup."""
+        if _stated(stream):
             return ()
-        request, keys_of = _LOOKUPS[path]
-        try:
-            keys = keys_of(request.FromString(data))
-        except DecodeError:
-            return ()  # the other member will refuse it
-        return ((BOUNDS_KEY, ENCODED if self.are_encoded(stream, keys) else PLAIN),)
+        caller = self._caller(stream)
+        if keys is None:
+            return ((CALLER, caller.token),)
+        caller.has_raw_keys |= not all(map(is_encoded, keys))
+        is_txn = kind_of(stream) == TXN if kind_of(stream) else caller.is_only_txn
+        # A leader of FlareDB 0.1 obeys the second; later ones take it for a hint.
+        return (CALLER, caller.token), (BOUNDS_KEY, ENCODED if is_txn else PLAIN)
+
+    async def _guess(self, caller: _Caller, is_go: bool, regions: Sequence[Region], keys: Sequence[bytes]) -> Form:
+        """For a lookup that both kinds of client may have sent. In doubt it is rounded, which stores can correct."""
+        earlier = [caller.guesses[hash(key)] for key in keys if hash(key) in caller.guesses]
+        is_at_bound = not {region.start_key for region in regions}.isdisjoint(keys)
+        if await self._is_raw(caller, earlier, is_go, is_at_bound):
+            for key in keys:
+                caller.guesses.pop(hash(key), None)
+            return Form.PLAIN
+        now_s = time.monotonic()
+        for key in keys[:GUESSES_MAX]:
+            guess = caller.guesses.setdefault(hash(key), _Guess(now_s))
+            guess.last_s = now_s
+            guess.region_ids.update(region.id for region in regions[:GUESSES_MAX])
+            _trim(caller.guesses, GUESSES_MAX)
+        return Form.ROUNDED
+
+    async def _is_raw(self, caller: _Caller, earlier: Sequence[_Guess], is_go: bool, is_at_bound: bool) -> bool:
+        if caller.is_timestamp_last and not earlier:
+            return False  # also the first transaction in a cluster with raw data
+        found = await self._survey.ask()
+        now_s = time.monotonic()
+        if found.has_raw and found.has_txn and caller.has_timestamps == caller.has_raw_keys:
+            self._advise(now_s)
+        for guess in earlier:
+            since_s = max(guess.last_s, now_s - RETRY_SECONDS)
+            if any(found.refused_s.get(region_id, 0.0) > since_s for region_id in guess.region_ids):
+                return True
+        if found.has_raw and not found.has_txn:
+            return not caller.is_timestamp_last
+        if caller.has_timestamps:
+            return False
+        if not found.has_raw:
+            return caller.has_raw_keys and (is_at_bound or not found.has_txn)
+        # client-go drops a region that overlaps a newer one in its cache, and asks again without calling a store.
+        is_stuck = is_go and any(now_s - guess.first_s > GO_TIMESTAMP_SECONDS for guess in earlier)
+        return caller.has_raw_keys or is_stuck
+
+    def _advise(self, now_s: float) -> None:
+        if now_s >= self._next_advice_s:
+            self._next_advice_s = now_s + ADVICE_SECONDS
+            log_event(log, logging.WARNING, "a client may be a raw or a transactional one", advice=USE_KIND_URLS)
+
+    def _caller(self, stream: Stream) -> _Caller:
+        said = dict(stream.head.metadata)
+        if FORWARDED not in said:
+            return self._callers.get(stream.connection) or self._callers.setdefault(stream.connection, _Caller())
+        if CALLER not in said:
+            return _Caller()
+        token = said[CALLER][:16]
+        caller = self._forwarded[token] = self._forwarded.pop(token, _Caller(token))
+        _trim(self._forwarded, FORWARDED_CALLERS_MAX)
+        if said.get(BOUNDS_KEY) == ENCODED:
+            caller.has_timestamps = caller.is_timestamp_last = True
+        return caller
 
 
-def _is_forwarded(stream: Stream) -> bool:
-    return any(name == FORWARDED for name, _ in stream.head.metadata)
+def _stated(stream: Stream) -> str:
+    """The form that the client itself asks for, as FlareDB's own do; "" if none."""
+    said = dict(stream.head.metadata)
+    return "" if CALLER in said else said.get(BOUNDS_KEY, "")
 
 
-def readable(region: Region, encoded: bool) -> Region:
-    """The region with its bounds in that form. One without any encoded key keeps them."""
-    return (encoded_region(region) or region) if encoded else region
+def _trim(entries: dict[Any, Any], count_max: int) -> None:
+    if len(entries) > count_max:
+        del entries[next(iter(entries))]

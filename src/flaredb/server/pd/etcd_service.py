@@ -13,6 +13,7 @@ from flaredb.security.rights import Right
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines
 from flaredb.server.grpc.stream import Stream
+from flaredb.server.pd.kind_urls import as_seen_by
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.service import HURRIED_WAIT_SECONDS
 from flaredb.wire.pb import etcdserverpb_pb2 as etcd
@@ -54,26 +55,28 @@ class EtcdService:
             cluster_id=self._group_id, member_id=self._loop.member.me.id, revision=1, raft_term=1
         )
 
-    def _members(self) -> list[Any]:
+    def _members(self, call: Stream) -> list[Any]:
         learners = self._loop.member.learner_ids()
-        return [_member_to_pb(record, record.id in learners) for record in self._loop.member.members()]
+        return [
+            _member_to_pb(as_seen_by(call, record), record.id in learners) for record in self._loop.member.members()
+        ]
 
-    async def _member_list(self, _request: Any, _call: Stream) -> Any:
+    async def _member_list(self, _request: Any, call: Stream) -> Any:
         if await self._loop.wait_for_leader(HURRIED_WAIT_SECONDS) is None:
             raise CallFailed(Status.UNAVAILABLE, "no leader")
-        return etcd.MemberListResponse(header=self._header(), members=self._members())
+        return etcd.MemberListResponse(header=self._header(), members=self._members(call))
 
-    async def _member_add(self, request: etcd.MemberAddRequest, _call: Stream) -> Any:
+    async def _member_add(self, request: etcd.MemberAddRequest, call: Stream) -> Any:
         if len(request.peerURLs) != 1:
             raise CallFailed(Status.INVALID_ARGUMENT, f"a member has one peer URL, not {len(request.peerURLs)}")
         record = await self._change(AddMember(request.peerURLs[0]))
         return etcd.MemberAddResponse(
-            header=self._header(), member=_member_to_pb(record, is_learner=True), members=self._members()
+            header=self._header(), member=_member_to_pb(record, is_learner=True), members=self._members(call)
         )
 
-    async def _member_remove(self, request: etcd.MemberRemoveRequest, _call: Stream) -> Any:
+    async def _member_remove(self, request: etcd.MemberRemoveRequest, call: Stream) -> Any:
         await self._change(RemoveMember(request.ID))
-        return etcd.MemberRemoveResponse(header=self._header(), members=self._members())
+        return etcd.MemberRemoveResponse(header=self._header(), members=self._members(call))
 
     async def _change(self, call: MemberCall | m.AdvanceTxnSafePoint) -> Any:
         try:

@@ -25,6 +25,7 @@ from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryHandler
 from flaredb.server.grpc.heads import FORWARDED_HOST
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds
+from flaredb.server.pd.lookup_service import keys_looked_up
 from flaredb.server.pd.loop import NOT_LEADER, PdLoop
 from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.services import PD_METHODS
@@ -105,7 +106,7 @@ class Forwarding:
     async def _call(self, leader: MemberRecord, path: str, data: bytes, stream: Stream) -> bytes:
         timeout_s = CALL_SECONDS_MAX if stream.remaining_s is None else stream.remaining_s
         call = self._channel(leader).unary_unary(path)
-        metadata = (*self._metadata(stream), *self._bounds.metadata(path, data, stream))
+        metadata = (*self._metadata(stream), *self._bounds.metadata(stream, keys_looked_up(path, data)))
         answer: bytes = await call(data, timeout=timeout_s, metadata=metadata)
         return answer
 
@@ -126,7 +127,8 @@ class Forwarding:
         names = {name for name, _ in stream.head.metadata}
         if leader is None or self._loop.leads or FORWARDED_HOST not in names or FORWARDED in names:
             raise CallFailed(Status.UNAVAILABLE, NOT_LEADER)
-        call = self._channel(leader).stream_stream(path)(metadata=self._metadata(stream))
+        metadata = (*self._metadata(stream), *self._bounds.metadata(stream))
+        call = self._channel(leader).stream_stream(path)(metadata=metadata)
         writer = asyncio.get_running_loop().create_task(self._write_all(path, requests, stream, call))
         try:
             async for data in call:

@@ -36,6 +36,7 @@ from flaredb.security.tls import Tls
 from flaredb.server.data_format import claim_format
 from flaredb.server.descriptors import share_descriptors
 from flaredb.server.exit_advice import pd_advice
+from flaredb.server.grpc.call import Route
 from flaredb.server.grpc.coroutines import Coroutines
 from flaredb.server.grpc.limits import Limits
 from flaredb.server.grpc.port_mux import PortMux
@@ -52,6 +53,7 @@ from flaredb.server.pd.gc_worker import GcWorker, finish_old_txns
 from flaredb.server.pd.group_links import GroupLinks
 from flaredb.server.pd.joining import join
 from flaredb.server.pd.keyspace_service import keyspace_routes
+from flaredb.server.pd.kind_urls import RAW, TXN, routes_for_kind
 from flaredb.server.pd.loop import LOOK_SECONDS, PdLoop
 from flaredb.server.pd.member_generation import MemberGeneration
 from flaredb.server.pd.members_service import MembersService
@@ -114,6 +116,7 @@ class PdNode:
     def __init__(self, settings: PdSettings, exit_process: Callable[[int], Any] = os._exit) -> None:
         self.settings = settings
         self.address = ""
+        self._kind_urls: dict[str, str] = {}
         self.exit_status = 0
         self._exit_process = exit_process
         self._closers: list[Callable[[], Any]] = []
@@ -164,6 +167,8 @@ class PdNode:
             os.getcwd(),
             generation=generation.process.generation,
             token=generation.process.token,
+            raw_url=self._kind_urls.get(RAW, ""),
+            txn_url=self._kind_urls.get(TXN, ""),
         )
         self.loop.start()
         self._members.start()
@@ -179,20 +184,8 @@ class PdNode:
     def _open_port(self, me: LocalMember, generation: MemberGeneration) -> None:
         """Bind first: with port 0 the address that clients are given is known only then."""
         settings = self.settings
-        address = read_address(settings.address, "client-urls")
         security = self._security
-        limits = ConnectionLimits(
-            settings.max_connections,
-            f"max-connections = {settings.max_connections}",
-            self._descriptors.clients_below,
-            self._on_refused,
-            security.door(Right.ALL),
-        )
-        mux = PortMux(self._load_pages, connections=limits)
-        self._closers.append(mux.stop)
-        mux.bind(address, "client-urls")
-        advertised = settings.advertise_addresses
-        self.address = advertised[0] if advertised else str(address._replace(port=mux.port))
+        mux, self.address = self._bind("client-urls", settings.address, next(iter(settings.advertise_addresses), ""))
         url = self._url(self.address)
         service = self.service = PdService(self.loop, security.outgoing)
         self._backups = BackupWorker(self.loop, self.address, security.outgoing)
@@ -212,7 +205,7 @@ class PdNode:
         forwarding = Forwarding(self.loop, service.bounds, security.outgoing)
         self._members = MembersService(self.loop, generation, security.outgoing)
         self.loop.check_membership = self._members.check_membership
-        self._closers += [coroutines.stop, forwarding.stop, self._members.stop]
+        self._closers += [service.survey.stop, coroutines.stop, forwarding.stop, self._members.stop]
         routes = {
             **service.routes(coroutines),
             **EtcdService(self.loop, me.group_id).routes(coroutines),
@@ -226,6 +219,28 @@ class PdNode:
             **meta_storage_routes(),
             **health.routes(),
         }
+        self._serve(mux, routes, health)
+        for kind, (bound, advertised) in settings.kind_addresses.items():
+            mux, address = self._bind(f"{kind}-client-urls", bound, advertised)
+            self._kind_urls[kind] = self._url(address)
+            self._serve(mux, routes_for_kind(routes, kind), health)
+
+    def _bind(self, setting: str, bound: str, advertised: str) -> tuple[PortMux, str]:
+        """A port for clients, and the address that they are given for it."""
+        address = read_address(bound, setting)
+        limits = ConnectionLimits(
+            self.settings.max_connections,
+            f"max-connections = {self.settings.max_connections}",
+            self._descriptors.clients_below,
+            self._on_refused,
+            self._security.door(Right.ALL),
+        )
+        mux = PortMux(self._load_pages, connections=limits)
+        self._closers.append(mux.stop)
+        mux.bind(address, setting)
+        return mux, advertised or str(address._replace(port=mux.port))
+
+    def _serve(self, mux: PortMux, routes: dict[str, Route], health: HealthService) -> None:
         server = Http2Server(routes, limits=Limits(message_bytes_max=MESSAGE_BYTES_MAX))
         mux.serve(server)
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from flaredb.model.ids import RegionId
 from flaredb.pd.cluster import schedule_messages as m
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.server.grpc.coroutines import UnaryCoroutine
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
+from flaredb.wire.encoded_bounds import real_id
 from flaredb.wire.pb import pdpb_pb2
 
 WAIT_MS_MAX = 180_000
@@ -50,7 +50,7 @@ class SchedulingCalls:
     async def _scatter_region(self, request: pdpb_pb2.ScatterRegionRequest, _stream: Stream) -> Any:
         """Scatter regions. Old clients name one region and check the header's error; newer ones name several and read
         the list of failed regions."""
-        ids = tuple(RegionId(region_id) for region_id in request.regions_id or [request.region_id])
+        ids = tuple(real_id(region_id) for region_id in request.regions_id or [request.region_id])
         result = await self._loop.call(m.ScatterRegion(ids, request.group, request.skip_store_limit))
         if not request.regions_id and result.failed_region_ids:
             raise PdError(PdErrorKind.UNKNOWN, f"region {ids[0]} cannot be scattered now; try again")
@@ -59,7 +59,7 @@ class SchedulingCalls:
         )
 
     async def _get_operator(self, request: pdpb_pb2.GetOperatorRequest, _stream: Stream) -> Any:
-        found = await self._loop.call(m.GetOperator(RegionId(request.region_id)))
+        found = await self._loop.call(m.GetOperator(real_id(request.region_id)))
         return pdpb_pb2.GetOperatorResponse(
             region_id=found.region_id,
             desc=found.desc.encode(),

@@ -9,8 +9,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from flaredb.model.cluster import NO_PROCESS, RegionRoute, StoreMeta, StoreProcess
-from flaredb.model.ids import ClusterId, RegionId, StoreId
+from flaredb.model.cluster import NO_PROCESS, StoreMeta, StoreProcess
+from flaredb.model.ids import ClusterId, StoreId
 from flaredb.pd.cluster import messages as m
 from flaredb.pd.cluster.messages import PdError
 from flaredb.pd_member.messages import NotLeading
@@ -18,25 +18,25 @@ from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryCoroutine
 from flaredb.server.grpc.stream import Stream
-from flaredb.server.pd.bounds import ClientBounds, readable
+from flaredb.server.pd.bounds import ClientBounds
 from flaredb.server.pd.foreign_cluster import ForeignCluster
 from flaredb.server.pd.gc_service import GcCalls
+from flaredb.server.pd.kind_urls import as_seen_by, kind_of
+from flaredb.server.pd.lookup_service import LookupCalls
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.method_rights import with_right
 from flaredb.server.pd.order_streams import OrderStream, OrderStreams
 from flaredb.server.pd.scheduling_service import WAIT_MS_MAX, SchedulingCalls, wait_ms_of
+from flaredb.server.pd.store_survey import StoreSurvey
 from flaredb.server.peers.identify import identify
 from flaredb.wire import pd_convert
 from flaredb.wire.convert import region_from_pb, store_from_pb, store_to_pb
-from flaredb.wire.encoded_bounds import encoded_region
 from flaredb.wire.pb import metapb_pb2, pdpb_pb2
-from flaredb.wire.pd_convert import route_to_pb
 from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.peer_stream import Identity
 from flaredb.wire.process_metadata import process_of
 from flaredb.wire.services import PD_METHODS, Method
 
-QUERY_ITEMS_MAX = 10_000
 HEARTBEATS_PER_STEP_MAX = 64
 """Region heartbeats of one stream that PD handles together. Other calls wait for them."""
 
@@ -57,6 +57,9 @@ class PdService:
     def __init__(self, loop: PdLoop, tls: Tls = NO_TLS) -> None:
         self._loop = loop
         self._tls = tls
+        self.survey = StoreSurvey(lambda: (record.meta for record in loop.core.stores), tls)
+        self.bounds = ClientBounds(self.survey)
+        self._lookups = LookupCalls(loop, self.bounds)
         self._unary: dict[str, UnaryCoroutine] = {
             "GetClusterInfo": self._get_cluster_info,
             "IsSnapshotRecovering": self._is_snapshot_recovering,
@@ -65,11 +68,6 @@ class PdService:
             "AllocID": self._alloc_id,
             "GetStore": self._get_store,
             "GetAllStores": self._get_all_stores,
-            "GetRegion": self._get_region,
-            "GetPrevRegion": self._get_previous_region,
-            "GetRegionByID": self._get_region_by_id,
-            "ScanRegions": self._scan_regions,
-            "BatchScanRegions": self._batch_scan_regions,
             "GetClusterConfig": self._get_cluster_config,
             "PutClusterConfig": self._put_cluster_config,
             "GetMinTS": self._get_min_ts,
@@ -78,10 +76,10 @@ class PdService:
             "PutStore": self._put_store,
             "StoreHeartbeat": self._store_heartbeat,
             "GetMembers": self._get_members,
+            **self._lookups.table(),
             **GcCalls(loop).table(),
             **SchedulingCalls(loop).table(),
         }
-        self.bounds = ClientBounds()
         self.foreign = ForeignCluster()
         self.orders = OrderStreams()
         loop.on_order = self.orders.send
@@ -149,8 +147,12 @@ class PdService:
         leader = await self._loop.wait_for_leader(leader_wait_seconds(wait_ms_of(stream.remaining_s)))
         if leader is None:
             raise CallFailed(Status.UNAVAILABLE, "no leader")
-        members = [member_to_pb(record) for record in self._loop.member.members() if record.client_urls]
-        named = member_to_pb(leader)
+        records = [as_seen_by(stream, record) for record in self._loop.member.members()]
+        members = [member_to_pb(record) for record in records if record.client_urls]
+        named = member_to_pb(as_seen_by(stream, leader))
+        if kind_of(stream) and not named.client_urls:
+            text = f'PD\'s leader "{leader.name}" has no {kind_of(stream)}-client-urls; set them on every member'
+            raise CallFailed(Status.UNAVAILABLE, text)
         return pdpb_pb2.GetMembersResponse(members=members, leader=named, etcd_leader=named)
 
     async def _get_cluster_info(self, _: Any, _stream: Stream) -> Any:
@@ -232,72 +234,6 @@ class PdService:
 
     # ------------------------------------------------ regions
 
-    async def _region_response(self, call: m.Call, encoded: bool) -> Any:
-        """``encoded``: the form of the bounds."""
-        route = await self._loop.call(call)
-        if route is not None:
-            route = replace(route, region=readable(route.region, encoded))
-        return pdpb_pb2.GetRegionResponse() if route is None else route_to_pb(route, pdpb_pb2.GetRegionResponse)
-
-    async def _get_region(self, request: pdpb_pb2.GetRegionRequest, stream: Stream) -> Any:
-        key = request.region_key
-        return await self._region_response(m.GetRegion(key), self.bounds.are_encoded(stream, (key,)))
-
-    async def _get_previous_region(self, request: pdpb_pb2.GetRegionRequest, stream: Stream) -> Any:
-        """Regions that hold no key of a transactional client are passed over for it."""
-        key = request.region_key
-        encoded = self.bounds.are_encoded(stream, (key,))
-        if encoded:
-            while isinstance(route := await self._loop.call(m.GetPrevRegion(key)), RegionRoute):
-                if encoded_region(route.region) is not None:
-                    break
-                key = route.region.start_key
-        return await self._region_response(m.GetPrevRegion(key), encoded)
-
-    async def _get_region_by_id(self, request: pdpb_pb2.GetRegionByIDRequest, stream: Stream) -> Any:
-        call = m.GetRegionById(RegionId(request.region_id))
-        return await self._region_response(call, self.bounds.are_encoded(stream))
-
-    async def _routes(
-        self, stream: Stream, ranges: tuple[m.KeyRange, ...], limit: int, must_cover: bool = False
-    ) -> list[RegionRoute]:
-        """The regions in the ranges. For a transactional client those without any encoded key are left out."""
-        are_encoded = self.bounds.are_encoded(stream, [part.start for part in ranges])
-        found: list[RegionRoute] = []
-        while True:
-            routes = await self._loop.call(m.ScanRegions(ranges, limit and limit - len(found), must_cover))
-            if not are_encoded:
-                return routes  # type: ignore[no-any-return]
-            for route in routes:
-                region = encoded_region(route.region)
-                if region is not None:
-                    found.append(replace(route, region=region))
-            if not limit or not routes or len(found) >= limit:
-                return found
-            end = routes[-1].region.end_key
-            ranges = tuple(
-                m.KeyRange(max(part.start, end), part.end)
-                for part in ranges
-                if end and (not part.end or part.end > end)
-            )
-            if not ranges:
-                return found
-
-    async def _scan_regions(self, request: pdpb_pb2.ScanRegionsRequest, stream: Stream) -> Any:
-        ranges = (m.KeyRange(request.start_key, request.end_key),)
-        routes = await self._routes(stream, ranges, max(request.limit, 0))
-        regions = [route_to_pb(route, pdpb_pb2.Region) for route in routes]
-        return pdpb_pb2.ScanRegionsResponse(
-            region_metas=[region.region for region in regions],
-            leaders=[region.leader for region in regions],
-            regions=regions,
-        )
-
-    async def _batch_scan_regions(self, request: pdpb_pb2.BatchScanRegionsRequest, stream: Stream) -> Any:
-        ranges = tuple(m.KeyRange(part.start_key, part.end_key) for part in request.ranges)
-        routes = await self._routes(stream, ranges, max(request.limit, 0), request.contain_all_key_range)
-        return pdpb_pb2.BatchScanRegionsResponse(regions=[route_to_pb(route, pdpb_pb2.Region) for route in routes])
-
     async def _ask_batch_split(self, request: pdpb_pb2.AskBatchSplitRequest, _stream: Stream) -> Any:
         ids = await self._loop.call(m.AskBatchSplit(region_from_pb(request.region), request.split_count))
         return pdpb_pb2.AskBatchSplitResponse(
@@ -337,25 +273,12 @@ class PdService:
     ) -> AsyncIterator[pdpb_pb2.QueryRegionResponse]:
         async for request in requests:
             self._check_cluster(request)
-            items = len(request.keys) + len(request.prev_keys) + len(request.ids)
-            if items > QUERY_ITEMS_MAX:
-                text = f"{items} regions asked for at once, the limit is {QUERY_ITEMS_MAX}"
-                raise CallFailed(Status.INVALID_ARGUMENT, text)
-            ids = tuple(RegionId(region_id) for region_id in request.ids)
-            response = pdpb_pb2.QueryRegionResponse()
+            refusal: PdError | None = None
             try:
-                found = await self._loop.call(m.QueryRegions(tuple(request.keys), tuple(request.prev_keys), ids))
+                response = await self._lookups.query(request, stream)
             except PdError as error:
-                self._put_header(response, error)
-                yield response
-                continue
-            response.key_id_map.extend(found.key_ids)
-            response.prev_key_id_map.extend(found.prev_key_ids)
-            encoded = self.bounds.are_encoded(stream, (*request.keys, *request.prev_keys))
-            for route in found.routes:
-                route = replace(route, region=readable(route.region, encoded))
-                response.regions_by_id[route.region.id].CopyFrom(route_to_pb(route, pdpb_pb2.RegionResponse))
-            self._put_header(response)
+                refusal, response = error, pdpb_pb2.QueryRegionResponse()
+            self._put_header(response, refusal)
             yield response
 
     async def _region_heartbeat(

@@ -313,6 +313,20 @@ class PdSettings(Section, frozen=True, kw_only=True):
     security: PdSecuritySettings = PdSecuritySettings()
     log: LogSettings = LogSettings()
 
+    raw_client_urls: str = ""
+    """URL to listen on for TiKV's raw clients only, in a cluster that has transactional data too. Set it on every
+    member. Empty: none. Not in PD."""
+
+    advertise_raw_client_urls: str = ""
+    """URL given to those clients, if it differs from raw-client-urls. Not in PD."""
+
+    txn_client_urls: str = ""
+    """URL to listen on for TiKV's transactional clients only, in a cluster that has raw data too. Set it on every
+    member. Empty: none. Not in PD."""
+
+    advertise_txn_client_urls: str = ""
+    """URL given to those clients, if it differs from txn-client-urls. Not in PD."""
+
     def _host_port(self, url: str, setting: str) -> str:
         return from_url(url, setting, self.security.has_tls)
 
@@ -331,6 +345,24 @@ class PdSettings(Section, frozen=True, kw_only=True):
         """host:port of every advertised URL; empty if client-urls is used."""
         urls = [url for url in self.advertise_client_urls.split(",") if url]
         return tuple(self._host_port(url, "advertise-client-urls") for url in urls)
+
+    @property
+    def kind_addresses(self) -> dict[str, tuple[str, str]]:
+        """For "raw" and "txn", if set: host:port to bind, and host:port to advertise or ""."""
+        found = {}
+        for kind, url, advertised in (
+            ("raw", self.raw_client_urls, self.advertise_raw_client_urls),
+            ("txn", self.txn_client_urls, self.advertise_txn_client_urls),
+        ):
+            name = f"{kind}-client-urls"
+            if "," in url + advertised:
+                raise ConfigError(f"{name} and advertise-{name} take one URL each")
+            if url:
+                told = advertised and self._host_port(advertised, f"advertise-{name}")
+                found[kind] = (self._host_port(url, name), told)
+            elif advertised:
+                raise ConfigError(f"advertise-{name} is set, but nothing listens for it: set {name} too")
+        return found
 
     @property
     def peer_address(self) -> str:
@@ -389,6 +421,9 @@ class PdSettings(Section, frozen=True, kw_only=True):
         if self.peer_urls:
             check_listener("peer-urls", self.peer_address, self.advertised_peer_address)
         self.security.check_public({"client-urls": self.address, "peer-urls": self.peer_address})
+        for kind, (bound, told) in self.kind_addresses.items():
+            check_listener(f"{kind}-client-urls", bound, told)
+            self.security.check_public({f"{kind}-client-urls": bound})
         self._check_members()
         self.replication.validate()
         self.schedule.validate()

@@ -82,8 +82,9 @@ from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import Beat, RaftEnvelope
 
-STORE_VERSION = "6.5.0"
-"""Version reported to PD and clients: that of the TiKV whose protocol this store speaks (wire facts 4.2)."""
+STORE_VERSION = "6.5.1"
+"""Version reported to PD and clients: that of the TiKV whose protocol this store speaks (wire facts 4.2).
+The last number tells PD what the store understands: FlareDB 0.1 has 0."""
 
 EXIT_EXPELLED = 1
 """Exit status if PD refuses this process, for example because its data directory is a copy."""
@@ -256,6 +257,7 @@ class StoreNode:
             counters=self.counters,
             led_regions=lambda: [peer.region for peer in self.loop.store.peers.values() if peer.is_leader],
             refuse_write=partial(refusal_of_write, self.loop.store),
+            regions_in=self.loop.store.region_map.overlapping,
         )
         health = HealthService("tikvpb.Tikv")
         address = read_address(settings.server.addr, "server.addr")
@@ -268,7 +270,7 @@ class StoreNode:
         limits = Limits(all_unsent_bytes_max=self.settings.server.max_answers_size_bytes)
         assert self._engine is not None
         admin = AdminService(self.loop.submit, self._engine, self.store_id, self._checks.sum_of)
-        routes = {**service.routes(), **health.routes(), **admin.routes()}
+        routes = {**service.routes(), **service.routes_for_pd(self._engine), **health.routes(), **admin.routes()}
         server = Http2Server(routes, service.submit_gathered, limits, connections)
         self.loop.store.clients = server.held
         self._flush_answers = server.flush

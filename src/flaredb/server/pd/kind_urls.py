@@ -1,0 +1,48 @@
+"""PD's URLs for one kind of client, raw or transactional (docs/adr/0034).
+
+Clients use the URL that they are given only to ask for PD's members, so there the members are named by their URLs of
+the same kind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from flaredb.server.grpc.call import Route
+from flaredb.server.grpc.stream import Stream
+from flaredb.wire.pd_members import MemberRecord
+
+RAW, TXN = "raw", "txn"
+
+KIND = "flaredb-client-kind"
+"""Metadata that a call gets at such a URL, and keeps when it is passed on to the leader."""
+
+
+def routes_for_kind(routes: Mapping[str, Route], kind: str) -> dict[str, Route]:
+    """The routes of the port for this kind of client."""
+    return {
+        path: route if route.serve is None else replace(route, serve=partial(_serve, kind, route.serve))
+        for path, route in routes.items()
+    }
+
+
+def _serve(kind: str, serve: Callable[..., Any], *arguments: Any) -> Any:
+    stream: Stream = arguments[-1]
+    stream.head = replace(stream.head, metadata=(*stream.head.metadata, (KIND, kind)))
+    return serve(*arguments)
+
+
+def kind_of(stream: Stream) -> str:
+    """RAW or TXN; "" for a call to client-urls."""
+    return dict(stream.head.metadata).get(KIND, "")
+
+
+def as_seen_by(stream: Stream, member: MemberRecord) -> MemberRecord:
+    """The member with the client URLs for this caller: none, if it has no URL of the caller's kind."""
+    url = {RAW: member.raw_url, TXN: member.txn_url}.get(kind_of(stream))
+    return member if url is None else msgspec.structs.replace(member, client_urls=(url,) if url else ())

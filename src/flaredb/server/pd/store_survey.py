@@ -1,0 +1,100 @@
+"""Asks the stores which kinds of data they have. Nothing is stored, so no failover or restore makes it wrong."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import NamedTuple
+
+import grpc
+
+from flaredb.model.cluster import StoreMeta, StoreState
+from flaredb.pd.cluster.version import parse_version
+from flaredb.rpc.background import Background
+from flaredb.rpc.channels import open_channel
+from flaredb.security.tls import Tls
+from flaredb.wire.data_kinds import DATA_KINDS, DataKinds
+from flaredb.wire.records import load_record
+
+WAIT_SECONDS = 0.5
+"""How long a lookup waits for the stores. Later lookups do not wait for a store that still owes its response."""
+
+CALL_SECONDS = 30.0
+
+_KNOWS_ROUNDED_IDS = parse_version("6.5.1")
+
+log = logging.getLogger(__name__)
+
+
+class Findings(NamedTuple):
+    """The latest responses of all stores together."""
+
+    has_raw: bool
+    has_txn: bool
+    refused_s: Mapping[int, float]
+    """By region: when a raw client was last refused for its rounded bounds, by this process's monotonic clock."""
+
+
+class StoreSurvey:
+    """Use it on the event loop's thread only, while this member leads."""
+
+    def __init__(self, stores: Callable[[], Iterable[StoreMeta]], tls: Tls) -> None:
+        self._stores = stores
+        self._tls = tls
+        self._background = Background(log)
+        self._turn = asyncio.Lock()
+        self._began_s = 0.0
+        """Start of the last complete round."""
+        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._calling: set[str] = set()
+        self._heard: dict[str, tuple[float, DataKinds]] = {}
+
+    def knows_rounded_ids(self) -> bool:
+        """False while a store of FlareDB 0.1 is a member: it would not find a region by its rounded id."""
+        versions = {store.version for store in self._members()}
+        return all(parse_version(version) >= _KNOWS_ROUNDED_IDS for version in versions)
+
+    async def ask(self) -> Findings:
+        """What the stores have now. Callers that wait together share one round of calls."""
+        asked_s = time.monotonic()
+        async with self._turn:
+            if self._began_s <= asked_s:
+                await self._ask_all()
+        heard = self._heard.values()
+        refusals = ((region, at_s - ms / 1000) for at_s, kinds in heard for region, ms in kinds.refused_ms.items())
+        return Findings(
+            any(kinds.has_raw for _, kinds in heard), any(kinds.has_txn for _, kinds in heard), dict(sorted(refusals))
+        )
+
+    async def stop(self) -> None:
+        """End all calls."""
+        await self._background.stop()
+        await asyncio.gather(*(channel.close() for channel in self._channels.values()))
+
+    def _members(self) -> list[StoreMeta]:
+        return [store for store in self._stores() if store.state != StoreState.TOMBSTONE and not store.replaced_by]
+
+    async def _ask_all(self) -> None:
+        began_s = time.monotonic()
+        addresses = {store.address for store in self._members()}
+        for gone in self._channels.keys() - addresses:
+            self._heard.pop(gone, None)
+            await self._channels.pop(gone).close()
+        calls = [self._background.run("asking a store", self._ask(address)) for address in addresses - self._calling]
+        if calls:
+            await asyncio.wait(calls, timeout=WAIT_SECONDS)
+        self._began_s = began_s
+
+    async def _ask(self, address: str) -> None:
+        if address not in self._channels:
+            self._channels[address] = open_channel(address, self._tls)
+        self._calling.add(address)
+        try:
+            with suppress(grpc.aio.AioRpcError):  # its last response counts, and other stores have its regions too
+                data = await self._channels[address].unary_unary(DATA_KINDS)(b"", timeout=CALL_SECONDS)
+                self._heard[address] = (time.monotonic(), load_record(data, DataKinds))
+        finally:
+            self._calling.discard(address)

@@ -1,0 +1,17 @@
+"""The call by which PD asks a store what helps to tell raw clients from transactional ones (docs/adr/0034)."""
+
+from __future__ import annotations
+
+import msgspec
+
+DATA_KINDS = "/flaredb.Bounds/DataKinds"
+"""The request is empty. The response is a DataKinds record (wire/records.py)."""
+
+
+class DataKinds(msgspec.Struct, array_like=True, frozen=True):
+    """What one store has."""
+
+    has_raw: bool
+    has_txn: bool
+    refused_ms: dict[int, int]
+    """By region: how long ago a raw client was refused for its rounded bounds. It will ask PD again."""
