@@ -117,6 +117,13 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} runs unlike those of other stores, so reads are slower. flaredb doctor compares clocks."
 
+      - alert: FlareDBClockWrong
+        expr: flaredb_wrong_clocks > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of a store or PD member is wrong: flaredb status names it."
+
       - alert: FlareDBBackupOld
         expr: time() - (flaredb_backup_timestamp_seconds > 0) > 2 * 86400
         labels: {severity: warning}

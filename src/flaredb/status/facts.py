@@ -117,6 +117,18 @@ class BackupFacts:
 
 
 @dataclass(frozen=True, slots=True)
+class WrongClock:
+    """A process whose clock differs from the cluster time."""
+
+    process: str
+    ahead_s: float
+    """Negative: behind."""
+
+    compared_with: str = ""
+    """Without a majority: the other process, whose clock may as well be the wrong one."""
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterFacts:
     """All data that a verdict is based on."""
 
@@ -149,3 +161,5 @@ class ClusterFacts:
     backups: BackupFacts = BackupFacts()
     halted: bool = False
     """True if halt-scheduling is on: PD moves nothing."""
+
+    wrong_clocks: tuple[WrongClock, ...] = ()

@@ -100,6 +100,7 @@ def facts_of(
             (), (), has_regions=False, waits_for=status.waits_for, foreign_cluster=status.foreign_cluster
         )
     now_s = pd.now_s()
+    clocks = pd.clocks()
     schedule = pd.schedule()
     moves = tuple(filter(None, map(move_of, pd.operators())))
     # While a region's replicas are changed, PD and the stores may disagree.
@@ -116,7 +117,8 @@ def facts_of(
         replicas_wanted=pd.replicas_wanted(),
         replace_after_s=schedule.replace_after_s,
         pd_members=tuple(PdMemberFacts(item.name or str(item.id), item.is_well) for item in pd.health()),
-        backups=_backups(pd, now_s),
+        backups=_backups(pd, now_s, clocks.time_s),
+        wrong_clocks=clocks.wrong,
         halted=schedule.is_halted,
     )
 
@@ -210,15 +212,15 @@ def ended_ages(lines: Iterable[str], now_s: float) -> Iterable[float]:
         yield max(0.0, now_s - at_s)
 
 
-def _backups(pd: Pd, now_s: float) -> BackupFacts:
+def _backups(pd: Pd, now_s: float, cluster_s: float) -> BackupFacts:
     try:
         found = pd.backups()
     except PdRefused:  # TiKV's PD, or an older version
         return BackupFacts()
     return BackupFacts(
-        newest_s_ago=max(0.0, now_s - found.newest_at_s) if found.newest_at_s else None,
+        newest_s_ago=max(0.0, cluster_s - found.newest_at_s) if found.newest_at_s else None,
         place=found.place,
-        next_in_s=max(0.0, found.next_at_s - now_s),
+        next_in_s=max(0.0, found.next_at_s - cluster_s),
         runs_for_s=max(0.0, now_s - found.running_since_s) if found.running_since_s else None,
         error=found.error,
     )

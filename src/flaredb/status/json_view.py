@@ -39,6 +39,7 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
         "backups": {"sentence": verdict.backup_sentence, **asdict((facts or ClusterFacts((), ())).backups)},
         "notes": list(verdict.notes),
         "stores": [] if facts is None else [_store(store, verdict) for store in facts.stores],
+        "wrong_clocks": [] if facts is None else [asdict(clock) for clock in facts.wrong_clocks],
     }
 
 

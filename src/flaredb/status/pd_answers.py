@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from flaredb.model.units import parse_duration_ms, parse_size_bytes
+from flaredb.status.facts import WrongClock
 
 Json = Mapping[str, Any]
 
@@ -283,6 +284,19 @@ class Backups(NamedTuple):
 def decode_backups(raw: Json) -> Backups:
     """The answer to /backups."""
     return Backups(raw["place"], raw["newest_at"], raw["next_at"], raw["running_since"], raw["error"])
+
+
+class Clocks(NamedTuple):
+    """The cluster time in unix seconds, and the clocks that differ from it."""
+
+    time_s: float
+    wrong: tuple[WrongClock, ...] = ()
+
+
+def decode_clocks(raw: Json) -> Clocks:
+    """The answer to /clocks."""
+    wrong = (WrongClock(one["process"], one["ahead_seconds"], one["compared_with"]) for one in raw["wrong"])
+    return Clocks(raw["time"], tuple(wrong))
 
 
 class Explanation(NamedTuple):

@@ -139,6 +139,13 @@ class Pd:
         """The state of backups. TiKV's PD refuses this."""
         return self._read("/backups", answers.decode_backups)
 
+    def clocks(self) -> answers.Clocks:
+        """The cluster time and wrong clocks. Of TiKV's PD and versions before 0.3.0: PD's own time."""
+        try:
+            return self._read("/clocks", answers.decode_clocks)
+        except PdRefused:
+            return answers.Clocks(self.now_s())
+
     def explanation(self, path: str) -> answers.Explanation:
         """One of the pages below /why. TiKV's PD refuses this."""
         return self._read(path, answers.decode_explanation)

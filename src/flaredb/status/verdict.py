@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from flaredb.status.backups import backup_note, backup_sentence
+from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.pd_members import missing, pd_sentence, restart_pd
 from flaredb.status.words import about, ago, count, named
@@ -109,6 +110,8 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
         return restart_advice(verdict.gone)
     if not verdict.gone and (absent := missing(facts.pd_members)):
         return restart_pd(absent)
+    if facts.wrong_clocks and not verdict.gone:
+        return SET_CLOCK
     lack = _lack_of_stores(facts, verdict.gone)
     return lack.partition(", so ")[2] or "wait, and look again by flaredb status: it says what moves"
 
@@ -239,6 +242,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
         troubles.append(f"a replica of {count(counts.lagging, 'region')} {verb}")
     if absent := missing(facts.pd_members):
         troubles.append(f"{count(len(absent), 'member')} of PD {'does' if len(absent) == 1 else 'do'} not answer")
+    troubles += clock_troubles(facts.wrong_clocks)
     if troubles:
         serve = "" if counts.without_leader else "; every region serves"
         text = ", and ".join(filter(None, (", ".join(troubles[:-1]), troubles[-1])))
@@ -403,6 +407,8 @@ def _dependent(facts: ClusterFacts) -> dict[str, list[RegionFacts]]:
 
 
 def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
+    if facts.wrong_clocks:
+        yield clock_note(facts.wrong_clocks)
     can_drain = _staying(facts, gone) > facts.replicas_wanted
     for store in facts.stores:
         if store.capacity_bytes and store.available_bytes < LOW_SPACE * store.capacity_bytes:

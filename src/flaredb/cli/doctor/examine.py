@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -169,7 +170,7 @@ def _clock(pd: Pd) -> Iterator[Finding]:
     from flaredb.cli.doctor.pd_clock import clock_samples
 
     try:
-        yield machine.judge_clock(clock_samples(pd.addresses, pd.tls), pd.clock_ahead_s)
+        yield machine.judge_clock(clock_samples(pd.addresses, pd.tls), pd.clocks().time_s - time.time())
     except (FlareDBError, TimeoutError, grpc.RpcError):
         yield machine.judge_clock(())
 

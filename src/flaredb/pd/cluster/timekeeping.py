@@ -28,7 +28,7 @@ class Timekeeper:
     def __init__(self, clock: ClusterClock | None, stores: Stores, gc: GcSafePoints, last_ms: int) -> None:
         """``clock``: that of the member; None: the wall clock of each step is right. ``last_ms``: the newest time on
         disk; 0: there is none."""
-        self._clock = clock
+        self.clock = clock
         self._stores = stores
         self._gc = gc
         self.time_ms = 0
@@ -43,7 +43,7 @@ class Timekeeper:
 
     def advance(self, now_ms: int, wall_ms: int) -> None:
         """Take the local clocks of a step."""
-        clock = self._clock
+        clock = self.clock
         if clock is None:
             self.time_ms = wall_ms
             return
@@ -73,7 +73,7 @@ class Timekeeper:
 
     def compare(self, store_id: StoreId, report: ClockReport) -> ClockReport | None:
         """Take the report of a store. Returns PD's."""
-        clock = self._clock
+        clock = self.clock
         if clock is None:
             return None
         if self._stores.find(store_id) is not None:
@@ -87,9 +87,9 @@ class Timekeeper:
         """Stores before 0.3.0 send no reports, but their heartbeats tell the second in which they were made."""
         reported_ms = self._reported_ms.get(stats.store_id)
         sends_reports = reported_ms is not None and (self._now_ms or 0) - reported_ms < HEARTBEAT_FRESH_MS
-        if self._clock is not None and 0 < stats.interval_end_s < 1 << 40 and not sends_reports:
+        if self.clock is not None and 0 < stats.interval_end_s < 1 << 40 and not sends_reports:
             made_ms = stats.interval_end_s * 1_000
-            self._clock.hear_roughly(("store", stats.store_id), made_ms, made_ms + GAP_MS_MAX, HEARTBEAT_FRESH_MS)
+            self.clock.hear_roughly(("store", stats.store_id), made_ms, made_ms + GAP_MS_MAX, HEARTBEAT_FRESH_MS)
 
     def _expect_stores(self, clock: ClusterClock) -> None:
         clock.expect("store", self._stores.up_ids())

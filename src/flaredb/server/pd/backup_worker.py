@@ -22,6 +22,7 @@ from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
 from flaredb.server.observe.logs import log_event
 from flaredb.server.pd.loop import LeadershipLost, PdLoop
+from flaredb.server.store.loop import monotonic_ms
 
 LOOK_SECONDS = 1.0
 """Between two looks whether a backup is due, or whether the one under way is still wanted."""
@@ -76,7 +77,7 @@ class BackupWorker:
             await asyncio.sleep(LOOK_SECONDS)
             looks = looks + 1 if self._loop.serves else 0
             if looks >= SETTLED_LOOKS and self._loop.core.bootstrapped_at_ms is not None:
-                now_ms = time.time_ns() // 1_000_000
+                now_ms = self._loop.core.time.at(monotonic_ms())
                 next_ms = self._loop.core.backups.next_ms(now_ms)
                 if next_ms is not None and next_ms <= now_ms:
                     await self._back_up(self._loop.core.backups.place)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -15,7 +14,8 @@ from flaredb.server.observe.prometheus import process_metrics, render_metrics
 from flaredb.server.pd.backup_worker import BackupWorker
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.order_streams import OrderStreams
-from flaredb.server.pd.pages.metrics import cluster_metrics, member_metrics
+from flaredb.server.pd.pages.clocks import wrong_clocks
+from flaredb.server.pd.pages.metrics import clock_metrics, cluster_metrics, member_metrics
 from flaredb.server.pd.pages.shapes import member_shape, rfc3339
 
 
@@ -120,7 +120,7 @@ class PdApi:
     def backups(self) -> dict[str, Any]:
         """The newest backup of all data, and what PD does about the next. Times are unix seconds, 0 for none."""
         schedule = self.core.backups
-        next_ms = schedule.next_ms(int(time.time() * 1_000))
+        next_ms = schedule.next_ms(self.core.time.at(self._now_ms()))
         return {
             "newest_at": self.core.backed_up_at_ms / 1_000,
             "place": schedule.place,
@@ -129,6 +129,11 @@ class PdApi:
             "error": schedule.newest.error,
             "ended_at": schedule.newest.ended_at_ms / 1_000,
         }
+
+    def clocks(self) -> dict[str, Any]:
+        """The cluster time in unix seconds, and the clocks that differ from it."""
+        kept = self.core.time
+        return {"time": kept.at(self._now_ms()) / 1_000, "wrong": wrong_clocks(self.loop.member, kept.clock)}
 
     async def try_backup_place(self, place: str) -> str:
         """Why backups cannot be kept at ``place``; "" if they can."""
@@ -141,4 +146,5 @@ class PdApi:
             health = {member["name"]: int(member["health"]) for member in self.health()}
             orders = {"sent": self._orders.sent, "dropped": self._orders.dropped}
             metrics += cluster_metrics(self.core, self._now_ms(), health, orders)
+            metrics += clock_metrics({one["process"]: one["ahead_seconds"] for one in self.clocks()["wrong"]})
         return render_metrics(metrics)

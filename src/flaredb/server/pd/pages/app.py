@@ -74,6 +74,7 @@ def _routes_of(api: PdApi) -> Iterator[web.RouteDef]:
         "/cluster": api.cluster,
         "/cluster/status": api.cluster_status,
         "/backups": api.backups,
+        "/clocks": api.clocks,
     }
     for path, read in plain_pages.items():
         yield web.get(API + path, _page_of(read))

@@ -52,6 +52,14 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
     ]
 
 
+def clock_metrics(ahead_s: dict[str, float]) -> list[Metric]:
+    """``ahead_s``: the error of each wrong clock, by process."""
+    return [
+        plain("flaredb_wrong_clocks", "gauge", "Processes whose clock differs from the cluster time", len(ahead_s)),
+        gauge("flaredb_clock_ahead_seconds", "Error of a wrong clock; negative: behind", ahead_s, label="process"),
+    ]
+
+
 def _cluster(core: PdCore, now_ms: int) -> dict[str, float]:
     names = [core.stores.state_name(record, now_ms) for record in core.stores]
     stats = [record.stats for record in core.stores if record.stats is not None]

@@ -1,0 +1,33 @@
+"""What there is to say about wrong clocks. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flaredb.status.facts import WrongClock
+from flaredb.status.words import NAMED_MAX, ago, count
+
+SET_CLOCK = "set the clock of that machine, and keep it set by NTP (timedatectl set-ntp true, or chrony)"
+
+
+def clock_troubles(clocks: Sequence[WrongClock]) -> list[str]:
+    """Parts of a sentence, such as "the clock of store 2 is 3 h ahead"."""
+    more = len(clocks) - NAMED_MAX
+    return [*map(_trouble, clocks[:NAMED_MAX]), *([f"the same goes for {count(more, 'more clock')}"] * (more > 0))]
+
+
+def clock_note(clocks: Sequence[WrongClock]) -> str:
+    """What follows from wrong clocks, and what to do; "" if there are none."""
+    if not clocks:
+        return ""
+    if clocks[0].compared_with:
+        return f"No majority shows which clock is wrong, so values expire late. Find it with `date`, {SET_CLOCK}."
+    return f"Expiry and timestamps follow the other clocks, but a second wrong one may outvote them: {SET_CLOCK}."
+
+
+def _trouble(clock: WrongClock) -> str:
+    side = "ahead" if clock.ahead_s > 0 else "behind"
+    if clock.compared_with:
+        side += f"{' of' if clock.ahead_s > 0 else ''} that of {clock.compared_with}"
+    # Measured errors are lower bounds, and would show two days as 47 h.
+    return f"the clock of {clock.process} is {ago(round(abs(clock.ahead_s) * 1.001))} {side}"
