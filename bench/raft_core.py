@@ -14,9 +14,7 @@ import random
 import time
 import tracemalloc
 
-from tests.raft.memory_storage import MemStorage
-
-from flaredb.raft import Config, ConfState, Message, RawNode
+from flaredb.raft import Config, ConfState, MemStorage, Message, RawNode
 
 MEMBERS = (1, 2, 3)
 COMPACT_EVERY = 4096

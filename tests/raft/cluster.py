@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from flaredb.raft import (
+    ConfChange,
     ConfChangeError,
     ConfChangeSingle,
     ConfChangeTransition,
@@ -33,10 +34,10 @@ from flaredb.raft import (
     SnapshotStatus,
     StateRole,
     StepPeerNotFound,
-    decode_conf_change_v2,
+    decode_entry,
+    describe,
 )
 
-from .describe import describe
 from .disk import Applied, Disk, Write
 from .plan import ACTIONS, WIRE_MAX, Plan
 from .safety import Host, Oracle, Violation, require
@@ -293,7 +294,7 @@ class Cluster:
             cs = now.conf_state
             digest = self.oracle.applied(host, e, now.digest)
             if e.entry_type != EntryType.EntryNormal:
-                cs = node.apply_conf_change(decode_conf_change_v2(e.data))
+                cs = node.apply_conf_change(decode_entry(e))
                 self.note(f"{host.id} applied change {e.index}: {cs}")
                 self.oracle.changed(host, e.index, cs)
                 self.done["joint" if cs.voters_outgoing else "change"] += 1
@@ -408,7 +409,7 @@ class Cluster:
             self.done["refused"] += 1
         self.oracle.look(host)
 
-    def _draw_change(self, node: RawNode) -> ConfChangeV2:
+    def _draw_change(self, node: RawNode) -> ConfChange | ConfChangeV2:
         conf = node.raft.prs.conf
         if conf.joint() and self.rng.random() < 0.8:
             return ConfChangeV2()
@@ -423,6 +424,8 @@ class Cluster:
             else:
                 member = self.rng.choice(members)
             steps.append(ConfChangeSingle(kind, member))
+        if len(steps) == 1 and self.rng.random() < 0.5:
+            return ConfChange(steps[0].change_type, steps[0].node_id)
         return ConfChangeV2(self.rng.choice(list(ConfChangeTransition)), steps)
 
     def do_transfer(self) -> None:

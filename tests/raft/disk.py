@@ -6,9 +6,7 @@ import random
 from collections import deque
 from dataclasses import dataclass, field
 
-from flaredb.raft import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
-
-from .memory_storage import MemStorage
+from flaredb.raft import ConfState, Entry, HardState, MemStorage, Snapshot, SnapshotMetadata
 
 
 @dataclass(slots=True, frozen=True)

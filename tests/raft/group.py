@@ -6,23 +6,19 @@ import random
 from typing import Any
 
 from flaredb.raft import (
-    ConfChangeSingle,
-    ConfChangeType,
-    ConfChangeV2,
     Config,
     ConfState,
     Entry,
     EntryType,
     HardState,
+    MemStorage,
     Message,
     MessageType,
     RawNode,
     StepPeerNotFound,
     check_invariants,
-    decode_conf_change_v2,
+    decode_entry,
 )
-
-from .memory_storage import MemStorage
 
 
 def config(i: int, **options: Any) -> Config:
@@ -35,12 +31,6 @@ def config(i: int, **options: Any) -> Config:
 
 def entry(term: int, index: int, data: bytes = b"") -> Entry:
     return Entry(EntryType.EntryNormal, term, index, data)
-
-
-def change(spec: str) -> ConfChangeV2:
-    """Steps such as ``v4 l2 r3``: node 4 becomes a voter, 2 a learner, 3 leaves."""
-    kinds = {"v": ConfChangeType.AddNode, "l": ConfChangeType.AddLearnerNode, "r": ConfChangeType.RemoveNode}
-    return ConfChangeV2(changes=[ConfChangeSingle(kinds[step[0]], int(step[1:])) for step in spec.split()])
 
 
 def log_of(*terms: int) -> list[Entry]:
@@ -84,7 +74,7 @@ def persist(node: RawNode) -> tuple[list[Message], list[Entry]]:
         for e in rd.committed_entries + light.committed_entries:
             applied.append(e)
             if e.entry_type != EntryType.EntryNormal:
-                store.set_conf_state(node.apply_conf_change(decode_conf_change_v2(e.data)))
+                store.set_conf_state(node.apply_conf_change(decode_entry(e)))
         node.advance_apply()
         check_invariants(node)
     return messages, applied

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from flaredb.raft import (
+    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
@@ -24,6 +25,7 @@ from flaredb.raft import (
     EntryType,
     HardState,
     LightReady,
+    MemStorage,
     Message,
     MessageType,
     RaftError,
@@ -35,11 +37,9 @@ from flaredb.raft import (
     SnapshotStatus,
     SnapshotTemporarilyUnavailable,
     check_invariants,
-    decode_conf_change_v2,
+    decode_entry,
+    describe,
 )
-
-from .describe import describe
-from .memory_storage import MemStorage
 
 STABLE_AFTER_ROUNDS = 200
 _CHANGES = {"v": ConfChangeType.AddNode, "l": ConfChangeType.AddLearnerNode, "r": ConfChangeType.RemoveNode}
@@ -182,7 +182,7 @@ class Interaction:
 
     def do_timeout(self, name: str, ticks: str) -> None:
         """timeout 1 15: set the randomised election timeout."""
-        self.node(name).raft.randomized_election_timeout = int(ticks)
+        self.node(name).raft.set_randomized_election_timeout(int(ticks))
 
     def do_propose(self, name: str, *datas: str) -> None:
         """propose 1 a b: one entry each, in one proposal."""
@@ -302,7 +302,7 @@ class Interaction:
             assert known == (e.term, e.data), f"{i} applied another {e.index}"
             store.applied = e.index
             if e.entry_type != EntryType.EntryNormal:
-                store.set_conf_state(node.apply_conf_change(decode_conf_change_v2(e.data)))
+                store.set_conf_state(node.apply_conf_change(decode_entry(e)))
                 store.history.append((e.index, e.term, b""))
             else:
                 store.history.append((e.index, e.term, e.data))
@@ -438,11 +438,16 @@ def _set_option(config: Config, key: str, value: str) -> None:
         setattr(config, name, int(value))
 
 
-def _conf_change(words: list[str]) -> ConfChangeV2:
+def _conf_change(words: list[str]) -> ConfChange | ConfChangeV2:
+    v1 = "v1" in words and words[0] == "v1"
+    if v1:
+        words = words[1:]
     transition = ConfChangeTransition.Auto
     if words and words[0] in ("explicit", "implicit"):
         transition = ConfChangeTransition[words.pop(0).capitalize()]
     steps = [ConfChangeSingle(_CHANGES[w[0]], int(w[1:])) for w in words]
+    if v1:
+        return ConfChange(steps[0].change_type, steps[0].node_id)
     return ConfChangeV2(transition, steps)
 
 

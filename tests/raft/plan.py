@@ -65,6 +65,7 @@ class Plan:
             "max_size_per_msg": rng.choice((0, 40, 1 << 20)),
             "max_inflight_msgs": rng.choice((1, 3, 256)),
             "max_committed_size_per_ready": rng.choice((1, 60, 1 << 20)),
+            "max_apply_unpersisted_log_limit": rng.choice((0, 0, 0, 3, 1000)),
         }
         return cls(
             weights,

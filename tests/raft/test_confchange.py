@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import random
-from contextlib import suppress
 
 import pytest
 
 from flaredb.raft import (
     CodecError,
+    ConfChange,
     ConfChangeError,
     ConfChangeSingle,
     ConfChangeTransition,
@@ -16,9 +16,14 @@ from flaredb.raft import (
     ConfChangeV2,
     Configuration,
     ConfState,
+    Entry,
+    EntryType,
     JointConfig,
     ProgressTracker,
+    decode_conf_change,
     decode_conf_change_v2,
+    decode_entry,
+    encode_conf_change,
     encode_conf_change_v2,
 )
 from flaredb.raft.confchange import changed, check_configuration, enter_joint, leave_joint, restored, simple
@@ -188,27 +193,48 @@ def test_restoring_a_stored_configuration_checks_it() -> None:
 @pytest.mark.parametrize(
     "change",
     [
+        ConfChange(),
+        ConfChange(ConfChangeType.RemoveNode, 5),
+        ConfChange(ConfChangeType.AddLearnerNode, 2**64 - 1, b"\x00ctx\xff", 7),
+        ConfChange(context=b"x"),
+    ],
+)
+def test_a_change_survives_its_bytes(change: ConfChange) -> None:
+    assert decode_conf_change(encode_conf_change(change)) == change
+    assert decode_entry(Entry(EntryType.EntryConfChange, data=encode_conf_change(change))) == change.as_v2()
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
         ConfChangeV2(),
         ConfChangeV2(ConfChangeTransition.Explicit),
         ConfChangeV2(ConfChangeTransition.Implicit, steps("v1 l300 r70000"), b"ctx"),
         ConfChangeV2(changes=steps("r1")),
     ],
 )
-def test_a_change_survives_its_bytes(change: ConfChangeV2) -> None:
+def test_a_change_of_many_steps_survives_its_bytes(change: ConfChangeV2) -> None:
     assert decode_conf_change_v2(encode_conf_change_v2(change)) == change
 
 
 def test_the_empty_entry_leaves_a_joint_configuration() -> None:
     assert encode_conf_change_v2(ConfChangeV2()) == b""
-    assert decode_conf_change_v2(b"").leave_joint()
+    assert decode_entry(Entry(EntryType.EntryConfChangeV2)).leave_joint()
 
 
 def test_the_encoding_is_compact_and_fixed() -> None:
+    assert encode_conf_change(ConfChange(ConfChangeType.RemoveNode, 300, b"c")).hex() == "01ac020063"
     assert encode_conf_change_v2(ConfChangeV2(ConfChangeTransition.Explicit, steps("l3"))).hex() == "02010203"
 
 
-@pytest.mark.parametrize("data", [b"\x00", b"\x07\x00", b"\x00\x02\x00\x01", b"\x00\x01\x05\x01"])
+@pytest.mark.parametrize("data", [b"\x00", b"\x80", b"\x09\x01\x00", b"\x00" + b"\xff" * 12])
 def test_bytes_that_are_no_change(data: bytes) -> None:
+    with pytest.raises(CodecError):
+        decode_conf_change(data)
+
+
+@pytest.mark.parametrize("data", [b"\x00", b"\x07\x00", b"\x00\x02\x00\x01", b"\x00\x01\x05\x01"])
+def test_bytes_that_are_no_change_of_many_steps(data: bytes) -> None:
     with pytest.raises(CodecError):
         decode_conf_change_v2(data)
 
@@ -217,5 +243,8 @@ def test_random_bytes_either_decode_or_raise_codec_errors() -> None:
     rng = random.Random(9)
     for _ in range(5000):
         data = rng.randbytes(rng.randrange(12))
-        with suppress(CodecError):
-            decode_conf_change_v2(data)
+        for decode in (decode_conf_change, decode_conf_change_v2):
+            try:
+                decode(data)
+            except CodecError:
+                continue

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from flaredb.raft import (
+    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
@@ -25,9 +26,10 @@ from flaredb.raft import (
     SnapshotMetadata,
     SoftState,
     StateRole,
+    describe,
 )
+from flaredb.raft.describe import _DESCRIBE, Describable
 
-from .describe import _DESCRIBE, Describable, describe
 from .group import entry, make_node
 
 FULL = Inflights(1)
@@ -41,13 +43,14 @@ SNAPSHOT = Snapshot(b"d", SnapshotMetadata(ConfState([1]), 4, 2))
         (entry(2, 7, b"put"), '2/7 EntryNormal "put"'),
         (Entry(context=b"\x01", data=b"\xff\x00"), "0/0 EntryNormal 0xff00 ctx=0x01"),
         (Entry(EntryType.EntryConfChangeV2, 1, 2), "1/2 EntryConfChangeV2 leave-joint"),
-        (Entry(EntryType.EntryConfChangeV2, 1, 2, b"\xff"), "1/2 EntryConfChangeV2 0xff"),
+        (Entry(EntryType.EntryConfChange, 1, 2, b"\xff"), "1/2 EntryConfChange 0xff"),
         (HardState(3, 1, 9), "term=3 vote=1 commit=9"),
         (SoftState(2, StateRole.PreCandidate), "leader=2 role=PreCandidate"),
         (ConfState([2, 1], [3]), "voters=(1 2) learners=(3)"),
         (ConfState([1], [], [2, 1], [2], True), "voters=(1)&&(1 2) learners_next=(2) auto_leave"),
         (SNAPSHOT, 'snapshot(2/4 voters=(1) "d")'),
         (ReadState(5, b"r"), 'read "r" at 5'),
+        (ConfChange(ConfChangeType.AddLearnerNode, 4), "l4"),
         (ConfChangeSingle(ConfChangeType.AddNode, 4), "v4"),
         (
             ConfChangeV2(ConfChangeTransition.Explicit, [ConfChangeSingle(ConfChangeType.RemoveNode, 4)], b"c"),

@@ -8,12 +8,14 @@ from typing import Any
 import pytest
 
 from flaredb.raft import (
+    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
     ConfChangeV2,
     ConfState,
     HardState,
+    MemStorage,
     Message,
     MessageType,
     ProgressState,
@@ -26,8 +28,7 @@ from flaredb.raft import (
     StepPeerNotFound,
 )
 
-from .group import Group, change, config, entry, log_of, make_node, persist, sent
-from .memory_storage import MemStorage
+from .group import Group, config, entry, log_of, make_node, persist, sent
 
 M = MessageType
 LEASES = {"check_quorum": True, "read_only_option": ReadOnlyOption.LeaseBased, "first_start": True}
@@ -87,7 +88,7 @@ def test_a_removed_node_cannot_disturb_the_group() -> None:
     group = Group.of(4, pre_vote=True, check_quorum=True)
     group.elect(1)
     group.isolate(4)
-    group[1].propose_conf_change(b"", change("r4"))
+    group[1].propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 4))
     group.settle()
     group.heal()
     term = group[1].raft.term
@@ -104,7 +105,7 @@ def test_a_learner_is_not_counted_before_its_promotion_is_applied() -> None:
     persist(node)
     node.step(Message(M.MsgAppendResponse, 1, 2, 1, index=1))
     persist(node)
-    node.propose_conf_change(b"", change("v3"))
+    node.propose_conf_change(b"", ConfChange(ConfChangeType.AddNode, 3))
     persist(node)
     node.step(Message(M.MsgAppendResponse, 1, 3, 1, index=2))
     assert node.raft.raft_log.committed == 1, "the promotion itself is decided by the old voters"
@@ -407,10 +408,10 @@ def test_a_second_change_waits_for_the_first() -> None:
     for i in (2, 3):
         node.step(Message(M.MsgRequestVoteResponse, 1, i, 1))
     persist(node)
-    node.propose_conf_change(b"", change("r3"))
-    node.propose_conf_change(b"", change("r4"))
+    node.propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 3))
+    node.propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 4))
     kinds = [e.entry_type.name for e in node.raft.raft_log.all_entries()]
-    assert kinds == ["EntryNormal", "EntryConfChangeV2", "EntryNormal"]
+    assert kinds == ["EntryNormal", "EntryConfChange", "EntryNormal"]
 
 
 def test_a_new_leader_makes_no_change_before_its_first_commit_is_applied() -> None:
@@ -420,7 +421,7 @@ def test_a_new_leader_makes_no_change_before_its_first_commit_is_applied() -> No
     persist(node)
     node.step(Message(M.MsgRequestVoteResponse, 1, 2, 2))
     persist(node)
-    node.propose_conf_change(b"", change("r3"))
+    node.propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 3))
     assert node.raft.raft_log.all_entries()[-1].data == b""
 
 
@@ -440,7 +441,7 @@ def test_answers_of_strangers_are_refused() -> None:
     """etcd 7280: a removed member's late answer met a progress that was gone, and the leader panicked."""
     group = Group.of(3)
     group.elect(1)
-    group[1].propose_conf_change(b"", change("r3"))
+    group[1].propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 3))
     group.settle()
     with pytest.raises(StepPeerNotFound):
         group[1].step(Message(M.MsgAppendResponse, 1, 3, 1, index=2))

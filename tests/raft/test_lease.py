@@ -8,10 +8,17 @@ from typing import Any
 
 import pytest
 
-from flaredb.raft import ConfState, Message, MessageType, RawNode, ReadOnlyOption, StateRole
+from flaredb.raft import (
+    ConfState,
+    MemStorage,
+    Message,
+    MessageType,
+    RawNode,
+    ReadOnlyOption,
+    StateRole,
+)
 
 from .group import Group, config, persist
-from .memory_storage import MemStorage
 
 M = MessageType
 LEASES: dict[str, Any] = {"check_quorum": True, "read_only_option": ReadOnlyOption.LeaseBased, "first_start": True}
@@ -56,7 +63,7 @@ def test_a_lease_ends_before_any_quorum_may_elect_another(order: tuple[int, ...]
 
 
 def _tick_without_campaign(node: RawNode) -> None:
-    node.raft.randomized_election_timeout = 19
+    node.raft.set_randomized_election_timeout(19)
     node.tick()
 
 

@@ -8,12 +8,18 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.raft import MessageType, StateRole
+from flaredb.raft import ConfChangeSingle, ConfChangeType, ConfChangeV2, MessageType, StateRole
 
-from .group import Group, change, make_node
+from .group import Group, make_node
 
 M = MessageType
 PATIENCE_TICKS = 400
+
+
+def change(spec: str) -> ConfChangeV2:
+    """Steps such as ``v4 l2 r3``: node 4 becomes a voter, 2 a learner, 3 leaves."""
+    kinds = {"v": ConfChangeType.AddNode, "l": ConfChangeType.AddLearnerNode, "r": ConfChangeType.RemoveNode}
+    return ConfChangeV2(changes=[ConfChangeSingle(kinds[step[0]], int(step[1:])) for step in spec.split()])
 
 
 def one_round(group: Group) -> None:

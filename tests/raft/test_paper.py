@@ -19,6 +19,7 @@ from flaredb.raft import (
     ConfigInvalid,
     ConfState,
     HardState,
+    MemStorage,
     Message,
     MessageType,
     ProposalDropped,
@@ -30,7 +31,6 @@ from flaredb.raft import (
 )
 
 from .group import Group, config, entry, log_of, make_node, persist, sent
-from .memory_storage import MemStorage
 
 M = MessageType
 

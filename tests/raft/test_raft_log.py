@@ -4,10 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.raft import Compacted, ConfState, Entry, RaftInvariantError, RaftLog, Snapshot, SnapshotMetadata, Unstable
+from flaredb.raft import (
+    Compacted,
+    ConfState,
+    Entry,
+    MemStorage,
+    RaftInvariantError,
+    RaftLog,
+    Snapshot,
+    SnapshotMetadata,
+    Unstable,
+)
 
 from .group import entry, log_of
-from .memory_storage import MemStorage
 
 
 def stored(*terms: int) -> MemStorage:
@@ -55,7 +64,8 @@ def test_terms_of_the_tail_and_of_the_waiting_snapshot_are_known() -> None:
     unstable = Unstable(1)
     unstable.restore(snapshot(4, 3))
     unstable.truncate_and_append([entry(5, 5)])
-    assert unstable.maybe_last_index() == 5
+    assert [unstable.maybe_term(i) for i in (3, 4, 5, 6)] == [None, 3, 5, None]
+    assert (unstable.maybe_first_index(), unstable.maybe_last_index()) == (5, 5)
 
 
 def test_only_the_exact_last_entry_becomes_stable() -> None:
@@ -249,6 +259,8 @@ def test_entries_are_handed_out_up_to_committed_and_persisted() -> None:
     assert [e.index for e in log.next_entries_since(0, None)] == [1, 2, 3]
     assert log.has_next_entries_since(2)
     assert not log.has_next_entries_since(3)
+    log.max_apply_unpersisted_log_limit = 1
+    assert [e.index for e in log.next_entries_since(3, None)] == [4]
 
 
 def test_applied_stays_between_itself_and_committed() -> None:

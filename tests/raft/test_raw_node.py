@@ -7,6 +7,7 @@ import random
 import pytest
 
 from flaredb.raft import (
+    ConfChange,
     ConfChangeError,
     ConfChangeSingle,
     ConfChangeTransition,
@@ -16,6 +17,7 @@ from flaredb.raft import (
     Entry,
     EntryType,
     HardState,
+    MemStorage,
     Message,
     MessageType,
     ProposalDropped,
@@ -33,8 +35,7 @@ from flaredb.raft import (
     is_local_msg,
 )
 
-from .group import Group, change, config, log_of, make_node, persist, sent
-from .memory_storage import MemStorage
+from .group import Group, config, log_of, make_node, persist, sent
 
 M = MessageType
 
@@ -337,6 +338,19 @@ def test_committed_entries_come_in_portions() -> None:
     assert [e.index for e in node.advance_append(rd).committed_entries] == [3]
 
 
+def test_a_leader_may_apply_ahead_of_its_disk_when_allowed() -> None:
+    node = make_node(1, [1, 2, 3], max_apply_unpersisted_log_limit=10)
+    node.campaign()
+    persist(node)
+    node.step(Message(M.MsgRequestVoteResponse, 1, 2, 1))
+    write(node, node.ready())
+    for i in (2, 3):
+        node.step(Message(M.MsgAppendResponse, 1, i, 1, index=1))
+    assert [e.index for e in node.ready().committed_entries] == [1]
+    node.raft.become_follower(2, 0)
+    assert node.raft.raft_log.max_apply_unpersisted_log_limit == 0
+
+
 def test_readys_are_given_back_in_order_and_persisted_after_that() -> None:
     node = leader()
     node.propose(b"", b"x")
@@ -354,13 +368,13 @@ def test_messages_of_a_leader_that_steps_down_while_applying_wait_for_the_next_r
     group = Group.of(2)
     group.elect(1)
     node = group[1]
-    node.propose_conf_change(b"", change("r1"))
+    node.propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 1))
     persist(node)
     node.step(Message(M.MsgAppendResponse, 1, 2, 1, index=2))
     rd = node.ready()
     assert len(rd.committed_entries) == 1
     node.ping()
-    node.apply_conf_change(change("r1"))
+    node.apply_conf_change(ConfChange(ConfChangeType.RemoveNode, 1))
     light = node.advance_append(rd)
     assert (node.raft.state, light.messages) == (StateRole.Follower, [])
     assert [m.msg_type for m in node.ready().persisted_messages] == [M.MsgHeartbeat]
@@ -407,14 +421,14 @@ def test_a_stepped_proposal_leaves_the_senders_entries_alone() -> None:
 
 def test_an_undecodable_change_is_dropped_and_a_wrong_one_named() -> None:
     node = leader()
-    bad = Entry(EntryType.EntryConfChangeV2, data=b"\xff")
+    bad = Entry(EntryType.EntryConfChange, data=b"\xff")
     with pytest.raises(ProposalDropped):
         node.step(Message(M.MsgPropose, 1, 2, entries=[Entry(data=b"x"), bad]))
     single = make_node(1, [1])
     single.campaign()
     persist(single)
     with pytest.raises(ConfChangeError):
-        single.propose_conf_change(b"", change("r1"))
+        single.propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 1))
     assert node.raft.raft_log.last_index() == 1, "all or nothing"
 
 
@@ -422,7 +436,7 @@ def test_applying_a_change_that_does_not_fit_changes_nothing() -> None:
     node = make_node(1, [1])
     before = node.raft.prs.conf
     with pytest.raises(ConfChangeError):
-        node.apply_conf_change(change("r1"))
+        node.apply_conf_change(ConfChange(ConfChangeType.RemoveNode, 1))
     assert node.raft.prs.conf is before
 
 

@@ -8,6 +8,7 @@ from flaredb.raft import (
     Compacted,
     ConfState,
     HardState,
+    MemStorage,
     Snapshot,
     SnapshotMetadata,
     SnapshotOutOfDate,
@@ -16,7 +17,6 @@ from flaredb.raft import (
 )
 
 from .group import entry, log_of
-from .memory_storage import MemStorage
 
 
 def stored() -> MemStorage:

@@ -13,8 +13,11 @@ from unittest.mock import patch
 from flaredb.model.ids import StoreId
 from flaredb.model.orders import ChangePeers, PeerChange
 from flaredb.raft import (
+    ConfChange,
+    ConfChangeType,
     ConfState,
     HardState,
+    MemStorage,
     Message,
     MessageType,
     RawNode,
@@ -26,8 +29,7 @@ from flaredb.store.replication import raft_storage
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.states import ApplyState
 from tests.raft import test_historic
-from tests.raft.group import Group, change, config
-from tests.raft.memory_storage import MemStorage
+from tests.raft.group import Group, config
 from tests.scenarios.promises import breaks, promise
 from tests.store.harness import Cluster, put
 from tests.store.move_rig import ADD, LEARNER, NEW, cluster, follower_of
@@ -54,7 +56,7 @@ def promoted_while_cut_off() -> None:
     group.settle()
     assert group.data(3) == [b"x"]
     group.cut = {(1, 3), (3, 1)}
-    group[1].propose_conf_change(b"", change("v3"))
+    group[1].propose_conf_change(b"", ConfChange(ConfChangeType.AddNode, 3))
     group.settle()
     assert group[2].raft.prs.conf.voters.ids() == (1, 2, 3)
     assert group[3].raft.prs.conf.voters.ids() == (1, 2), "it does not know"

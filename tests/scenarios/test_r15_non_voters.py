@@ -11,11 +11,13 @@ from typing import Any
 from unittest.mock import patch
 
 from flaredb.raft import (
+    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
     ConfChangeV2,
     ConfState,
+    MemStorage,
     MessageType,
     RawNode,
     StateRole,
@@ -23,8 +25,7 @@ from flaredb.raft import (
 from flaredb.raft.quorum import JointConfig, committed_index
 from flaredb.raft.tracker import ProgressTracker
 from tests.raft import test_historic
-from tests.raft.group import Group, change, config
-from tests.raft.memory_storage import MemStorage
+from tests.raft.group import Group, config
 from tests.scenarios.promises import breaks, promise
 from tests.store.replicas import test_move
 
@@ -94,7 +95,7 @@ def learners_on_one_side() -> None:
             config(newcomer), MemStorage.new_with_conf_state(ConfState([1, 2, 3], [newcomer])), random.Random(newcomer)
         )
         group.applied[newcomer] = []
-        group[1].propose_conf_change(b"", change(f"l{newcomer}"))
+        group[1].propose_conf_change(b"", ConfChange(ConfChangeType.AddLearnerNode, newcomer))
         group.settle()
     assert group[2].raft.prs.conf.learners == (4, 5)
     part(group)

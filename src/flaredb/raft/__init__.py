@@ -5,10 +5,15 @@ random generator of its own. Names and meanings follow tikv/raft-rs.
 """
 
 from .confchange_codec import (
+    decode_conf_change,
     decode_conf_change_v2,
+    decode_entry,
+    encode_conf_change,
     encode_conf_change_v2,
 )
 from .config import Config, LeaseClock, ReadOnlyOption
+from .describe import describe
+from .election import CAMPAIGN_ELECTION, CAMPAIGN_PRE_ELECTION, CAMPAIGN_TRANSFER
 from .errors import (
     CodecError,
     Compacted,
@@ -31,10 +36,15 @@ from .quiet import Rest
 from .quorum import JointConfig, VoteResult, majority
 from .raft import Raft
 from .raft_log import RaftLog
-from .raw_node import LightReady, RawNode, Ready, is_local_msg
-from .storage import RaftState, Storage
+from .raw_node import LightReady, RawNode, Ready, Status, is_local_msg
+from .read_only import ReadOnly
+from .storage import MemStorage, RaftState, Storage
 from .tracker import Configuration, ProgressTracker
 from .types import (
+    INVALID_ID,
+    INVALID_INDEX,
+    NO_LIMIT,
+    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
@@ -55,8 +65,15 @@ from .types import (
 from .unstable import Unstable
 
 __all__ = [
+    "CAMPAIGN_ELECTION",
+    "CAMPAIGN_PRE_ELECTION",
+    "CAMPAIGN_TRANSFER",
+    "INVALID_ID",
+    "INVALID_INDEX",
+    "NO_LIMIT",
     "CodecError",
     "Compacted",
+    "ConfChange",
     "ConfChangeError",
     "ConfChangeSingle",
     "ConfChangeTransition",
@@ -73,6 +90,7 @@ __all__ = [
     "JointConfig",
     "LeaseClock",
     "LightReady",
+    "MemStorage",
     "Message",
     "MessageType",
     "Progress",
@@ -85,6 +103,7 @@ __all__ = [
     "RaftLog",
     "RaftState",
     "RawNode",
+    "ReadOnly",
     "ReadOnlyOption",
     "ReadState",
     "Ready",
@@ -97,6 +116,7 @@ __all__ = [
     "SnapshotTemporarilyUnavailable",
     "SoftState",
     "StateRole",
+    "Status",
     "StepLocalMsg",
     "StepPeerNotFound",
     "Storage",
@@ -105,7 +125,11 @@ __all__ = [
     "Unstable",
     "VoteResult",
     "check_invariants",
+    "decode_conf_change",
     "decode_conf_change_v2",
+    "decode_entry",
+    "describe",
+    "encode_conf_change",
     "encode_conf_change_v2",
     "is_local_msg",
     "majority",

@@ -1,13 +1,42 @@
 """Configuration changes as the bytes of a log entry: compact, deterministic, decoder beside encoder.
 
-They are <transition> <count> (<type> <node id>)* <context>: numbers are unsigned LEB128, the context is the rest. Empty
-bytes are the default value, so an empty entry of type EntryConfChangeV2 leaves a joint configuration.
+ConfChange is <type> <node id> <id> <context>, ConfChangeV2 is <transition> <count> (<type> <node id>)* <context>;
+numbers are unsigned LEB128, the context is the rest. Empty bytes are the default value, so an empty entry of type
+EntryConfChangeV2 leaves a joint configuration.
 """
 
 from __future__ import annotations
 
 from .errors import CodecError
-from .types import ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2
+from .types import (
+    ConfChange,
+    ConfChangeSingle,
+    ConfChangeTransition,
+    ConfChangeType,
+    ConfChangeV2,
+    Entry,
+    EntryType,
+)
+
+
+def encode_conf_change(cc: ConfChange) -> bytes:
+    """The bytes of a ConfChange; decode_conf_change gives it back."""
+    if cc == ConfChange():
+        return b""
+    return _varint(cc.change_type) + _varint(cc.node_id) + _varint(cc.id) + cc.context
+
+
+def decode_conf_change(data: bytes) -> ConfChange:
+    """The ConfChange of these bytes.
+
+    Errors: CodecError when the bytes end early or name an unknown type.
+    """
+    if not data:
+        return ConfChange()
+    kind, at = _read_varint(data, 0)
+    node_id, at = _read_varint(data, at)
+    ident, at = _read_varint(data, at)
+    return ConfChange(_change_type(kind), node_id, data[at:], ident)
 
 
 def encode_conf_change_v2(cc: ConfChangeV2) -> bytes:
@@ -38,6 +67,23 @@ def decode_conf_change_v2(data: bytes) -> ConfChangeV2:
     except ValueError as e:
         raise CodecError(f"unknown transition {transition}") from e
     return ConfChangeV2(how, changes, data[at:])
+
+
+def encode(cc: ConfChange | ConfChangeV2) -> tuple[EntryType, bytes]:
+    """The entry type and data that carry this change."""
+    if isinstance(cc, ConfChange):
+        return EntryType.EntryConfChange, encode_conf_change(cc)
+    return EntryType.EntryConfChangeV2, encode_conf_change_v2(cc)
+
+
+def decode_entry(entry: Entry) -> ConfChangeV2:
+    """The change an entry of type EntryConfChange or EntryConfChangeV2 carries.
+
+    Errors: CodecError when the data does not decode.
+    """
+    if entry.entry_type == EntryType.EntryConfChange:
+        return decode_conf_change(entry.data).as_v2()
+    return decode_conf_change_v2(entry.data)
 
 
 def _change_type(number: int) -> ConfChangeType:

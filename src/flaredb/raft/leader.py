@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from . import confchange, election, reads
-from .confchange_codec import decode_conf_change_v2
+from .confchange_codec import decode_entry
 from .errors import (
     CodecError,
     ConfChangeError,
@@ -98,6 +98,11 @@ def propose(r: Raft, entries: list[Entry], local: bool) -> None:
     if r.lead_transferee is not None:
         raise ProposalDropped(f"leadership is being transferred to {r.lead_transferee}")
     log = r.raft_log
+    limit = r.max_uncommitted_size
+    size_bytes = 0 if limit is None else sum([len(e.data) for e in entries])
+    # An empty entry always passes, and anything does while nothing is uncommitted: no proposal is too large for good.
+    if limit is not None and size_bytes and r.uncommitted_size and r.uncommitted_size + size_bytes > limit:
+        raise ProposalDropped(f"{r.uncommitted_size} bytes are uncommitted, limit {limit}")
     index = log.tail_index
     term = r.term
     pending = r.pending_conf_index
@@ -108,6 +113,7 @@ def propose(r: Raft, entries: list[Entry], local: bool) -> None:
         entry.term = term
         entry.index = index
     r.pending_conf_index = pending
+    r.uncommitted_size += size_bytes
     log.append(entries)
     bcast_append(r)
 
@@ -119,7 +125,7 @@ def _admit_conf_change(r: Raft, entry: Entry, local: bool, pending: int) -> bool
     could decide. While joint, only leaving is possible.
     """
     try:
-        change = decode_conf_change_v2(entry.data)
+        change = decode_entry(entry)
     except CodecError as e:
         raise ProposalDropped(str(e)) from e
     if pending > r.raft_log.applied:
@@ -154,6 +160,13 @@ def maybe_auto_leave(r: Raft) -> None:
         r.pending_conf_index = index
         r.trace("leaves the joint configuration")
         bcast_append(r)
+
+
+def reduce_uncommitted_size(r: Raft, entries: list[Entry]) -> None:
+    """Entries were handed out as committed."""
+    if r.max_uncommitted_size is not None and r.state is _LEADER:
+        size = sum([len(e.data) for e in entries if e.index > r.uncommitted_tail_index])
+        r.uncommitted_size = max(0, r.uncommitted_size - size)
 
 
 # Replication.

@@ -77,10 +77,12 @@ class Raft:
         "lease_length",
         "lease_since",
         "lease_void",
+        "max_apply_unpersisted_log_limit",
         "max_committed_size_per_ready",
         "max_election_timeout",
         "max_msg_size",
         "max_pending_reads",
+        "max_uncommitted_size",
         "min_election_timeout",
         "msgs",
         "pending_conf_index",
@@ -98,6 +100,8 @@ class Raft:
         "term",
         "ticks",
         "ticks_since_leader",
+        "uncommitted_size",
+        "uncommitted_tail_index",
         "vote",
     )
 
@@ -150,8 +154,14 @@ class Raft:
     def _init_limits(self, config: Config) -> None:
         self.max_msg_size = _limit(config.max_size_per_msg)
         self.max_committed_size_per_ready = _limit(config.max_committed_size_per_ready)
+        self.max_uncommitted_size = _limit(config.max_uncommitted_size)
+        self.max_apply_unpersisted_log_limit = config.max_apply_unpersisted_log_limit
         self.max_pending_reads = config.max_pending_reads
         self.inflight_bytes_counted = config.max_inflight_bytes < NO_LIMIT
+        self.uncommitted_size = 0
+        """Bytes of data proposed in this leadership and not yet handed out as committed."""
+        self.uncommitted_tail_index = 0
+        """Last index when this leadership began; entries up to it are not in uncommitted_size."""
         self.skip_bcast_commit = config.skip_bcast_commit
         self.batch_append = config.batch_append
         self.disable_proposal_forwarding = config.disable_proposal_forwarding
@@ -252,9 +262,18 @@ class Raft:
         """Reads that wait for their round."""
         return self.read_only.pending_read_count()
 
+    def ready_read_count(self) -> int:
+        """Reads that the next Ready will hand out."""
+        return len(self.read_states)
+
     def set_priority(self, priority: int) -> None:
         """Change this node's priority."""
         self.priority = priority
+
+    def set_randomized_election_timeout(self, ticks: int) -> None:
+        """Set the timeout of the running wait; for tests."""
+        assert self.min_election_timeout <= ticks < self.max_election_timeout, "outside the configured range"
+        self.randomized_election_timeout = ticks
 
     # Time.
 
@@ -353,6 +372,7 @@ class Raft:
         if self.read_only.pending_read_index:
             self.read_only = ReadOnly(self.read_only.option)
         log = self.raft_log
+        log.max_apply_unpersisted_log_limit = 0
         for node_id, pr in self.prs.progress.items():
             pr.reset(log.tail_index + 1)
             if node_id == self.id:
@@ -395,6 +415,9 @@ class Raft:
         self.leader_id = self.id
         self._become(_LEADER)
         log = self.raft_log
+        self.uncommitted_size = 0
+        self.uncommitted_tail_index = log.tail_index
+        log.max_apply_unpersisted_log_limit = self.max_apply_unpersisted_log_limit
         own = self.prs.progress[self.id]
         own.become_replicate()
         own.recent_active = True
@@ -406,7 +429,8 @@ class Raft:
     def lead_again(self, index: int) -> None:
         """Resume leading this term after hibernation; the log is committed and applied up to ``index`` (quiet.py)."""
         self._become(_LEADER)
-        self.pending_conf_index = index
+        self.pending_conf_index = self.uncommitted_tail_index = index
+        self.raft_log.max_apply_unpersisted_log_limit = self.max_apply_unpersisted_log_limit
 
     # Persistence and applying, reported by RawNode.
 

@@ -13,14 +13,16 @@ from .unstable import Unstable
 class RaftLog:
     """One node's log.
 
-    Invariants: applied <= committed <= tail_index, applied <= persisted < unstable.offset, persisted <= tail_index.
-    committed never decreases. tail_index and tail_term are the position of the last entry, kept here because every
-    message needs them.
+    Invariants: applied <= committed <= tail_index, persisted < unstable.offset, persisted <= tail_index (after a
+    restart applied may lead committed, if the application had applied unpersisted entries). committed never decreases.
+    applied <= persisted unless max_apply_unpersisted_log_limit lets a leader run ahead. tail_index and tail_term are
+    the position of the last entry, kept here because every message needs them.
     """
 
     __slots__ = (
         "applied",
         "committed",
+        "max_apply_unpersisted_log_limit",
         "persisted",
         "store",
         "tail_index",
@@ -28,13 +30,14 @@ class RaftLog:
         "unstable",
     )
 
-    def __init__(self, store: Storage) -> None:
+    def __init__(self, store: Storage, max_apply_unpersisted_log_limit: int = 0) -> None:
         first, last = store.first_index(), store.last_index()
         self.store = store
         self.unstable = Unstable(last + 1)
         self.committed = first - 1
         self.persisted = last
         self.applied = first - 1
+        self.max_apply_unpersisted_log_limit = max_apply_unpersisted_log_limit
         self.tail_index = last
         self.tail_term = store.term(last)
 
@@ -243,7 +246,8 @@ class RaftLog:
 
     def _applicable_to(self) -> int:
         """How far entries may be handed out for applying."""
-        return self.persisted if self.persisted < self.committed else self.committed
+        durable = self.persisted + self.max_apply_unpersisted_log_limit
+        return durable if durable < self.committed else self.committed
 
     def next_entries_since(self, since_idx: int, max_size: int | None) -> list[Entry]:
         """Committed and persisted entries after since_idx, at most max_size bytes but at least one if any."""

@@ -17,7 +17,7 @@ from random import Random
 from typing import Final
 
 from . import leader, quiet
-from .confchange_codec import encode_conf_change_v2
+from .confchange_codec import encode
 from .config import Config
 from .errors import RaftInvariantError, StepLocalMsg, StepPeerNotFound
 from .progress import ProgressState
@@ -26,6 +26,7 @@ from .raft import Raft
 from .storage import Storage
 from .tracker import ProgressTracker
 from .types import (
+    ConfChange,
     ConfChangeV2,
     ConfState,
     Entry,
@@ -90,7 +91,7 @@ class Ready:
     messages: list[Message]
     """To be sent at once: a leader's, which promise nothing of its own disk (dissertation section 10.2.1)."""
     committed_entries: list[Entry]
-    """Committed and persisted here: to be applied."""
+    """Committed and (unless max_apply_unpersisted_log_limit) persisted here: to be applied."""
     must_sync: bool
     """True exactly when term, vote, entries or a snapshot are to be stored. A commit index alone needs no sync."""
 
@@ -214,13 +215,14 @@ class RawNode:
         """
         self._propose([Entry(_NORMAL, 0, 0, data, context) for data in datas])
 
-    def propose_conf_change(self, context: bytes, cc: ConfChangeV2) -> None:
+    def propose_conf_change(self, context: bytes, cc: ConfChange | ConfChangeV2) -> None:
         """Propose a configuration change. If one is pending, or the change does not fit a joint configuration, an
         empty entry takes its place.
 
         Errors: ProposalDropped; ConfChangeError on a leader when the resulting configuration would break a rule.
         """
-        self._propose([Entry(EntryType.EntryConfChangeV2, 0, 0, encode_conf_change_v2(cc), context)])
+        kind, data = encode(cc)
+        self._propose([Entry(kind, 0, 0, data, context)])
 
     def _propose(self, entries: list[Entry]) -> None:
         raft = self.raft
@@ -229,13 +231,13 @@ class RawNode:
         else:
             raft.step(Message(MessageType.MsgPropose, from_=raft.id, entries=entries))
 
-    def apply_conf_change(self, cc: ConfChangeV2) -> ConfState:
+    def apply_conf_change(self, cc: ConfChange | ConfChangeV2) -> ConfState:
         """Switch to a committed configuration change; store the result with the applied index. Not to be called for a
         change that the application vetoes.
 
         Errors: ConfChangeError when the change does not fit; nothing changed then.
         """
-        return self.raft.apply_conf_change(cc)
+        return self.raft.apply_conf_change(cc.as_v2())
 
     def step(self, m: Message) -> None:
         """Take a message of another replica.
@@ -414,6 +416,7 @@ class RawNode:
         entries = raft.raft_log.next_entries_since(self._since_index, raft.max_committed_size_per_ready)
         if entries:
             self._since_index = entries[-1].index
+            leader.reduce_uncommitted_size(raft, entries)
         return entries
 
     def advance_append_async(self, rd: Ready) -> None:
@@ -532,3 +535,7 @@ class RawNode:
     def skip_bcast_commit(self, skip: bool) -> None:
         """Change Config.skip_bcast_commit of the running node."""
         self.raft.skip_bcast_commit = skip
+
+    def set_batch_append(self, batch_append: bool) -> None:
+        """Change Config.batch_append of the running node."""
+        self.raft.batch_append = batch_append

@@ -22,9 +22,10 @@ ENTRY_OVERHEAD_BYTES: Final = 12
 
 
 class EntryType(IntEnum):
-    """What an entry's data means. There is no EntryConfChange (1): EntryConfChangeV2 says the same."""
+    """What an entry's data means."""
 
     EntryNormal = 0
+    EntryConfChange = 1
     EntryConfChangeV2 = 2
 
 
@@ -246,6 +247,10 @@ class ConfChangeV2:
     changes: list[ConfChangeSingle] = field(default_factory=list)
     context: bytes = b""
 
+    def as_v2(self) -> ConfChangeV2:
+        """This change itself."""
+        return self
+
     def leave_joint(self) -> bool:
         """True when the change asks to leave a joint configuration."""
         return self.transition is ConfChangeTransition.Auto and not self.changes
@@ -255,3 +260,17 @@ class ConfChangeV2:
         if self.transition is ConfChangeTransition.Auto and len(self.changes) <= 1:
             return None
         return self.transition is not ConfChangeTransition.Explicit
+
+
+@dataclass(slots=True)
+class ConfChange:
+    """A membership change of one step, without a joint configuration. `id` is unused by Raft."""
+
+    change_type: ConfChangeType = ConfChangeType.AddNode
+    node_id: int = INVALID_ID
+    context: bytes = b""
+    id: int = 0
+
+    def as_v2(self) -> ConfChangeV2:
+        """The same change as a ConfChangeV2."""
+        return ConfChangeV2(changes=[ConfChangeSingle(self.change_type, self.node_id)], context=self.context)

@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from flaredb.raft.confchange_codec import decode_conf_change_v2
-from flaredb.raft.errors import CodecError
-from flaredb.raft.progress import Inflights, Progress
-from flaredb.raft.quorum import JointConfig
-from flaredb.raft.raft import Raft
-from flaredb.raft.raft_log import RaftLog
-from flaredb.raft.raw_node import LightReady, RawNode, Ready, Status
-from flaredb.raft.tracker import Configuration, ProgressTracker
-from flaredb.raft.types import (
+from .confchange_codec import decode_entry
+from .errors import CodecError
+from .progress import Inflights, Progress
+from .quorum import JointConfig
+from .raft import Raft
+from .raft_log import RaftLog
+from .raw_node import LightReady, RawNode, Ready, Status
+from .tracker import Configuration, ProgressTracker
+from .types import (
+    ConfChange,
     ConfChangeSingle,
     ConfChangeType,
     ConfChangeV2,
@@ -42,6 +43,7 @@ Describable = (
     | ConfState
     | Snapshot
     | ReadState
+    | ConfChange
     | ConfChangeV2
     | ConfChangeSingle
     | JointConfig
@@ -78,7 +80,7 @@ def _entry(e: Entry) -> str:
         body = describe_bytes(e.data) if e.data else ""
     else:
         try:
-            body = _change_v2(decode_conf_change_v2(e.data))
+            body = _change_v2(decode_entry(e))
         except CodecError:
             body = describe_bytes(e.data)
     context = f" ctx={describe_bytes(e.context)}" if e.context else ""
@@ -137,6 +139,10 @@ def _snapshot(s: Snapshot) -> str:
 
 def _read_state(rs: ReadState) -> str:
     return f"read {describe_bytes(rs.request_ctx)} at {rs.index}"
+
+
+def _change(cc: ConfChange) -> str:
+    return _change_v2(cc.as_v2())
 
 
 def _change_v2(cc: ConfChangeV2) -> str:
@@ -235,6 +241,7 @@ _DESCRIBE: dict[type, Callable[[Any], str]] = {
     ConfState: _conf_state,
     Snapshot: _snapshot,
     ReadState: _read_state,
+    ConfChange: _change,
     ConfChangeV2: _change_v2,
     ConfChangeSingle: _change_single,
     JointConfig: _joint,
