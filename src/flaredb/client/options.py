@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any, TypedDict
 
 from flaredb.client.core.address import URL_VARIABLE, read_addresses
-from flaredb.client.core.limits import ClientOptions, check_timeout
+from flaredb.client.core.limits import ClientOptions, DefaultEndpoints, check_timeout
 from flaredb.model.errors import ConfigError
 from flaredb.security.tls import Tls, TlsFiles
 
@@ -40,14 +40,18 @@ def client_options(
 ) -> ClientOptions:
     """The options of a client. Arguments override the URL, and the URL overrides ``options``.
 
+    If neither names an address, FLAREDB_URL gives it, and whatever else ``options`` leaves at its default.
     A certificate file that none of them names is taken from its environment variable.
 
     Errors: ConfigError, TypeError, ValueError.
     """
     chosen = options or ClientOptions()
-    if addresses is None and options is None:
+    if addresses is None and isinstance(chosen.endpoints, DefaultEndpoints):
         addresses = os.environ.get(URL_VARIABLE) or None
-    chosen = read_addresses(addresses, chosen)
+        own = {each.name: value for each in fields(chosen) if (value := getattr(chosen, each.name)) != each.default}
+        chosen = replace(read_addresses(addresses, chosen), **own)
+    else:
+        chosen = read_addresses(addresses, chosen)
     arguments = {"ca": ca, "cert": cert, "key": key}
     changes: dict[str, Any] = {
         name: arguments[name] or getattr(chosen, name) or os.environ.get(variable, "")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import wraps
+from typing import Any
 
 from flaredb.client.core.errors import KeyTooLargeError, ValueTooLargeError, shown
 from flaredb.model.commands import CLIENT_CFS, TTL_MS_MAX
@@ -14,12 +16,41 @@ Buffer = bytes | bytearray | memoryview
 """Types accepted for keys and values; bytes are used as they are, others are copied."""
 
 
+class DefaultEndpoints(tuple[str, ...]):
+    """Endpoints that the caller did not choose: FLAREDB_URL takes their place."""
+
+
+DEFAULT_ENDPOINTS = DefaultEndpoints(["127.0.0.1:2379"])
+
+_POSITIONS_OF_0_1 = (
+    *("endpoints", "timeout_ms", "cf", "idempotent", "atomic", "key_size_bytes_max", "write_size_bytes_max"),
+    *("batch_keys_max", "batch_bytes_max", "batches_at_once", "calls_max", "read_try_ms", "page_rows_max"),
+    "page_bytes",
+)
+
+
+def _with_positions_of_0_1(kind: Any) -> Any:
+    """Accept the arguments of version 0.1 too: there the second is a number, the timeout, and not a file."""
+    init = kind.__init__
+
+    @wraps(init)
+    def either_init(self: object, *given: Any, **named: Any) -> None:
+        if 1 < len(given) <= len(_POSITIONS_OF_0_1) and isinstance(given[1], int | float):
+            init(self, **dict(zip(_POSITIONS_OF_0_1, given, strict=False)), **named)
+        else:
+            init(self, *given, **named)
+
+    kind.__init__ = either_init
+    return kind
+
+
+@_with_positions_of_0_1
 @dataclass(frozen=True, slots=True)
 class ClientOptions:
     """All options of a client; see docs/client.md."""
 
-    endpoints: tuple[str, ...] = ("127.0.0.1:2379",)
-    """host:port of PD's members."""
+    endpoints: tuple[str, ...] = DEFAULT_ENDPOINTS
+    """host:port of PD's members. Left out, they are those of FLAREDB_URL if it is set."""
 
     ca: str = ""
     """File (PEM) with the certificates of the cluster's CA. With it, all connections use TLS."""
