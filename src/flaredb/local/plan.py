@@ -85,6 +85,8 @@ def load_plan(directory: Path) -> ClusterPlan | None:
     try:
         saved = json.loads(path.read_text(encoding="utf-8"))
         stores = tuple(StorePorts(**ports) for ports in saved["stores"])
+        if "pd_port" in saved:  # version 0.1: one PD, without a port for other members
+            return ClusterPlan((PdPorts(saved["pd_port"], 0),), stores, tuple(saved["split_keys"]))
         pds = tuple(PdPorts(**ports) for ports in saved["pds"])
         return ClusterPlan(pds, stores, tuple(saved["split_keys"]), saved["founders"])
     except FileNotFoundError:
