@@ -30,6 +30,7 @@ from flaredb.server.pd.scheduling_service import WAIT_MS_MAX, SchedulingCalls, w
 from flaredb.server.pd.store_survey import StoreSurvey
 from flaredb.server.peers.identify import identify
 from flaredb.wire import pd_convert
+from flaredb.wire.clocks import decode_clock, encode_clock
 from flaredb.wire.convert import region_from_pb, store_from_pb, store_to_pb
 from flaredb.wire.pb import metapb_pb2, pdpb_pb2
 from flaredb.wire.pd_members import MemberRecord
@@ -216,6 +217,10 @@ class PdService:
         return pdpb_pb2.GetAllStoresResponse(stores=[store_to_pb(store) for store in stores])
 
     async def _store_heartbeat(self, request: pdpb_pb2.StoreHeartbeatRequest, stream: Stream) -> Any:
+        if request.clock:
+            store_id, asked = decode_clock(request.clock)
+            report = await self._loop.call(m.CompareClocks(store_id, asked))
+            return pdpb_pb2.StoreHeartbeatResponse(clock=report and encode_clock(store_id, report))
         process = process_of(stream.head.metadata)
         orders = await self._loop.call(m.ReportStore(pd_convert.stats_from_pb(request.stats), process))
         return pdpb_pb2.StoreHeartbeatResponse(
