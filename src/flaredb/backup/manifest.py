@@ -2,7 +2,7 @@
 
 backups/ID.json         manifest: a line with the SHA-256 of the rest, then JSON
 chunks/AB/ABCDEF...     rows (wire/snapshots.py) compressed by zlib, named by the SHA-256 of the uncompressed bytes
-running/ID              a backup that is being written; none of its chunks may be deleted
+running/...             markers of backups and of pruning under way (markers.py)
 """
 
 from __future__ import annotations
@@ -11,12 +11,13 @@ import hashlib
 import json
 import time
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Any
 
 import msgspec
 
-from flaredb.backup.storage import Storage, StorageError
+from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.engine.base import CF_EXPIRY
 from flaredb.model.errors import FlareDBError
 from flaredb.wire.records import StateCorrupted
@@ -26,6 +27,9 @@ FORMAT = 1
 MANIFESTS = "backups/"
 CHUNKS = "chunks/"
 RUNNING = "running/"
+NEWEST_AMONG = 50
+"""Ids show the clocks of several machines, so PD's timestamps decide which of the last so many backups is newest."""
+
 SAMPLE_BYTES = 32 * 1024
 INCOMPRESSIBLE = 0.95
 """A chunk whose sample shrinks less is stored as it is."""
@@ -118,6 +122,9 @@ class Manifest(msgspec.Struct, frozen=True):
     versions_until: int = 0
     """A timestamp of PD from before the moment. The backup has all transactions that were committed by then."""
 
+    outcomes: list[tuple[int, str, int]] = []
+    """In a backup of a range: start_ts, primary and commit_ts (0: none) of the transactions with locks in it."""
+
     @property
     def rows(self) -> int:
         """Number of rows in all column families, as users count them."""
@@ -161,7 +168,11 @@ def read_manifest(storage: Storage, backup_id: str) -> Manifest:
 
 def backup_ids(storage: Storage) -> list[str]:
     """Ids of all backups, oldest first. Errors: StorageError."""
-    names = storage.names(MANIFESTS)
+    return ids_of(storage.names(MANIFESTS))
+
+
+def ids_of(names: Iterable[str]) -> list[str]:
+    """Ids of the manifests among the files, oldest first."""
     return sorted(name.removeprefix(MANIFESTS).removesuffix(".json") for name in names if name.endswith(".json"))
 
 
@@ -172,7 +183,13 @@ def find_backup(storage: Storage, backup_id: str) -> Manifest:
         raise StorageError("there is no backup here")
     if backup_id and backup_id not in ids:
         raise StorageError(f"there is no backup {backup_id} here; the newest is {ids[-1]}")
-    return read_manifest(storage, backup_id or ids[-1])
+    found = read_manifest(storage, backup_id or ids[-1])
+    for other_id in () if backup_id else ids[-NEWEST_AMONG:-1]:
+        with suppress(BackupDamaged, FileMissing):
+            other = read_manifest(storage, other_id)
+            if other.cluster_id == found.cluster_id and other.timestamp > found.timestamp:
+                found = other
+    return found
 
 
 # ------------------------------------------------------------ chunks
@@ -181,6 +198,16 @@ def find_backup(storage: Storage, backup_id: str) -> Manifest:
 def chunk_name(sha256: str) -> str:
     """The file of a chunk."""
     return f"{CHUNKS}{sha256[:2]}/{sha256}"
+
+
+def spellings(data: bytes) -> Iterator[bytes]:
+    """An encoded chunk, then other encodings of the same rows, each with a digest of its own.
+
+    They differ in which of MessagePack's integer formats holds the column family, so every version reads them.
+    """
+    yield data
+    for code, width in enumerate((1, 2, 4, 8) * 2, 0xCC):
+        yield data[:1] + bytes([code]) + data[1].to_bytes(width) + data[2:]
 
 
 def known_chunks(storage: Storage) -> set[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable
 
 from flaredb.backup.manifest import (
@@ -13,8 +14,9 @@ from flaredb.backup.manifest import (
     pack_chunk,
     read_manifest,
     read_rows,
+    spellings,
 )
-from flaredb.backup.storage import Storage, StorageError
+from flaredb.backup.storage import Ageing, FileMissing, Storage, StorageError
 from flaredb.model.commands import DATA_CFS
 
 
@@ -24,11 +26,12 @@ class EarlierBackups:
     Errors of all methods: StorageError.
     """
 
-    def __init__(self, storage: Storage, warn: Callable[[str], None]) -> None:
-        """``warn`` is told of each manifest that cannot be read."""
+    def __init__(self, storage: Storage, warn: Callable[[str], None], doomed: frozenset[str] = frozenset()) -> None:
+        """``warn`` is told of each manifest that cannot be read. ``doomed``: digests that pruning may still delete."""
         self._storage = storage
         self._warn = warn
-        self._is_checked = dict.fromkeys(known_chunks(storage), storage.finds_damage)
+        self._doomed = doomed
+        self._is_checked = dict.fromkeys(known_chunks(storage) - doomed, False)
         self.damaged: set[str] = set()
         """Digests of the chunks that were needed and found damaged."""
 
@@ -37,8 +40,13 @@ class EarlierBackups:
         for backup_id in reversed(backup_ids(self._storage)):
             try:
                 manifest = read_manifest(self._storage, backup_id)
-            except (BackupDamaged, StorageError) as error:
-                self._warn(f"{error}. This backup does without it; delete that file, which cannot be restored")
+            except FileMissing:
+                continue  # pruned meanwhile
+            except StorageError as error:
+                self._warn(f"{error}. This backup does without it")
+                continue
+            except BackupDamaged as error:
+                self._warn(f"{error}. This backup does without it; delete that file, unless a newer version wrote it")
                 continue
             if manifest.cluster_id == cluster_id and manifest.families == [*DATA_CFS]:
                 return {region.state: region for region in manifest.regions}
@@ -47,13 +55,30 @@ class EarlierBackups:
     def has(self, digest: str) -> bool:
         """True if the storage has the chunk, undamaged. The first call for a chunk reads it."""
         if self._is_checked.get(digest) is False:
-            try:
-                read_rows(self._storage, digest)
+            if self._is_usable(digest):
                 self._is_checked[digest] = True
-            except (BackupDamaged, StorageError):
-                self.damaged.add(digest)
+            else:
                 self._is_checked.pop(digest, None)
         return digest in self._is_checked
+
+    def _is_usable(self, digest: str) -> bool:
+        try:
+            if not self._storage.finds_damage:
+                read_rows(self._storage, digest)
+            return not isinstance(self._storage, Ageing) or self._storage.renew(chunk_name(digest))
+        except BackupDamaged:
+            self.damaged.add(digest)
+        except StorageError:
+            pass  # no sign of damage, but writing it again is safe
+        return False
+
+    def spell(self, data: bytes) -> tuple[str, bytes]:
+        """Digest and content under which a chunk is safe from pruning."""
+        for spelling in spellings(data):
+            digest = hashlib.sha256(spelling).hexdigest()
+            if digest not in self._doomed:
+                return digest, spelling
+        raise StorageError("pruning was interrupted too often: delete the files in running/ while no backup runs")
 
     def keep(self, digest: str, data: bytes) -> int:
         """Write a chunk unless the storage has it. Returns how many bytes were written."""

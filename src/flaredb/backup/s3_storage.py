@@ -6,14 +6,20 @@ environment, ~/.aws, or the machine's role.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from typing import Any
 from urllib.parse import urlsplit
 
-from flaredb.backup.storage import StorageError
+from flaredb.backup.storage import FileMissing, StorageError, retried
 from flaredb.model.errors import ConfigError
 
 CONNECTIONS_MAX = 16
+REUSE_S_MAX = 7 * 86_400
+"""Older objects are written again, because not every server tells that a lifecycle rule will delete them."""
+
+REUSE_EXPIRING_S_MAX = 3_600
+"""The same for objects that the server says it will delete."""
 
 
 class S3Storage:
@@ -25,6 +31,8 @@ class S3Storage:
         self._client = client
         self._bucket = bucket
         self._prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
+        self._written_s: dict[str, float] = {}
+        """When the listed objects were written."""
 
     @classmethod
     def open(cls, url: str) -> S3Storage:
@@ -50,10 +58,14 @@ class S3Storage:
 
     def get(self, name: str) -> bytes:
         from botocore.exceptions import BotoCoreError
+        from urllib3.exceptions import HTTPError
 
-        try:
-            data: bytes = self._call("get_object", name)["Body"].read()
-        except BotoCoreError as error:
+        try:  # botocore repeats requests, but not the reading of a response's body
+            data: bytes = retried(
+                lambda: self._call("get_object", name)["Body"].read(),
+                lambda error: isinstance(error, BotoCoreError | HTTPError),
+            )
+        except (BotoCoreError, HTTPError) as error:
             raise StorageError(f"s3://{self._bucket}/{self._prefix}{name} broke off: {error}") from error
         return data
 
@@ -63,13 +75,24 @@ class S3Storage:
         pages = self._client.get_paginator("list_objects_v2")
         try:
             for page in pages.paginate(Bucket=self._bucket, Prefix=self._prefix + prefix):
+                if page.get("IsTruncated") and not page.get("NextContinuationToken"):
+                    raise StorageError(f"s3://{self._bucket}/{self._prefix}{prefix} cannot be listed to its end")
                 for item in page.get("Contents", ()):
-                    yield item["Key"].removeprefix(self._prefix)
+                    name = item["Key"].removeprefix(self._prefix)
+                    if "LastModified" in item:
+                        self._written_s[name] = item["LastModified"].timestamp()
+                    yield name
         except (BotoCoreError, ClientError) as error:
             raise StorageError(f"s3://{self._bucket}/{self._prefix}{prefix} cannot be listed: {error}") from error
 
     def delete(self, name: str) -> None:
         self._call("delete_object", name)
+
+    def renew(self, name: str) -> bool:
+        age_s = time.time() - self._written_s.get(name, time.time())
+        if age_s <= REUSE_EXPIRING_S_MAX:
+            return True
+        return age_s <= REUSE_S_MAX and "Expiration" not in self._call("head_object", name)
 
     def _call(self, operation: str, name: str, **arguments: Any) -> Any:
         from botocore.exceptions import BotoCoreError, ClientError
@@ -78,4 +101,6 @@ class S3Storage:
         try:
             return getattr(self._client, operation)(Bucket=self._bucket, Key=key, **arguments)
         except (BotoCoreError, ClientError) as error:
-            raise StorageError(f"s3://{self._bucket}/{key}: {error}") from error
+            code = error.response.get("Error", {}).get("Code") if isinstance(error, ClientError) else ""
+            kind = FileMissing if code in ("NoSuchKey", "404") else StorageError
+            raise kind(f"s3://{self._bucket}/{key}: {error}") from error

@@ -2,17 +2,41 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import tempfile
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, TypeVar, runtime_checkable
 
 from flaredb.model.errors import ConfigError, FlareDBError
+
+RETRY_PAUSES_S = (0.1, 0.5, 1.0, 2.0, 4.0)
+TRANSIENT = frozenset(
+    (
+        errno.EIO,
+        errno.ESTALE,
+        errno.EAGAIN,
+        errno.EBUSY,
+        errno.ETIMEDOUT,
+        errno.ENOTCONN,
+        errno.ECONNRESET,
+        errno.EHOSTDOWN,
+    )
+)
+"""Errors of network directories that may pass."""
+
+T = TypeVar("T")
 
 
 class StorageError(FlareDBError):
     """The place for backups fails or lacks a file; the text names both."""
+
+
+class FileMissing(StorageError):
+    """The place answers that it has no such file. Any other StorageError says nothing about the file."""
 
 
 class Storage(Protocol):
@@ -33,12 +57,33 @@ class Storage(Protocol):
         ...
 
     def names(self, prefix: str) -> Iterator[str]:
-        """Names that start with ``prefix``, which ends with a slash."""
+        """Names that start with ``prefix``, which ends with a slash: all of them, or an error."""
         ...
 
     def delete(self, name: str) -> None:
         """Delete a file, if it exists."""
         ...
+
+
+@runtime_checkable
+class Ageing(Protocol):
+    """A storage whose owner may delete files by their age."""
+
+    def renew(self, name: str) -> bool:
+        """Prepare a listed file for use by a new backup. False: it is too old, and must be written again."""
+        ...
+
+
+def retried(attempt: Callable[[], T], is_transient: Callable[[Exception], bool]) -> T:
+    """The result of ``attempt``, which is repeated for some seconds while its errors are transient."""
+    for pause_s in RETRY_PAUSES_S:
+        try:
+            return attempt()
+        except Exception as error:
+            if not is_transient(error):
+                raise
+        time.sleep(pause_s)  # noqa: TID251
+    return attempt()
 
 
 def open_storage(place: str) -> Storage:
@@ -61,42 +106,68 @@ class DirectoryStorage:
         self._root = root
 
     def put(self, name: str, data: bytes) -> None:
-        path = self._root / name
-        try:
-            path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            handle, unfinished = tempfile.mkstemp(prefix=".part-", dir=path.parent)
-            try:
-                with os.fdopen(handle, "wb") as file:
-                    file.write(data)
-                    file.flush()
-                    os.fsync(file.fileno())
-                os.replace(unfinished, path)
-            except BaseException:
-                os.unlink(unfinished)
-                raise
-            _sync_directory(path.parent)
-        except OSError as error:
-            raise StorageError(f"{path} cannot be written: {error.strerror or error}") from error
+        self._do(name, "written", lambda path: _write(path, data))
 
     def get(self, name: str) -> bytes:
-        path = self._root / name
-        try:
-            return path.read_bytes()
-        except OSError as error:
-            raise StorageError(f"{path} cannot be read: {error.strerror or error}") from error
+        return self._do(name, "read", Path.read_bytes)
 
     def names(self, prefix: str) -> Iterator[str]:
-        directory = self._root / prefix
-        for path in sorted(directory.rglob("*")):
-            if not path.name.startswith(".") and path.is_file():
-                yield path.relative_to(self._root).as_posix()
+        for path in self._do(prefix, "listed", lambda directory: sorted(_files(directory))):
+            yield path.relative_to(self._root).as_posix()
 
     def delete(self, name: str) -> None:
+        self._do(name, "deleted", lambda path: path.unlink(missing_ok=True))
+
+    def renew(self, name: str) -> bool:
+        with suppress(OSError):  # some file systems keep no times
+            os.utime(self._root / name)
+        return True
+
+    def _do(self, name: str, done: str, operation: Callable[[Path], T]) -> T:
         path = self._root / name
         try:
-            path.unlink(missing_ok=True)
+            return retried(lambda: operation(path), lambda error: getattr(error, "errno", None) in TRANSIENT)
         except OSError as error:
-            raise StorageError(f"{path} cannot be deleted: {error.strerror or error}") from error
+            kind = FileMissing if isinstance(error, FileNotFoundError) else StorageError
+            raise kind(f"{path} cannot be {done}: {error.strerror or error}{_advice(error)}") from error
+
+
+def _advice(error: OSError) -> str:
+    if error.errno != errno.EROFS:
+        return ""
+    return ". Under systemd, add the directory to the unit's ReadWritePaths=; in a container, mount a volume there"
+
+
+def _files(directory: Path) -> Iterator[Path]:
+    """All finished files below a directory. Unlike Path.rglob, it hides no error."""
+    try:
+        entries = os.scandir(directory)
+    except FileNotFoundError:
+        if os.path.lexists(directory):
+            raise
+        return
+    with entries:
+        for entry in entries:
+            if not entry.name.startswith("."):
+                yield from _files(Path(entry.path)) if entry.is_dir() else [Path(entry.path)]
+
+
+def _write(path: Path, data: bytes) -> None:
+    created = [directory for directory in path.parents if not directory.exists()]
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    handle, unfinished = tempfile.mkstemp(prefix=".part-", dir=path.parent)
+    try:
+        with os.fdopen(handle, "wb") as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(unfinished, path)
+    except BaseException:
+        with suppress(OSError):
+            os.unlink(unfinished)
+        raise
+    for new in (path, *created):
+        _sync_directory(new.parent)
 
 
 def _sync_directory(path: Path) -> None:

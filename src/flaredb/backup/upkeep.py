@@ -2,38 +2,41 @@
 
 from __future__ import annotations
 
-import time
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from flaredb.backup.manifest import (
     MANIFESTS,
-    RUNNING,
     BackupDamaged,
     Chunk,
     Manifest,
     all_chunks,
-    backup_ids,
     chunk_name,
+    ids_of,
     known_chunks,
-    new_id,
     read_chunk,
     read_manifest,
 )
-from flaredb.backup.storage import Storage, StorageError
+from flaredb.backup.markers import PRUNING, listing_with, running_backups, unique_name
+from flaredb.backup.markers import RUNNING_S_MAX as RUNNING_S_MAX
+from flaredb.backup.storage import FileMissing, Storage, StorageError
 
 READ_AT_ONCE = 4
-RUNNING_S_MAX = 7 * 86_400
-"""A running backup that began longer ago counts as interrupted."""
+DELETES_PER_LOOK = 100
+"""Pruning looks for new backups this often, because those of version 0.1.0 do not read its marker."""
 
 
 def verify(storage: Storage, manifest: Manifest, on_chunk: Callable[[Chunk], None] = lambda _chunk: None) -> list[str]:
-    """Read every row of a backup. Returns what is damaged or missing, a sentence for each chunk; [] if nothing is."""
+    """Read every row of a backup. Returns what is damaged or missing, a sentence for each chunk; [] if nothing is.
+
+    Errors: StorageError if the place fails, which says nothing about the backup.
+    """
 
     def check(chunk: Chunk) -> str:
         try:
             read_chunk(storage, chunk)
-        except (BackupDamaged, StorageError) as error:
+        except (BackupDamaged, FileMissing) as error:
             return str(error)
         return ""
 
@@ -55,31 +58,67 @@ def keep_newest(
     Of the backups of the same cluster and range as ``newest``, the newest ``count`` stay, and the newest ``count`` that
     have rows. So neither an empty backup nor one of other keys takes the place of one that may be needed.
 
-    No chunk is deleted while another backup is being written, because it may use any, or while a manifest is damaged,
-    of which ``warn`` is told. A later call does it.
+    No chunk is deleted while another backup is being written, because it may use any, or while a manifest is damaged.
+    ``warn`` is told, and a later call does it.
 
-    Errors: StorageError.
+    Errors: StorageError, also for a listing that is seen to be incomplete.
     """
-    ids, with_rows = [], []
-    for manifest in _manifests(storage, lambda _damage: None):
+    chunks: dict[str, set[str]] = {}
+    alike, damaged = [], list[str]()
+    for manifest in _manifests(storage, _fresh_ids(storage), damaged.append):
+        chunks[manifest.id] = {sys.intern(chunk.sha256) for chunk in all_chunks(manifest)}
         if _source(manifest) == _source(newest):
-            ids.append(manifest.id)
-            if manifest.rows:
-                with_rows.append(manifest.id)
-    kept = {*ids[-count:], *with_rows[-count:]}
-    old = [backup_id for backup_id in ids if backup_id not in kept]
+            alike.append((manifest.timestamp, manifest.id, manifest.rows))
+    if newest.id not in chunks and not damaged:
+        raise StorageError(f"the listing of {MANIFESTS} lacks backup {newest.id}")
+    alike.sort()  # by PD's timestamps: an id shows the clock of whichever machine made the backup
+    with_rows = [each for each in alike if each[2]]
+    kept = {newest.id, *(backup_id for _, backup_id, _ in alike[-count:] + with_rows[-count:])}
+    old = [backup_id for _, backup_id, _ in alike if backup_id not in kept]
     for backup_id in old:
         storage.delete(f"{MANIFESTS}{backup_id}.json")
-    known = known_chunks(storage)
-    if not _is_running(storage.names(RUNNING)):
-        damaged: list[str] = []
-        used = {chunk.sha256 for manifest in _manifests(storage, damaged.append) for chunk in all_chunks(manifest)}
-        if damaged:
-            warn(f"no chunk of old backups is deleted while {damaged[0]}")
-            return old
-        for digest in known - used:
-            storage.delete(chunk_name(digest))
+        del chunks[backup_id]
+    unused = known_chunks(storage).difference(*chunks.values())
+    obstacle = damaged[0] if damaged else _delete_chunks(storage, unused, set(chunks))
+    if obstacle:
+        warn(f"no chunk of old backups is deleted while {obstacle}")
     return old
+
+
+def _delete_chunks(storage: Storage, unused: set[str], seen_ids: set[str]) -> str:
+    """Delete chunks that the backups ``seen_ids`` do not use, unless others do. Returns what prevents it, or ""."""
+    if not unused:
+        return ""
+    marker = unique_name(PRUNING)
+    storage.put(marker, "\n".join(sorted(unused)).encode())
+    is_deleting = False
+    try:
+        while unused:
+            # In this order: a backup writes its manifest before it removes its marker.
+            obstacles = [f"{name} marks a backup under way" for name in running_backups(storage, marker)]
+            for manifest in _manifests(storage, _fresh_ids(storage) - seen_ids, obstacles.append):
+                seen_ids.add(manifest.id)
+                unused -= {chunk.sha256 for chunk in all_chunks(manifest)}
+            if obstacles:
+                return obstacles[0]
+            is_deleting = True
+            for _ in range(min(len(unused), DELETES_PER_LOOK)):
+                storage.delete(chunk_name(unused.pop()))
+            is_deleting = False
+        return ""
+    finally:
+        if not is_deleting:  # a deletion without a response may still be carried out
+            storage.delete(marker)
+
+
+def _fresh_ids(storage: Storage) -> set[str]:
+    """Ids of all backups, by a listing that shows a file written just before, and so comes from no cache."""
+    probe = unique_name(f"{MANIFESTS}probe-")
+    storage.put(probe, b"")
+    try:
+        return set(ids_of(listing_with(storage, probe)))
+    finally:
+        storage.delete(probe)
 
 
 def _source(manifest: Manifest) -> tuple[int, str, str]:
@@ -87,19 +126,14 @@ def _source(manifest: Manifest) -> tuple[int, str, str]:
     return manifest.cluster_id, manifest.start_key, manifest.end_key
 
 
-def _manifests(storage: Storage, on_damage: Callable[[str], None]) -> Iterator[Manifest]:
-    """All manifests that can be read, oldest first. Errors: StorageError."""
-    for backup_id in backup_ids(storage):
+def _manifests(storage: Storage, ids: Iterable[str], on_damage: Callable[[str], None]) -> Iterator[Manifest]:
+    """The manifests that can be read. Errors: StorageError."""
+    for backup_id in sorted(ids):
         try:
             yield read_manifest(storage, backup_id)
         except BackupDamaged as error:
             on_damage(str(error))
-        except StorageError:
+        except FileMissing:
             # Another command with --keep may have deleted it meanwhile.
-            if backup_id in backup_ids(storage):
+            if backup_id in _fresh_ids(storage):
                 raise
-
-
-def _is_running(names: Iterable[str]) -> bool:
-    oldest = new_id(time.time() - RUNNING_S_MAX)
-    return any(name.removeprefix(RUNNING) > oldest for name in names)

@@ -7,13 +7,12 @@ import click
 from flaredb import __version__
 from flaredb.backup.create import Options, Told, create_backup
 from flaredb.backup.manifest import Manifest
-from flaredb.backup.storage import open_storage
+from flaredb.backup.storage import Storage, StorageError, open_storage
 from flaredb.backup.upkeep import keep_newest
-from flaredb.cli.backup.running import bounds_of, run_with_pd, shown_size
+from flaredb.cli.backup.running import bounds_of, run_with_pd, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.progress import Progress
-from flaredb.cli.terminal import echo
 from flaredb.model.units import parse_size_bytes
 from flaredb.parent import end_with_parent
 from flaredb.status.pd_http import PdRefused, PdUnreachable
@@ -47,12 +46,12 @@ def create(session: Session, place: str, bounds: Bounds, rate: str | None, keep:
         def tell(told: Told) -> None:
             progress.tell(told.rows)
 
-        options = Options(low, high, parse_size_bytes(rate) if rate else 0, __version__, tell, _warn)
+        options = Options(low, high, parse_size_bytes(rate) if rate else 0, __version__, tell, warn)
         manifest: Manifest = run_with_pd(session, lambda pd: create_backup(pd, storage, options))
         summary = progress.summary(manifest.rows)
     if not low and not high:
         _tell_pd(session, manifest.timestamp)
-    gone = keep_newest(storage, manifest, keep, _warn) if keep is not None else []
+    gone = _prune(storage, manifest, keep) if keep is not None else []
     raw = {
         "id": manifest.id,
         "rows": manifest.rows,
@@ -65,13 +64,18 @@ def create(session: Session, place: str, bounds: Bounds, rate: str | None, keep:
     session.show(raw, sentence + (f"; deleted {', '.join(gone)}" if gone else ""))
 
 
+def _prune(storage: Storage, manifest: Manifest, keep: int) -> list[str]:
+    """A failure is only a warning: PD repeats a failed backup soon, and each repetition would push out an older one."""
+    try:
+        return keep_newest(storage, manifest, keep, warn)
+    except StorageError as error:
+        warn(f"the backup is complete, but deleting old ones has stopped: {error}")
+        return []
+
+
 def _tell_pd(session: Session, timestamp: int) -> None:
     """Let PD export the backup's age, for alerts. The backup is complete without it."""
     try:
         session.pd.post("/backups", {"timestamp": timestamp})
     except (PdRefused, PdUnreachable) as error:
-        _warn(f"the backup is complete, but PD's metrics do not show it: {error}")
-
-
-def _warn(text: str) -> None:
-    echo(f"flaredb: {text}", err=True)
+        warn(f"the backup is complete, but PD's metrics do not show it: {error}")

@@ -8,7 +8,7 @@ import click
 
 from flaredb.backup.as_of import shown_time
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup, read_manifest
-from flaredb.backup.storage import open_storage
+from flaredb.backup.storage import FileMissing, open_storage
 from flaredb.backup.upkeep import verify as verify_backup
 from flaredb.cli.backup.running import shown_range, shown_size
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
@@ -36,6 +36,8 @@ def list_backups(session: Session, place: str) -> None:
     for backup_id in backup_ids(storage):
         try:
             manifest = read_manifest(storage, backup_id)
+        except FileMissing:
+            continue  # pruned meanwhile
         except BackupDamaged as error:
             table.rows.append([backup_id, str(error), "", "", "", ""])
             raw.append({"id": backup_id, "damage": str(error)})
@@ -121,6 +123,7 @@ def verify(session: Session, place: str, backup_id: str) -> None:
     with Progress("verified", "row", 0) as progress:
         wrong = verify_backup(storage, manifest, tell)
     if wrong:
+        find_backup(storage, manifest.id)  # one that was pruned meanwhile is not damaged
         more = f", and {len(wrong) - 1} more chunks" if len(wrong) > 1 else ""
         raise BackupDamaged(f"backup {manifest.id} is damaged: {wrong[0]}{more}")
     session.show(_summary(manifest), f"{manifest.id} is whole: {progress.summary(manifest.rows)}")

@@ -9,20 +9,23 @@ from typing import Any
 from flaredb.backup.manifest import Manifest
 from flaredb.cli.grammar import Session
 from flaredb.cli.kv.calls import Bounds, check_strict_range
+from flaredb.cli.terminal import echo
 from flaredb.client.core.limits import prefix_end
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_range
 from flaredb.model.limits import MIB
-from flaredb.rpc.pd import PdClient
+from flaredb.rpc.pd import PdClient, PdClientTimes
 
 CONNECT_MS = 10_000
+PD_AWAY_MS_MAX = 60_000
+"""How long a backup or restore under way waits for PD to restart or to elect a leader."""
 
 
 def run_with_pd(session: Session, work: Callable[[PdClient], Coroutine[Any, Any, Any]]) -> Any:
     """Run a coroutine with a client of the session's PD. Errors: those of ``work``; PdError."""
 
     async def run() -> Any:
-        pd = PdClient(session.pd.addresses, tls=session.pd.tls)
+        pd = PdClient(session.pd.addresses, PdClientTimes(retry_window_ms=PD_AWAY_MS_MAX), tls=session.pd.tls)
         try:
             await pd.connect(CONNECT_MS)
             return await work(pd)
@@ -44,6 +47,11 @@ def _first(group: BaseExceptionGroup[Any]) -> BaseException:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error
+
+
+def warn(text: str) -> None:
+    """Tell of trouble that does not end the command."""
+    echo(f"flaredb: {text}", err=True)
 
 
 def bounds_of(bounds: Bounds) -> tuple[bytes, bytes]:
