@@ -4,8 +4,7 @@ A backup has all versions that readers could still ask for when it was made (ADR
 state back to the GC safe point of that time. Newer versions are left out, and the newest one that remains of a key
 takes its place in ``txn-latest`` (txn/rows.py).
 
-Locks of transactions that had begun are kept. A transaction that committed after that moment has lost all of its commit
-records, so readers roll back its remaining locks. One that had committed before is finished.
+Locks of transactions that had begun are kept; a restore replaces them by their outcome beforehand (selection.py).
 """
 
 from __future__ import annotations

@@ -3,40 +3,51 @@
 All stores hold their writes for some milliseconds (store/writes/hold.py). In that time each opens a view of its rows.
 Once all have one, writes go on, and each store proves that it has led its regions until then. If any hold ended too
 early, or a region had no leader, the backup tries all of this again. Then it reads the rows from the leaders' views,
-without hurry.
+without hurry. If a store loses its view meanwhile, the backup takes a new moment and keeps the chunks that still fit.
 """
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 
 from flaredb.backup.manifest import (
-    RUNNING,
+    MANIFESTS,
     Chunk,
     Manifest,
     RegionBackup,
-    new_id,
+    all_chunks,
+    known_chunks,
     write_manifest,
 )
+from flaredb.backup.markers import BackupMarker
+from flaredb.backup.outcomes import Inquiry, holds
 from flaredb.backup.reuse import EarlierBackups
-from flaredb.backup.storage import Storage
+from flaredb.backup.sections import Spool, stored_sections
+from flaredb.backup.selection import Selection
+from flaredb.backup.storage import Storage, StorageError
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.commands import DATA_CFS, EXPIRY, TXN_LATEST
+from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_range, rows_range
 from flaredb.model.region import Region
 from flaredb.rpc.backup import BackupFailed, StoreBackup
 from flaredb.rpc.pd import PdClient
 from flaredb.wire.backup_stream import Held, Hold, Led, Read, Release, Released, RowsChunk
+from flaredb.wire.snapshots import decode_chunk, encode_chunk
 from flaredb.wire.states import decode_region
 
 HOLD_MS = 1_000
 ATTEMPTS_MAX = 20
+"""Of copying the rows. A rolling restart may cost one for each store."""
+
+MOMENT_S_MAX = 60.0
+"""How long a backup waits for all of its regions to have leaders."""
+
 ATTEMPT_PAUSE_S = 0.5
 FILES_AT_ONCE = 4
 RESTS = 3
@@ -69,7 +80,7 @@ class Options:
     version: str = ""
     on_progress: Callable[[Told], None] = lambda _told: None
     warn: Callable[[str], None] = lambda _text: None
-    """Called with a text about damage in earlier backups, which does not affect this one. Any thread may call it."""
+    """Called with a text about trouble that does not spoil this backup. Any thread may call it."""
 
 
 @dataclass(slots=True)
@@ -91,6 +102,8 @@ class _Part:
 @dataclass(slots=True)
 class _Moment:
     parts: list[_Part] = field(default_factory=list)
+    views: list[tuple[StoreBackup, Region]] = field(default_factory=list)
+    """All regions, also those outside the backup's range."""
     held_ms: int = 0
     timestamp: int = 0
     versions_until: int = 0
@@ -101,35 +114,58 @@ class _Moment:
 async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Manifest:
     """Back up the cluster. Returns the manifest once it is written. Pre: ``pd`` is connected.
 
-    Errors: BackupFailed if the regions have no leaders for long, or a store ends meanwhile; StorageError; PdError.
+    Errors: BackupFailed if the regions have no leaders for long, or stores fail again and again; StorageError; PdError.
     """
-    backup_id = new_id()
-    loop = asyncio.get_running_loop()
-    await loop.run_in_executor(None, storage.put, f"{RUNNING}{backup_id}", b"")
+    marker = BackupMarker(storage)
     try:
-        async with AsyncExitStack() as open_streams:
-            moment = await _catch_moment(pd, options, open_streams)
-            versions_since = await pd.gc_safe_point()
-            copy = _Copy(storage, options, len(moment.parts))
-            regions = await copy.run(moment, pd.cluster_id)
-        manifest = Manifest(
-            backup_id,
-            pd.cluster_id,
-            moment.created_at,
-            options.version,
-            options.start.hex(),
-            options.end.hex(),
-            moment.timestamp,
-            moment.held_ms,
-            [*DATA_CFS],
-            regions,
-            versions_since=versions_since,
-            versions_until=moment.versions_until,
-        )
-        await loop.run_in_executor(None, write_manifest, storage, manifest)
-        return manifest
+        copy = _Copy(storage, options, await asyncio.to_thread(marker.set))
+        for attempt in range(1, ATTEMPTS_MAX + 1):
+            async with AsyncExitStack() as open_streams:
+                moment = await _catch_moment(pd, options, open_streams)
+                try:
+                    manifest = await _copy_moment(pd, copy, moment, marker.backup_id, options)
+                    await asyncio.to_thread(_publish, storage, manifest, marker)
+                    return manifest
+                except FlareDBError as error:
+                    if not error.retryable or attempt == ATTEMPTS_MAX:
+                        raise
+                    options.warn(f"{error}. The backup continues from a new moment")
+        raise AssertionError("the last attempt returns or raises")
     finally:
-        await loop.run_in_executor(None, storage.delete, f"{RUNNING}{backup_id}")
+        await asyncio.to_thread(marker.remove, options.warn)
+
+
+async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: str, options: Options) -> Manifest:
+    versions_since = await pd.gc_safe_point()
+    regions, outcomes = await copy.run(moment, pd.cluster_id)
+    return Manifest(
+        backup_id,
+        pd.cluster_id,
+        moment.created_at,
+        options.version,
+        options.start.hex(),
+        options.end.hex(),
+        moment.timestamp,
+        moment.held_ms,
+        [*DATA_CFS],
+        regions,
+        versions_since=versions_since,
+        versions_until=moment.versions_until,
+        outcomes=outcomes,
+    )
+
+
+def _publish(storage: Storage, manifest: Manifest, marker: BackupMarker) -> None:
+    """Write the manifest, if all of its chunks are there and stay. Errors: BackupFailed; StorageError."""
+    if not {chunk.sha256 for chunk in all_chunks(manifest)} <= known_chunks(storage):
+        raise BackupFailed("chunks of this backup were deleted while it was made")
+    write_manifest(storage, manifest)
+    if not marker.is_set():
+        storage.delete(f"{MANIFESTS}{manifest.id}.json")
+        raise StorageError(
+            "this backup's marker in running/ was deleted, so its chunks may be deleted, too. Check the clocks of the "
+            "machines that use this place, and make the backup again"
+        )
 
 
 # ------------------------------------------------------------ the moment
@@ -137,7 +173,8 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
 
 async def _catch_moment(pd: PdClient, options: Options, open_streams: AsyncExitStack) -> _Moment:
     """Open a view of one moment on all stores. The streams stay open, and ``open_streams`` closes them."""
-    for attempt in range(1, ATTEMPTS_MAX + 1):
+    deadline_s = time.monotonic() + MOMENT_S_MAX
+    while True:
         streams = {
             store.id: StoreBackup(store.id, store.address, pd.tls)
             for store in await pd.get_all_stores(exclude_tombstones=True)
@@ -148,9 +185,9 @@ async def _catch_moment(pd: PdClient, options: Options, open_streams: AsyncExitS
             closing.push_async_callback(stream.close)
         try:
             moment = await _try_moment(pd, [*streams.values()], options)
-        except BackupFailed:
+        except FlareDBError as error:
             await closing.aclose()
-            if attempt == ATTEMPTS_MAX:
+            if not error.retryable or time.monotonic() > deadline_s:
                 raise
             await asyncio.sleep(ATTEMPT_PAUSE_S)
         except BaseException:
@@ -159,7 +196,6 @@ async def _catch_moment(pd: PdClient, options: Options, open_streams: AsyncExitS
         else:
             open_streams.push_async_callback(closing.aclose)
             return moment
-    raise AssertionError("the last attempt returns or raises")
 
 
 def _may_lead(store: StoreMeta) -> bool:
@@ -184,7 +220,9 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
     )
     for stream, answer in held:
         for led in answer.led:
-            part = _part_of(stream, led, options)
+            region = decode_region(led.region)
+            moment.views.append((stream, region))
+            part = _part_of(stream, led, region, options)
             if part is not None:
                 moment.parts.append(part)
     moment.parts.sort(key=lambda part: part.wanted.start)
@@ -199,8 +237,7 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
     return moment
 
 
-def _part_of(stream: StoreBackup, led: Led, options: Options) -> _Part | None:
-    region = decode_region(led.region)
+def _part_of(stream: StoreBackup, led: Led, region: Region, options: Options) -> _Part | None:
     first, last = _bounds(options)
     start = max(region.start_key, first)
     end = min(region.end_key or last, last or region.end_key)
@@ -236,33 +273,58 @@ def _check_cover(parts: Sequence[_Part], options: Options, reasons: Sequence[str
 
 
 class _Copy:
-    """Copies the rows of a moment to the storage."""
+    """Copies the rows of a moment to the storage. A run after a failed one skips the regions that have not changed."""
 
-    def __init__(self, storage: Storage, options: Options, regions_total: int) -> None:
+    def __init__(self, storage: Storage, options: Options, doomed: frozenset[str]) -> None:
         self._storage = storage
         self._options = options
-        self._told = Told(regions_total=regions_total)
-        self._files = ThreadPoolExecutor(FILES_AT_ONCE, "flaredb-backup-file")
+        self._doomed = doomed
+        self._copied: dict[tuple[object, ...], RegionBackup] = {}
+
+    async def run(self, moment: _Moment, cluster_id: int) -> tuple[list[RegionBackup], list[tuple[int, str, int]]]:
+        """Returns the regions in key order, and Manifest.outcomes."""
+        self._told = Told(regions_total=len(moment.parts))
         self._read_bytes = 0
         self._began_s = time.monotonic()
-
-    async def run(self, moment: _Moment, cluster_id: int) -> list[RegionBackup]:
-        """Returns the regions in key order."""
-        loop = asyncio.get_running_loop()
-        with self._files:
-            earlier = await loop.run_in_executor(self._files, EarlierBackups, self._storage, self._options.warn)
-            regions = await loop.run_in_executor(self._files, earlier.regions, cluster_id)
+        self._spooled: list[Region] = []
+        with ThreadPoolExecutor(FILES_AT_ONCE, "flaredb-backup-file") as self._files, Spool() as self._spool:
+            earlier = await asyncio.to_thread(EarlierBackups, self._storage, self._options.warn, self._doomed)
+            regions = await asyncio.to_thread(earlier.regions, cluster_id) | self._copied
             by_stream: dict[StoreBackup, list[_Part]] = {}
             for part in moment.parts:
                 by_stream.setdefault(part.stream, []).append(part)
-            async with asyncio.TaskGroup() as tasks:
-                running = [tasks.create_task(self._copy_all(parts, earlier, regions)) for parts in by_stream.values()]
+            try:
+                async with asyncio.TaskGroup() as tasks:
+                    running = [
+                        tasks.create_task(self._copy_all(parts, earlier, regions)) for parts in by_stream.values()
+                    ]
+            except ExceptionGroup as group:
+                if group.split(BackupFailed)[1] is None:
+                    raise group.exceptions[0] from None
+                raise
             done = [region for task in running for region in task.result()]
+            outcomes = await self._outcomes(moment, done) if self._options.start or self._options.end else []
         if earlier.damaged:
             count = len(earlier.damaged)
             chunks = "1 chunk of earlier backups was" if count == 1 else f"{count} chunks of earlier backups were"
             self._options.warn(f"{chunks} damaged, and written anew: check the disk of the backups")
-        return sorted(done, key=lambda region: bytes.fromhex(region.start_key))
+        return sorted(done, key=lambda region: bytes.fromhex(region.start_key)), outcomes
+
+    async def _outcomes(self, moment: _Moment, regions: Sequence[RegionBackup]) -> list[tuple[int, str, int]]:
+        """Decide the transactions with locks in the range, by the views of whichever regions have their other keys."""
+        stored = stored_sections(self._storage, regions, self._options.start)
+        inquiry = await asyncio.to_thread(Inquiry, Selection(stored, b"", b"").locks())
+        sections = [*stored, *map(self._spool.section, self._spooled)]
+        while missing := await asyncio.to_thread(inquiry.search, sections):
+            views = [view for view in moment.views if view[1].contains(missing[0])]
+            if len(views) != 1:
+                raise BackupFailed(f"no store leads the region from {format_range(missing[0], b'')} on, or two do")
+            stream, region = views[0]
+            with Spool() as spool:
+                async for chunk in self._paced(stream, Read(region.start_key, region.end_key)):
+                    spool.add(region, chunk)
+                await asyncio.to_thread(inquiry.read, spool.section(region))
+        return sorted((start_ts, primary.hex(), ts) for (start_ts, primary), ts in inquiry.outcomes.items())
 
     async def _copy_all(
         self, parts: Sequence[_Part], earlier: EarlierBackups, regions: dict[tuple[object, ...], RegionBackup]
@@ -279,6 +341,7 @@ class _Copy:
             else:
                 await self._copy(part, new, earlier)
             done.append(new)
+            self._copied[new.state] = new
             self._told.regions += 1
             self._options.on_progress(self._told)
         return done
@@ -292,22 +355,45 @@ class _Copy:
     async def _copy(self, part: _Part, new: RegionBackup, earlier: EarlierBackups) -> None:
         loop = asyncio.get_running_loop()
         writes: list[Awaitable[Chunk]] = []
-        began_s = time.monotonic()
-        async for chunk in part.stream.read(part.wanted):
+        async for chunk in self._chunks(part):
             writes.append(loop.run_in_executor(self._files, self._keep, chunk, earlier))
             if len(writes) >= FILES_AT_ONCE or not self._options.bytes_per_second:
                 new.chunks.append(await writes.pop(0))
             self._count(chunk.rows if chunk.cf != EXPIRY else 0, chunk.size_bytes)
             self._options.on_progress(self._told)
-            await self._keep_pace(chunk.size_bytes, time.monotonic() - began_s)
-            began_s = time.monotonic()
         for write in writes:
             new.chunks.append(await write)
 
+    async def _chunks(self, part: _Part) -> AsyncIterator[RowsChunk]:
+        """The rows of a part. A region at the range's edge is read whole: its other keys may decide transactions."""
+        region, options = part.region, self._options
+        first, last = rows_range(TXN_LATEST, options.start, options.end)
+        if first <= region.start_key and (not last or b"" < region.end_key <= last):
+            async for chunk in self._paced(part.stream, part.wanted):
+                yield chunk
+            return
+        async for chunk in part.stream.read(Read(region.start_key, region.end_key)):
+            began_s = time.monotonic()
+            self._spool.add(region, chunk)
+            start, end = rows_range(chunk.cf, options.start, options.end)
+            rows = [row for row in decode_chunk(chunk.data)[1] if holds(start, end, row[0])]
+            if rows:
+                size_bytes = sum(len(key) + len(value) for key, value in rows)
+                yield RowsChunk(chunk.cf, len(rows), size_bytes, encode_chunk(chunk.cf, rows))
+                await self._keep_pace(size_bytes, time.monotonic() - began_s)
+        self._spooled.append(region)
+
+    async def _paced(self, stream: StoreBackup, wanted: Read) -> AsyncIterator[RowsChunk]:
+        began_s = time.monotonic()
+        async for chunk in stream.read(wanted):
+            yield chunk
+            await self._keep_pace(chunk.size_bytes, time.monotonic() - began_s)
+            began_s = time.monotonic()
+
     def _keep(self, chunk: RowsChunk, earlier: EarlierBackups) -> Chunk:
         """Write a chunk unless it is there already. Runs in a thread."""
-        digest = hashlib.sha256(chunk.data).hexdigest()
-        self._told.new_bytes += earlier.keep(digest, chunk.data)
+        digest, data = earlier.spell(chunk.data)
+        self._told.new_bytes += earlier.keep(digest, data)
         return Chunk(digest, DATA_CFS[chunk.cf], chunk.rows, chunk.size_bytes)
 
     def _count(self, rows: int, size_bytes: int) -> None:

@@ -4,40 +4,34 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from itertools import chain
+from typing import Literal
 
-from flaredb.backup.as_of import Row, rows_as_of, shown_time
-from flaredb.backup.manifest import Manifest, RegionBackup, read_chunk
-from flaredb.backup.storage import Storage
-from flaredb.engine.base import CF_EXPIRY
-from flaredb.model.commands import DATA_CFS, EXPIRY, TXN_CFS, TXN_LATEST
+from flaredb.backup.as_of import shown_time
+from flaredb.backup.clearing import delete_txn_rows, family_with_rows, has_txn_values
+from flaredb.backup.cluster_rows import ClusterRows
+from flaredb.backup.manifest import Chunk, Manifest, RegionBackup, backup_ids, read_chunk
+from flaredb.backup.markers import BackupMarker
+from flaredb.backup.outcomes import Inquiry, Outcomes
+from flaredb.backup.sections import stored_sections
+from flaredb.backup.selection import Selection, Write, batches
+from flaredb.backup.storage import Storage, StorageError
+from flaredb.model.commands import CLIENT_CFS, DATA_CFS, EXPIRY, PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
-from flaredb.model.ids import StoreId
-from flaredb.model.keys import format_range, rows_range
-from flaredb.model.limits import MIB
-from flaredb.model.region import Peer, Region
+from flaredb.model.keys import format_key, format_range, rows_range
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.rpc.admin import StoreAdmin, StoreUnreachable
 from flaredb.rpc.pd import PdClient
-from flaredb.wire.admin import DeleteRows, ReadRows, RowsCommand, Target, WriteRows
-from flaredb.wire.snapshots import Rows
-
-Part = tuple[int, Rows]
-"""Rows of one column family."""
+from flaredb.txn.commands import MAX_TS
+from flaredb.txn.rows import encode_key, rollback_key, versions_end
+from flaredb.txn.view import MemoryRows
 
 RAW_CFS = tuple(cf for cf in range(len(DATA_CFS)) if cf not in TXN_CFS)
-
-WRITE_BYTES = MIB
-"""Rows of up to this size share a log entry."""
-
 WRITES_AT_ONCE = 8
-PATIENCE_S = 60.0
-"""How long a call is repeated while its region has no leader, or is moved or split."""
-
-RETRY_PAUSE_S = 0.2
+PAGE_RECORDS = 256
 AHEAD_S_MAX = 60.0
 """Timestamps that are further ahead of the clock do not tell the time of a commit."""
 
@@ -54,6 +48,8 @@ class Told:
 
     rows: int = 0
     size_bytes: int = 0
+    expired: int = 0
+    """Rows that were left out because their time is over."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +67,12 @@ class Options:
     """Delete what the range holds now. Otherwise a range with rows is refused."""
 
     on_progress: Callable[[Told], None] = lambda _told: None
+    warn: Callable[[str], None] = lambda _text: None
+    undecided: Literal["commit", "rollback"] | None = None
+    """What to do with transactions whose outcome a range backup of version 0.1.0 does not show. None: refuse it."""
+
+    raise_timestamps: Callable[[int], None] = lambda _timestamp: None
+    """Called in a thread if PD's timestamps are below the backup's, to have PD raise them."""
 
 
 async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, options: Options) -> Told:
@@ -87,26 +89,120 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
     unknown = set(manifest.families) - set(DATA_CFS)
     if unknown:
         raise CannotRestore(f"the backup has column families that this version does not know: {', '.join(unknown)}")
-    if await pd.min_ts() < manifest.timestamp:
-        raise CannotRestore(
-            "PD's clock is behind that of the backup: transactions would not see all rows. Set the clock, and "
-            "start PD again"
-        )
     _check_as_of(manifest, options.as_of)
-    parts = _Parts(storage, manifest, start, end)
-    if options.replaces:
-        await asyncio.get_running_loop().run_in_executor(None, parts.check)
-    kinds = (TXN_CFS,) if options.as_of else (RAW_CFS, TXN_CFS)
-    async with _Rows(pd) as rows:
-        for families in kinds:
-            bounds = rows_range(families[0], start, end)
-            if options.replaces:
-                await rows.delete(families, *bounds)
-            else:
-                await _check_empty(rows, families, *bounds)
-        await _split_like(pd, manifest, start, end)
-        passes = [parts.as_of(options.as_of)] if options.as_of else [parts.all_but_expiry(), parts.expiry()]
-        return await _write_all(rows, passes, options.on_progress)
+    regions = _regions_of(manifest, start, end)
+    chunks = [chunk for region in regions for chunk in region.chunks]
+    selection = Selection(stored_sections(storage, regions, bytes.fromhex(manifest.start_key)), start, end)
+    marker = BackupMarker(storage)
+    try:
+        with suppress(StorageError):  # the place may be read-only
+            if not (await asyncio.to_thread(marker.set)).isdisjoint(chunk.sha256 for chunk in chunks):
+                await asyncio.to_thread(_check_kept, storage, manifest)
+        async with ClusterRows(pd) as rows:
+            outcomes = await _find_outcomes(rows, storage, manifest, selection, options)
+            now_ms = min(time.time_ns() // 1_000_000, await pd.min_ts() >> LOGICAL_BITS)  # one clock may be wrong
+            await _prepare(rows, storage, manifest, chunks, start, end, options)
+            await _split_like(pd, manifest, start, end)
+            keys = chain(
+                () if options.as_of else selection.raw_keys(now_ms), selection.txn_keys(outcomes, options.as_of)
+            )
+            told = await _write_all(rows, batches(keys), options.on_progress)
+    finally:
+        await asyncio.to_thread(marker.remove, lambda _text: None)
+    told.expired = selection.expired
+    return told
+
+
+def _regions_of(manifest: Manifest, start: bytes, end: bytes) -> list[RegionBackup]:
+    last = rows_range(TXN_LATEST, start, end)[1]
+    return [
+        region
+        for region in manifest.regions
+        if (not last or bytes.fromhex(region.start_key) < last)
+        and (not region.end_key or start < bytes.fromhex(region.end_key))
+    ]
+
+
+def _check_kept(storage: Storage, manifest: Manifest) -> None:
+    if manifest.id not in backup_ids(storage):
+        raise CannotRestore(f"backup {manifest.id} is being deleted by --keep: choose a newer one")
+
+
+async def _prepare(
+    rows: ClusterRows,
+    storage: Storage,
+    manifest: Manifest,
+    chunks: Sequence[Chunk],
+    start: bytes,
+    end: bytes,
+    options: Options,
+) -> None:
+    """Check all that can refuse the restore, and only then empty the range. Errors: CannotRestore, BackupDamaged."""
+    brings_txn_rows = any(DATA_CFS.index(chunk.family) in TXN_CFS for chunk in chunks)
+    if options.replaces or (brings_txn_rows and await family_with_rows(rows, TXN_CFS, start, end) is not None):
+        if not options.replaces:
+            await _check_empty(rows, start, end, options.as_of)
+        for chunk in chunks:
+            await asyncio.to_thread(read_chunk, storage, chunk)
+    has_txn_rows = await family_with_rows(rows, TXN_CFS, start, end) is not None
+    if not options.replaces:
+        await _check_empty(rows, start, end, options.as_of)  # last, because reading the chunks may have taken long
+    if brings_txn_rows:
+        await _catch_up(rows.pd, manifest.timestamp, options)
+    if has_txn_rows and (options.replaces or brings_txn_rows):
+        await delete_txn_rows(rows, start, end)
+    if options.replaces and not options.as_of:
+        await rows.delete(RAW_CFS, start, end)
+
+
+async def _catch_up(pd: PdClient, timestamp: int, options: Options) -> None:
+    if await pd.min_ts() < timestamp:
+        await asyncio.to_thread(options.raise_timestamps, timestamp)
+    if await pd.min_ts() < timestamp:
+        raise CannotRestore(
+            f"PD's timestamps are behind the backup's, {shown_time(timestamp)}: transactions would not see all rows. "
+            "Check PD's clock, or wait until then"
+        )
+
+
+async def _find_outcomes(
+    rows: ClusterRows, storage: Storage, manifest: Manifest, selection: Selection, options: Options
+) -> Outcomes:
+    """What had become of the transactions with locks in the range. Errors: CannotRestore if nothing shows it."""
+    known = {(start_ts, bytes.fromhex(primary)): commit_ts for start_ts, primary, commit_ts in manifest.outcomes}
+    sections = stored_sections(storage, manifest.regions, bytes.fromhex(manifest.start_key))
+    inquiry = await asyncio.to_thread(Inquiry, selection.locks(), known, options.as_of)
+    if await asyncio.to_thread(inquiry.search, sections):
+        await asyncio.to_thread(inquiry.search_commits, sections)
+    lacking = len(inquiry.open)
+    if lacking and manifest.cluster_id == rows.pd.cluster_id:
+        later: dict[bytes, MemoryRows] = {}
+        while missing := inquiry.ask_later(later.get, manifest.timestamp, await rows.pd.gc_safe_point()):
+            later |= {key: await _records_of(rows, key) for key in set(missing)}
+        if found := lacking - len(inquiry.open):
+            options.warn(f"the backup lacks the outcome of {found} of its transactions: the cluster's records decide")
+    if inquiry.open:
+        keys = ", ".join(format_key(key) for key, _ in list(inquiry.open.values())[:10])
+        lack = (
+            f"backup {manifest.id} lacks the outcome of {len(inquiry.open)} of its transactions (keys such as {keys})"
+        )
+        if options.undecided is None:
+            raise CannotRestore(
+                f"{lack}, which keys outside its range decided. Restore this range from a backup of all data, or "
+                "choose --undecided commit or --undecided rollback"
+            )
+        options.warn(f"{lack}: assuming {options.undecided}")
+        inquiry.assume(options.undecided == "commit")
+    return inquiry.outcomes
+
+
+async def _records_of(rows: ClusterRows, key: bytes) -> MemoryRows:
+    """The lock, versions and rollback records that a key has now, read in the order in which a commit moves."""
+    encoded, view = encode_key(key), MemoryRows()
+    ranges = [(cf, encoded, versions_end(encoded)) for cf in (TXN_LOCK, TXN_LATEST, TXN_HISTORY)]
+    for cf, start, end in (*ranges, (TXN_HISTORY, rollback_key(encoded, MAX_TS), rollback_key(encoded, 0))):
+        view.apply([(PUT, cf, *row) async for row in rows.scan(cf, start, end, PAGE_RECORDS)])
+    return view
 
 
 def _check_as_of(manifest: Manifest, as_of: int) -> None:
@@ -129,14 +225,13 @@ def _check_as_of(manifest: Manifest, as_of: int) -> None:
         )
 
 
-async def _check_empty(rows: _Rows, families: Sequence[int], start: bytes, end: bytes) -> None:
-    for cf in families:
-        found = await rows.first(cf, start, end)
-        if found is not None:
-            raise CannotRestore(
-                f"{format_range(start, end)} holds rows already (column family {DATA_CFS[cf]}): restore another range, "
-                "or replace it by --replace"
-            )
+async def _check_empty(rows: ClusterRows, start: bytes, end: bytes, as_of: int) -> None:
+    cf = None if as_of else await family_with_rows(rows, range(len(CLIENT_CFS)), start, end)
+    if cf is not None or await has_txn_values(rows, start, end):
+        kind = "of transactions" if cf is None else f"column family {DATA_CFS[cf]}"
+        raise CannotRestore(
+            f"{format_range(start, end)} holds rows already ({kind}): restore another range, or replace it by --replace"
+        )
 
 
 async def _split_like(pd: PdClient, manifest: Manifest, start: bytes, end: bytes) -> None:
@@ -147,198 +242,22 @@ async def _split_like(pd: PdClient, manifest: Manifest, start: bytes, end: bytes
         await pd.split_regions(keys[at : at + SPLIT_KEYS_AT_ONCE])
 
 
-async def _write_all(rows: _Rows, passes: Sequence[Iterator[Part]], on_progress: Callable[[Told], None]) -> Told:
-    """Write all parts of each pass before those of the next."""
-    loop = asyncio.get_running_loop()
+async def _write_all(rows: ClusterRows, waiting: Iterator[list[Write]], on_progress: Callable[[Told], None]) -> Told:
     told = Told()
     room = asyncio.Semaphore(WRITES_AT_ONCE)
 
-    async def write(cf: int, part: Rows) -> None:
+    async def write_batch(batch: list[Write]) -> None:
         try:
-            await rows.write(cf, part)
+            for write in batch:
+                await rows.write(write)
+                told.rows += sum(row[0] != EXPIRY for row in write)
+                told.size_bytes += sum(len(key) + len(value) for _, key, value in write)
         finally:
             room.release()
-        told.rows += len(part) if cf != EXPIRY else 0
-        told.size_bytes += sum(len(key) + len(value) for key, value in part)
         on_progress(told)
 
-    for parts in passes:
-        async with asyncio.TaskGroup() as tasks:
-            while (part := await loop.run_in_executor(None, next, parts, None)) is not None:
-                await room.acquire()
-                tasks.create_task(write(*part))
+    async with asyncio.TaskGroup() as tasks:
+        while (batch := await asyncio.to_thread(lambda: next(waiting, None))) is not None:
+            await room.acquire()
+            tasks.create_task(write_batch(batch))
     return told
-
-
-@dataclass(frozen=True, slots=True)
-class _Parts:
-    """The rows of a backup's keys [start, end) in parts that fit into log entries. All methods read files."""
-
-    storage: Storage
-    manifest: Manifest
-    start: bytes
-    end: bytes
-
-    def check(self) -> None:
-        """Read all of it. Errors: BackupDamaged, StorageError."""
-        for region in self._regions():
-            for chunk in region.chunks:
-                read_chunk(self.storage, chunk)
-
-    def all_but_expiry(self) -> Iterator[Part]:
-        """All rows as they are, but for the times at which rows expire."""
-        for region in self._regions():
-            for cf, name in enumerate(DATA_CFS):
-                if name != CF_EXPIRY:
-                    yield from _parts((cf, row) for row in self._rows(region, cf))
-
-    def expiry(self) -> Iterator[Part]:
-        """The times at which rows expire. They are written last, because writing a row removes its time."""
-        for region in self._regions():
-            yield from _parts((EXPIRY, row) for row in self._rows(region, EXPIRY))
-
-    def as_of(self, timestamp: int) -> Iterator[Part]:
-        """The transactional rows of an earlier moment."""
-        for region in self._regions():
-            yield from _parts(rows_as_of(timestamp, *(self._rows(region, cf) for cf in TXN_CFS)))
-
-    def _regions(self) -> Iterator[RegionBackup]:
-        end = rows_range(TXN_LATEST, self.start, self.end)[1]
-        for region in self.manifest.regions:
-            region_start, region_end = bytes.fromhex(region.start_key), bytes.fromhex(region.end_key)
-            if (not end or region_start < end) and (not region_end or self.start < region_end):
-                yield region
-
-    def _rows(self, region: RegionBackup, cf: int) -> Iterator[Row]:
-        for chunk in region.chunks:
-            if chunk.family == DATA_CFS[cf]:
-                yield from _within(read_chunk(self.storage, chunk), *rows_range(cf, self.start, self.end))
-
-
-def _within(rows: Rows, start: bytes, end: bytes) -> Rows:
-    if rows and start <= rows[0][0] and (not end or rows[-1][0] < end):
-        return rows
-    return [row for row in rows if start <= row[0] and (not end or row[0] < end)]
-
-
-def _parts(rows: Iterable[tuple[int, Row]]) -> Iterator[Part]:
-    """Collect rows by column family in parts of up to WRITE_BYTES. A larger row is a part of its own."""
-    parts: dict[int, Rows] = {}
-    sizes: dict[int, int] = {}
-    for cf, row in rows:
-        size_bytes = len(row[0]) + len(row[1])
-        if cf in parts and sizes[cf] + size_bytes > WRITE_BYTES:
-            yield cf, parts.pop(cf)
-            sizes[cf] = 0
-        parts.setdefault(cf, []).append(row)
-        sizes[cf] = sizes.get(cf, 0) + size_bytes
-    yield from parts.items()
-
-
-# ------------------------------------------------------------ rows of a running cluster
-
-
-@dataclass(frozen=True, slots=True)
-class _Place:
-    region: Region
-    leader: Peer
-
-    def target(self) -> Target:
-        return Target(self.region.id, self.leader.id, self.leader.store_id, self.region.epoch.version)
-
-
-@dataclass(slots=True)
-class _Rows:
-    """Reads, writes and deletes rows of all column families at the regions' leaders, and repeats what fails."""
-
-    pd: PdClient
-    _places: list[_Place] = field(default_factory=list)
-    """The regions that are known, the last used first."""
-
-    _stores: dict[StoreId, StoreAdmin] = field(default_factory=dict)
-
-    async def __aenter__(self) -> _Rows:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        for store in self._stores.values():
-            await store.close()
-
-    async def first(self, cf: int, start: bytes, end: bytes) -> bytes | None:
-        """The first key of [start, end) in a column family; None if there is none."""
-        while True:
-            place, found = await self._call(start, lambda place: _read_one(place, cf, start, end))  # noqa: B023
-            if found:
-                key: bytes = found[0][0]
-                return key
-            start = place.region.end_key
-            if not start or (end and start >= end):
-                return None
-
-    async def delete(self, families: Sequence[int], start: bytes, end: bytes) -> None:
-        """Delete [start, end) in these column families."""
-        while True:
-            place, _ = await self._call(start, lambda place: _delete(place, families, start, end))  # noqa: B023
-            start = place.region.end_key
-            if not start or (end and start >= end):
-                return
-
-    async def write(self, cf: int, rows: Rows) -> None:
-        """Write rows in key order, region by region. Writing a row twice does no harm."""
-        while rows:
-            place, _ = await self._call(
-                rows[0][0],
-                lambda place: WriteRows(place.target(), cf, _before(rows, place.region.end_key)),  # noqa: B023
-            )
-            rows = rows[len(_before(rows, place.region.end_key)) :]
-
-    async def _call(self, key: bytes, make: Callable[[_Place], RowsCommand]) -> tuple[_Place, Any]:
-        """Send a command to the leader of the key's region. Returns the region that carried it out, and the result."""
-        deadline_s = time.monotonic() + PATIENCE_S
-        while True:
-            place = await self._find(key)
-            try:
-                if place is None:
-                    raise StoreUnreachable(f"no leader is known for {format_range(key, b'')}")
-                return place, await (await self._store(place.leader.store_id)).call(make(place))
-            except StoreUnreachable:
-                if time.monotonic() > deadline_s:
-                    raise
-            if place in self._places:
-                self._places.remove(place)
-            await asyncio.sleep(RETRY_PAUSE_S)
-
-    async def _find(self, key: bytes) -> _Place | None:
-        for place in self._places:
-            if place.region.contains(key):
-                return place
-        route = await self.pd.get_region(key)
-        if route is None or route.leader is None:
-            return None
-        place = _Place(route.region, route.leader)
-        self._places = [place, *self._places[:15]]
-        return place
-
-    async def _store(self, store_id: StoreId) -> StoreAdmin:
-        if store_id not in self._stores:
-            self._stores[store_id] = StoreAdmin((await self.pd.get_store(store_id)).address, self.pd.tls)
-        return self._stores[store_id]
-
-
-def _read_one(place: _Place, cf: int, start: bytes, end: bytes) -> ReadRows:
-    return ReadRows(place.target(), cf, start, _clip(end, place.region.end_key), 1)
-
-
-def _delete(place: _Place, families: Sequence[int], start: bytes, end: bytes) -> DeleteRows:
-    return DeleteRows(place.target(), [*families], start, _clip(end, place.region.end_key))
-
-
-def _clip(end: bytes, region_end: bytes) -> bytes:
-    """The lower one of two ends, which are empty for no bound."""
-    return min((bound for bound in (end, region_end) if bound), default=b"")
-
-
-def _before(rows: Rows, end: bytes) -> Rows:
-    if not end or rows[-1][0] < end:
-        return rows
-    return [row for row in rows if row[0] < end]

@@ -16,6 +16,9 @@ SERVICE = "flaredb.Admin"
 CALL_PATH = f"/{SERVICE}/Call"
 """One command, one result."""
 
+NO_COMMAND = f"the request is no command of {SERVICE}"
+"""How every version refuses a command that it does not know."""
+
 REPLICAS_MAX = 1_000
 """Replicas in one result of ListReplicas."""
 
@@ -86,6 +89,13 @@ class WriteRows(msgspec.Struct, tag="write-rows", frozen=True):
     rows: list[tuple[Key, bytes]]
 
 
+class WriteFamilies(msgspec.Struct, tag="write-families", frozen=True):
+    """Write rows of several column families, in this order and in one log entry. Result: None. Not in version 0.1.0."""
+
+    target: Target
+    rows: Annotated[list[tuple[Family, Key, bytes]], msgspec.Meta(min_length=1)]
+
+
 class DeleteRows(msgspec.Struct, tag="delete-family-rows", frozen=True):
     """Delete [start, end) in some column families, in one log entry. Result: None."""
 
@@ -125,7 +135,7 @@ class RowsSum(msgspec.Struct, frozen=True):
     """Why the rows cannot be read; "" if they can."""
 
 
-RowsCommand = ReadRows | WriteRows | DeleteRows
+RowsCommand = ReadRows | WriteRows | WriteFamilies | DeleteRows
 Command = ListReplicas | ForceSoleMember | CreateRegion | RebuildReplica | AskSum | RowsCommand
 
 
@@ -157,6 +167,7 @@ RESULTS: dict[type, Any] = {
     AskSum: RowsSum | None,
     ReadRows: list[tuple[bytes, bytes]],
     WriteRows: None,
+    WriteFamilies: None,
     DeleteRows: None,
 }
 """The type of the result of each command."""
@@ -171,7 +182,7 @@ def decode_command(data: bytes) -> Command:
     try:
         return _decode_command(data)
     except msgspec.MsgspecError as error:
-        raise ValueError(f"the request is no command of {SERVICE}: {error}") from error
+        raise ValueError(f"{NO_COMMAND}: {error}") from error
 
 
 def decode_result(command: Command, data: bytes) -> Any:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
+from functools import partial
+from typing import Any, Literal
 
 import click
 
@@ -10,11 +11,11 @@ from flaredb.backup.as_of import timestamp_of
 from flaredb.backup.manifest import Manifest, find_backup
 from flaredb.backup.restore import CannotRestore, Options, Told, restore_backup
 from flaredb.backup.storage import open_storage
-from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size
+from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.progress import Progress
-from flaredb.cli.terminal import echo
+from flaredb.status.pd_http import PdRefused
 
 
 class _Moment(click.ParamType[int]):
@@ -43,8 +44,21 @@ class _Moment(click.ParamType[int]):
     help="transactional data only, as it was then, such as 2026-12-24T18:30:00Z",
 )
 @click.option("--replace", is_flag=True, help="first delete what the range holds now")
+@click.option(
+    "--undecided",
+    type=click.Choice(["commit", "rollback"]),
+    help="what to assume of transactions whose outcome a range backup of version 0.1.0 lacks",
+)
 @pass_session
-def restore(session: Session, place: str, backup_id: str, bounds: Bounds, as_of: int, replace: bool) -> None:
+def restore(
+    session: Session,
+    place: str,
+    backup_id: str,
+    bounds: Bounds,
+    as_of: int,
+    replace: bool,
+    undecided: Literal["commit", "rollback"] | None,
+) -> None:
     """Write a backup, by default the newest, into the cluster.
 
     The range must be empty, or be replaced. Other ranges may be in use meanwhile. Clients should not use the range
@@ -63,14 +77,33 @@ def restore(session: Session, place: str, backup_id: str, bounds: Bounds, as_of:
         )
     lack = _lack(manifest, low, high)
     if lack:
-        echo(f'flaredb: backup {manifest.id} {lack}; "flaredb backup list" shows the others', err=True)
+        warn(f'backup {manifest.id} {lack}; "flaredb backup list" shows the others')
     with Progress("restored", "row") as progress:
-        options = Options(low, high, as_of, replace, lambda told: progress.tell(told.rows))
+        options = Options(
+            low,
+            high,
+            as_of,
+            replace,
+            lambda told: progress.tell(told.rows),
+            warn,
+            undecided,
+            partial(_raise_timestamps, session),
+        )
         told: Told = run_with_pd(session, lambda pd: restore_backup(pd, storage, manifest, options))
         summary = progress.summary(told.rows)
     raw = {"id": manifest.id, "rows": told.rows, "bytes": told.size_bytes, "seconds": round(progress.took_s, 3)}
     sentence = f"{manifest.id}: {summary}, {shown_size(told.size_bytes)}"
+    raw["expired"] = told.expired
+    if told.expired:
+        sentence += f"; left out {told.expired:,} that had expired"
     session.show(raw, sentence + (f"; the backup {lack}" if lack else ""))
+
+
+def _raise_timestamps(session: Session, timestamp: int) -> None:
+    try:
+        session.pd.post("/backups/restore", {"timestamp": timestamp})
+    except PdRefused as error:
+        warn(f"PD does not raise its timestamps: {error}")
 
 
 def _lack(manifest: Manifest, start: bytes, end: bytes) -> str:

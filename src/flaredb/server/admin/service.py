@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.engine.base import Engine
-from flaredb.model.commands import DELETE_RANGE, PUT, Request, Scan, Write
-from flaredb.model.errors import RegionError
+from flaredb.model.commands import DELETE_RANGE, PUT, TXN_CFS, Request, Scan, TxnDelete, Write
+from flaredb.model.errors import RegionError, UndeterminedResult
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.security.rights import Right
 from flaredb.server.admin.backup import BackupSession
@@ -16,7 +16,17 @@ from flaredb.server.grpc.call import Reply, Route, Status
 from flaredb.server.grpc.coroutines import Coroutines
 from flaredb.server.grpc.stream import Stream
 from flaredb.store.messages import AdminReceived, Input, RequestsReceived
-from flaredb.wire.admin import CALL_PATH, AskSum, ReadRows, RowsCommand, RowsSum, WriteRows, decode_command, encode
+from flaredb.wire.admin import (
+    CALL_PATH,
+    AskSum,
+    ReadRows,
+    RowsCommand,
+    RowsSum,
+    WriteFamilies,
+    WriteRows,
+    decode_command,
+    encode,
+)
 from flaredb.wire.backup_stream import BACKUP_PATH
 
 SumOf = Callable[[int, int], RowsSum | None]
@@ -72,7 +82,8 @@ class AdminService:
         """Send the result of a command."""
         if isinstance(result, RegionError):
             # Callers repeat what failed because the region was moved or split, but not what this store refuses to do.
-            slot.fail(Status.UNAVAILABLE if result.retryable else Status.FAILED_PRECONDITION, str(result))
+            may_repeat = result.retryable or isinstance(result, UndeterminedResult)
+            slot.fail(Status.UNAVAILABLE if may_repeat else Status.FAILED_PRECONDITION, str(result))
         else:
             slot.answer(encode(result))
 
@@ -82,12 +93,17 @@ class AdminService:
 
 def _request_of(command: RowsCommand, token: Any) -> Request:
     """The request of a call on rows."""
-    made: Scan | Write
+    made: Scan | Write | TxnDelete
     if isinstance(command, ReadRows):
         made = Scan(command.cf, command.start, command.end, command.limit)
     elif isinstance(command, WriteRows):
         size_bytes = sum(len(key) + len(value) for key, value in command.rows)
         made = Write([(PUT, command.cf, key, value) for key, value in command.rows], size_bytes)
+    elif isinstance(command, WriteFamilies):
+        size_bytes = sum(len(key) + len(value) for _, key, value in command.rows)
+        made = Write([(PUT, *row) for row in command.rows], size_bytes)
+    elif command.families == [*TXN_CFS]:
+        made = TxnDelete(command.start, command.end)  # takes turns with commands that were decided on the old rows
     else:
         bounds = command.start, command.end
         made = Write([(DELETE_RANGE, cf, *bounds) for cf in command.families], sum(map(len, bounds)))

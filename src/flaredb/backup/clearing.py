@@ -1,0 +1,53 @@
+"""Makes room for a restore: checks that a range is empty for readers, and deletes what it holds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flaredb.backup.cluster_rows import PATIENCE_S, ClusterRows
+from flaredb.client.aio_client import Client
+from flaredb.client.txn.upkeep import finish_dependent_locks
+from flaredb.model.commands import TXN_CFS, TXN_LOCK
+from flaredb.model.keys import rows_range
+from flaredb.rpc.pd import PdClient
+from flaredb.txn.commands import Op
+from flaredb.txn.rows import decode_lock
+from flaredb.txn.times import is_expired
+
+PAGE_LOCKS = 256
+
+
+async def family_with_rows(rows: ClusterRows, families: Sequence[int], start: bytes, end: bytes) -> int | None:
+    """The first column family that has a row of the users' keys [start, end). Expired values do not count."""
+    for cf in families:
+        async for _ in rows.scan(cf, *rows_range(cf, start, end)):
+            return cf
+    return None
+
+
+async def has_txn_values(rows: ClusterRows, start: bytes, end: bytes) -> bool:
+    """True if a transaction would read a value in [start, end), or is writing one. Old versions do not count."""
+    if await family_with_rows(rows, TXN_CFS, start, end) is None:
+        return False
+    now_ts = await rows.pd.min_ts()
+    async for _, value in rows.scan(TXN_LOCK, *rows_range(TXN_LOCK, start, end), PAGE_LOCKS):
+        lock = decode_lock(value)
+        if lock.op == Op.PUT and not is_expired(lock.start_ts, lock.ttl, now_ts):
+            return True
+    async with await _client(rows.pd) as db, db.snapshot() as snapshot:
+        async for _ in snapshot.scan(start or None, end or None, limit=1):
+            return True
+    return False
+
+
+async def delete_txn_rows(rows: ClusterRows, start: bytes, end: bytes) -> None:
+    """Delete all versions and locks of [start, end), after finishing the transactions that its records decide."""
+    async with await _client(rows.pd) as db:
+        await finish_dependent_locks(db, start, end, timeout=PATIENCE_S)
+        await rows.delete(TXN_CFS, *rows_range(TXN_LOCK, start, end))
+
+
+async def _client(pd: PdClient) -> Client:
+    await pd.min_ts()  # finds PD's current leader
+    files = pd.tls.files
+    return Client(await pd.leader(), ca=files.ca, cert=files.cert, key=files.key, timeout=PATIENCE_S)

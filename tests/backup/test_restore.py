@@ -1,0 +1,238 @@
+"""Restores into a running cluster give exactly what was committed, also from the backups of earlier releases."""
+
+import asyncio
+import json
+import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from flaredb.backup import create
+from flaredb.backup.cluster_rows import ClusterRows
+from flaredb.backup.manifest import find_backup, write_manifest
+from flaredb.backup.storage import DirectoryStorage
+from flaredb.backup.upkeep import keep_newest
+from flaredb.local.waiting import wait_until
+from flaredb.model.commands import DATA_CFS
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.rpc.admin import CommandRefused, StoreAdmin
+from flaredb.rpc.pd import PdClient
+from flaredb.testing import Cluster
+from flaredb.wire.admin import NO_COMMAND, WriteFamilies
+from tests.backup.shop import CENTURY_S, LONG, ORDERS, OTHERS, RAW, SPLIT_KEYS, die, fill
+from tests.cli.rig import run
+from tests.patience import HANG_S
+from tests.server.pd_rig import running_pd
+
+pytestmark = pytest.mark.process
+RELEASE = Path(__file__).parent / "testdata" / "4ed4f5f"
+PREFIX = ("--prefix", "order/")
+
+
+class Shop:
+    def __init__(self, cluster, db):
+        self.cluster, self.db = cluster, db
+
+    def backup(self, *words, code=0):
+        ran = run("backup", *map(str, words), "--pd", self.cluster.url)
+        assert ran.code == code, ran
+        return ran.out + ran.err
+
+    def committed(self):
+        with self.db.snapshot() as snapshot:
+            return dict(snapshot.scan())
+
+    def die(self, *arguments, **options):
+        async def work():
+            async with self.cluster.aio_connect(timeout=HANG_S) as db:
+                await die(db, *arguments, **options)
+
+        asyncio.run(work())
+
+    def wipe(self):
+        """No record of any transaction is left, as after garbage collection or in a new cluster."""
+
+        async def work():
+            pd = PdClient([self.cluster.address])
+            await pd.connect()
+            async with ClusterRows(pd) as rows:
+                await rows.delete(range(len(DATA_CFS)), b"", b"")
+            await pd.close()
+
+        asyncio.run(work())
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(1, split_keys=SPLIT_KEYS) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def shop(cluster):
+    with cluster.connect(timeout=HANG_S) as db:
+        shop = Shop(cluster, db)
+        shop.wipe()
+        yield shop
+
+
+@pytest.fixture
+def old(tmp_path):
+    return shutil.copytree(RELEASE, tmp_path / "old")
+
+
+def rewrite(place, **fields):
+    storage = DirectoryStorage(place)
+    write_manifest(storage, replace(find_backup(storage, ""), **fields))
+
+
+@pytest.mark.parametrize("has_old_stores", [False, True])
+def test_a_backup_of_the_last_release(shop, old, monkeypatch, has_old_stores):
+    async def call(self, command, true=StoreAdmin.call):
+        if has_old_stores and isinstance(command, WriteFamilies):
+            raise CommandRefused(NO_COMMAND)
+        return await true(self, command)
+
+    monkeypatch.setattr(StoreAdmin, "call", call)
+    assert "left out 1 that had expired" in shop.backup("restore", old / "all", *PREFIX)
+    assert shop.committed() == ORDERS
+    shop.backup("restore", old / "all", "--replace")
+    assert (shop.committed(), dict(shop.db.scan())) == (ORDERS | OTHERS, RAW)
+    assert CENTURY_S / 2 < shop.db.ttl(b"order/lasting") < CENTURY_S
+    assert shop.db.ttl(b"order/plain") == float("inf")
+
+
+def test_outcomes_that_an_old_range_backup_lacks_are_not_guessed(shop, old):
+    shop.db.put(b"order/new", b"stays")
+    told = shop.backup("restore", old / "orders", "--replace", code=1)
+    assert "outcome of 5 of its transactions" in told
+    assert "order/1" in told
+    assert dict(shop.db.scan()) == {b"order/new": b"stays"}
+    for choice, numbers in (("rollback", (0, 6, 7)), ("commit", range(8))):
+        assert f"assuming {choice}" in shop.backup("restore", old / "orders", "--replace", "--undecided", choice)
+        assert shop.committed() == {b"order/%d" % number: LONG for number in numbers}
+
+
+async def test_a_pd_backup_of_the_last_release(tmp_path):
+    file = RELEASE / "pd.json"
+    assert run("pd", "recover", "--data-dir", str(tmp_path / "pd"), "--from-backup", str(file)).code == 0
+    async with running_pd(tmp_path) as rig:
+        core = rig.node.loop.core
+        assert rig.cluster_id == int(json.loads(file.read_text())["cluster_id"])
+        assert (len(list(core.stores)), core.scheduling.view.config.backup_keep) == (1, 33)
+
+
+def test_a_range_backup_has_the_outcomes_of_its_transactions(shop, tmp_path):
+    asyncio.run(fill(shop.cluster))
+    ids = [shop.backup("create", tmp_path, *PREFIX).partition(":")[0] for _ in ("read", "unchanged")]
+    for backup_id in ids:
+        shop.wipe()
+        shop.backup("restore", tmp_path, backup_id)
+        assert shop.committed() == ORDERS
+        assert [key for key, _ in shop.db.scan()] == [b"order/lasting", b"order/plain"]
+
+
+def test_the_cluster_is_asked_for_what_an_old_range_backup_lacks(shop, tmp_path):
+    asyncio.run(fill(shop.cluster))
+    shop.backup("create", tmp_path, *PREFIX)
+    rewrite(tmp_path, outcomes=[])
+    assert shop.committed() == ORDERS | OTHERS
+    assert "the cluster's records decide" in shop.backup("restore", tmp_path, "--replace")
+    assert shop.committed() == ORDERS | OTHERS
+    shop.wipe()
+    assert "--undecided" in shop.backup("restore", tmp_path, code=1)
+
+
+def test_replacing_a_range_undoes_no_commit_outside_of_it(shop, old):
+    shop.die([b"order/8", b"account/8"], committed=1)
+    shop.die([b"account/9", b"order/9"], is_async=True)
+    shop.backup("restore", old / "all", *PREFIX, "--replace")
+    assert shop.committed() == ORDERS | {b"account/8": LONG, b"account/9": LONG}
+
+
+def test_a_range_is_empty_if_readers_find_nothing(shop, old):
+    shop.die([b"account/8", b"order/0"], committed=1)
+    assert "holds rows already" in shop.backup("restore", old / "all", *PREFIX, code=1)
+    shop.db.run_transaction(lambda txn: [txn.delete(key) for key in (b"account/8", b"order/0")])
+    shop.die([b"order/9"])
+    shop.db.put(b"order/brief", b"1", ttl=0.001)
+    assert wait_until(lambda: shop.db.get(b"order/brief") is None, HANG_S)
+    shop.backup("restore", old / "all")
+    assert shop.committed() == ORDERS | OTHERS
+
+
+def test_pruning_leaves_the_chunks_of_a_restore_under_way(shop, old, monkeypatch):
+    storage = DirectoryStorage(old / "all")
+    newer = replace(find_backup(storage, ""), id="9", regions=[])
+
+    async def prune(*_):
+        storage.delete(next(storage.names("backups/")))
+        write_manifest(storage, newer)
+        keep_newest(storage, newer, 1)
+
+    monkeypatch.setattr("flaredb.backup.restore._split_like", prune)
+    shop.backup("restore", old / "all", "--replace")
+    assert shop.committed() == ORDERS | OTHERS
+
+
+@pytest.mark.parametrize(("folder", "code"), [("chunks", 0), ("running", 1)])
+def test_files_that_vanish_during_a_backup_are_noticed(shop, tmp_path, monkeypatch, folder, code):
+    def publish(*arguments):
+        monkeypatch.undo()
+        shutil.rmtree(tmp_path / folder)
+        create._publish(*arguments)
+
+    shop.db.put(b"k", b"v")
+    monkeypatch.setattr(create, "_publish", publish)
+    assert "deleted" in shop.backup("create", tmp_path, code=code)
+    assert ("no backup here" if code else "is whole") in shop.backup("verify", tmp_path, code=code)
+
+
+@pytest.mark.thorough
+def test_timestamps_are_raised_to_those_of_the_backup(old):
+    with Cluster(1) as cluster, cluster.connect(timeout=HANG_S) as db:
+        shop = Shop(cluster, db)
+        rewrite(old / "all", timestamp=int(time.time() + 48 * 3_600) * 1000 << LOGICAL_BITS)
+        assert "more than 24 h ahead" in shop.backup("restore", old / "all", code=1)
+        ahead = int(time.time() + 3_600) * 1000 << LOGICAL_BITS
+        rewrite(old / "all", timestamp=ahead)
+        shop.backup("restore", old / "all")
+        assert shop.committed() == ORDERS | OTHERS
+        with db.transaction() as txn:
+            txn.put(b"k", b"v")
+        assert txn.commit_ts > ahead
+        assert dict(db.scan()) == RAW
+
+
+@pytest.mark.thorough
+def test_backups_and_restores_go_on_through_restarts(tmp_path, monkeypatch):
+    def crash_at_first(owner, name):
+        true = getattr(owner, name)
+
+        async def method(*arguments):
+            monkeypatch.undo()
+            leader = cluster.leader(b"a")
+            cluster.kill(leader)
+            cluster.kill_pd()
+            restarts.append(threads.submit(lambda: (cluster.restart_pd(), cluster.restart(leader))))
+            return await true(*arguments)
+
+        monkeypatch.setattr(owner, name, method)
+
+    with (
+        Cluster(3, split_keys=SPLIT_KEYS) as cluster,
+        cluster.connect(timeout=HANG_S) as db,
+        ThreadPoolExecutor(1) as threads,
+    ):
+        shop, restarts = Shop(cluster, db), []
+        asyncio.run(fill(cluster))
+        crash_at_first(create._Copy, "run")
+        assert "continues from a new moment" in shop.backup("create", tmp_path)
+        restarts.pop().result()
+        crash_at_first(ClusterRows, "write")
+        shop.backup("restore", tmp_path, "--replace")
+        restarts.pop().result()
+        assert (shop.committed(), dict(db.scan())) == (ORDERS | OTHERS, RAW)
