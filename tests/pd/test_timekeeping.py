@@ -1,0 +1,166 @@
+"""PD's timestamps and garbage collection under wrong clocks, and next to clients that collect garbage themselves."""
+
+from random import Random
+
+import pytest
+
+from flaredb.model.clocks import PD, ClusterClock
+from flaredb.model.cluster import StoreStats
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.pd.cluster import messages as m
+from flaredb.pd.cluster.config import PdConfig
+from flaredb.pd.cluster.gc import FOREVER_S, GC_WORKER
+from flaredb.pd.core import PdCore
+from tests.pd.helpers import WALL_MS, cluster_of
+
+MINUTE_MS = 60_000
+HOUR_MS = 60 * MINUTE_MS
+DAY_MS = 24 * HOUR_MS
+
+
+class Rig:
+    """PD's core as process 0, and the clocks of stores 1, 2 ... ``machines`` says where each process runs."""
+
+    def __init__(self, machines=(1, 2, 3, 4), errors=None):
+        self.pd = cluster_of(len(machines) - 1)
+        self.machines = machines
+        self.errors = errors or {}
+        self.true_ms = WALL_MS
+        self.stores = {number: self.clock(number) for number in range(1, len(machines))}
+        for clock in self.stores.values():
+            clock.expect("pd", [0])
+        self.restart()
+        self.run(4_000)
+
+    def clock(self, number):
+        clock = ClusterClock(self.true_ms + number)
+        clock.machine = self.machines[number]
+        return clock
+
+    def restart(self):
+        self.pd.core = PdCore(PdConfig(), self.pd.engine, Random(1), clock=self.clock(0))
+
+    def ask(self, call):
+        self.pd.wall_ms = self.true_ms + self.errors.get(0, 0)
+        return self.pd.ask(call)
+
+    def skip(self, duration_ms):
+        self.true_ms += duration_ms
+        self.pd.now_ms += duration_ms
+
+    def run(self, duration_ms, heard=None):
+        step_ms = 2_000 if duration_ms <= MINUTE_MS else 20_000
+        for _ in range(duration_ms // step_ms):
+            self.skip(step_ms)
+            for number in heard or self.stores:
+                clock = self.stores[number]
+                clock.advance(self.pd.now_ms, self.true_ms + self.errors.get(number, 0))
+                clock.hear(PD, self.ask(m.CompareClocks(number, clock.report(PD))))
+
+    def timestamp_ms(self):
+        return self.ask(m.TakeTimestamps(1)).physical_ms
+
+    def collect_ms(self):
+        """Run a round if one is due. Returns the time of the GC safe point."""
+        self.timestamp_ms()
+        if (begun := self.ask(m.BeginGc())) is not None:
+            self.ask(m.AdvanceGcSafePoint(begun.new))
+        return self.pd.core.gc.safe_point >> LOGICAL_BITS
+
+
+@pytest.mark.parametrize("machines", [(1, 2, 3, 4), (1, 1, 1, 1), (1, 2), (1, 1)])
+@pytest.mark.parametrize("error_ms", [DAY_MS, -DAY_MS])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_clock_of_pd_alone_moves_neither_timestamps_nor_safe_points_nor_barriers(machines, error_ms, restarts):
+    rig = Rig(machines)
+    rig.ask(m.SetGcBarrier(b"export", (rig.timestamp_ms() + HOUR_MS) << LOGICAL_BITS, 3_600))
+    rig.errors[0] = error_ms
+    if restarts:
+        rig.restart()
+    rig.run(12 * MINUTE_MS)
+    assert rig.timestamp_ms() == rig.true_ms
+    assert rig.collect_ms() == rig.true_ms - 10 * MINUTE_MS
+    assert [barrier.ttl_s for barrier in rig.ask(m.GetGcState()).barriers] == [48 * 60]
+    clock = rig.pd.core.time.clock
+    assert (clock.own_error_ms, clock.errors_ms()) == (error_ms, {})
+
+
+def test_many_processes_on_one_machine_have_one_vote():
+    rig = Rig((1, 1, 1, 1, 1, 2, 3))
+    rig.errors = dict.fromkeys(range(5), DAY_MS)
+    rig.run(10_000, heard=[1, 2, 3, 4])
+    rig.run(10_000)
+    assert {rig.timestamp_ms(), *(clock.time_ms for clock in rig.stores.values())} == {rig.true_ms}
+
+
+def test_timestamps_do_not_follow_a_clock_that_nobody_has_confirmed():
+    rig = Rig()
+    rig.timestamp_ms()
+    rig.restart()
+    rig.pd.wall_ms += DAY_MS
+    assert rig.pd.settle(m.TakeTimestamps(1)) == []
+    rig.pd.now_ms += 2_000
+    ((_, stamp),) = rig.pd.settle()
+    assert stamp.physical_ms < rig.true_ms + 10_000
+
+
+def test_heartbeats_of_stores_before_0_3_outvote_pd():
+    rig = Rig()
+    rig.errors[0] = DAY_MS
+    rig.restart()
+    for number in rig.stores:
+        rig.ask(m.ReportStore(StoreStats(number, interval_end_s=rig.true_ms // 1_000)))
+    assert rig.timestamp_ms() == rig.true_ms
+
+
+@pytest.mark.parametrize("how", ["all clocks jump", "suspended", "PD is down"])
+def test_after_a_long_time_owners_can_renew_their_barriers_and_then_gc_goes_on(how):
+    rig = Rig()
+    rig.ask(m.SetGcBarrier(b"reader", rig.timestamp_ms() << LOGICAL_BITS, 60))
+    rig.true_ms += DAY_MS
+    rig.pd.now_ms += DAY_MS * (how != "all clocks jump")
+    if how == "PD is down":
+        rig.restart()
+    rig.run(10_000)
+    assert rig.timestamp_ms() == rig.true_ms
+    assert (rig.collect_ms(), len(rig.ask(m.GetGcState()).barriers)) == (0, 1)
+    rig.run(10 * MINUTE_MS)
+    assert rig.collect_ms() == rig.true_ms - 10 * MINUTE_MS
+
+
+def test_versions_get_old_although_timestamps_are_far_ahead():
+    rig = Rig((1, 2))
+    rig.ask(m.RaiseTimestamps((rig.true_ms + 20 * HOUR_MS) << LOGICAL_BITS))
+    written_ms = rig.timestamp_ms()
+    collected = []
+    for _ in range(7):
+        rig.run(5 * MINUTE_MS)
+        collected.append(rig.collect_ms() >= written_ms)
+    assert (collected[:2], collected[-1]) == ([False, False], True)
+
+
+@pytest.mark.parametrize(
+    "call", [m.UpdateGcSafePoint, m.AdvanceTxnSafePoint, lambda ts: m.UpdateServiceSafePoint(GC_WORKER, FOREVER_S, ts)]
+)
+@pytest.mark.parametrize("end", ["silence", "operator"])
+def test_pd_leaves_gc_to_a_client_that_runs_it(call, end):
+    rig = Rig((1, 2))
+    rig.run(11 * MINUTE_MS)
+    before_ms = rig.collect_ms()
+    rig.ask(call((rig.true_ms - 3 * HOUR_MS) << LOGICAL_BITS))
+    rig.skip(3 * DAY_MS)
+    rig.restart()
+    rig.run(2 * HOUR_MS)
+    assert rig.collect_ms() == before_ms > 0
+    if end == "silence":
+        rig.run(2 * HOUR_MS)
+    else:
+        rig.ask(m.DeleteGcBarrier(GC_WORKER))
+    assert rig.collect_ms() == rig.true_ms - 10 * MINUTE_MS
+
+
+def test_three_hours_are_kept_for_client_go_before_its_first_gc():
+    rig = Rig((1, 2))
+    rig.ask(m.GetGcState(is_poll=True))
+    rig.run(HOUR_MS)
+    assert rig.collect_ms() == rig.true_ms - 3 * HOUR_MS
