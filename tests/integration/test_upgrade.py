@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from flaredb import errors
+from flaredb import __version__, errors
+from flaredb.cli.doctor.examine import examine
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.sync_client import Client
 from flaredb.local.waiting import wait_until
@@ -27,7 +28,8 @@ FIRST_FORMAT = ROOT / "tests" / "integration" / "testdata" / "first-format.tar.x
 """PD and three stores of format 1, killed while store 2 was down. Each of two regions had 150 rows; every tenth row was
 deleted."""
 
-FORMER = "4200146986401152dace37e3edb8b8633cc1aa3f"
+FIRST = "c3079db7e8b9f9fa6a7f7d25ea5b2a2af78e375f"
+FORMER = "4ed4f5fc210270c4aec9389a716b8834255eeb3c"
 """The commit of the version before this one. Its processes must serve together with today's."""
 
 
@@ -106,7 +108,11 @@ class Load:
 @pytest.fixture
 def former(tmp_path: Path) -> dict[str, str]:
     """The environment in which a process runs the former version."""
-    archive = subprocess.run(["git", "archive", FORMER, "src"], cwd=ROOT, capture_output=True, check=False)
+    return environment_of(FORMER, tmp_path)
+
+
+def environment_of(commit: str, tmp_path: Path) -> dict[str, str]:
+    archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip(f"needs the project's history: {archive.stderr.decode().strip()}")
     with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as source:
@@ -121,7 +127,7 @@ def test_processes_are_upgraded_one_by_one_under_load(tmp_path: Path, former: di
         child.environment = former
     with cluster, Load(cluster.pd_address) as load:
         load.await_progress()
-        assert not list(tmp_path.glob(f"*/{VERSION_FILE}")), "the former version runs"
+        assert not upgraded(tmp_path), "the former version runs"
         cluster.kill_pd()
         cluster.pd.environment = {}
         cluster.restart_pd()
@@ -131,7 +137,22 @@ def test_processes_are_upgraded_one_by_one_under_load(tmp_path: Path, former: di
             cluster.store(number).child.environment = environment
             cluster.restart(number)
             load.await_progress()
-        assert len(list(tmp_path.glob(f"*/{VERSION_FILE}"))) == len(children)
+        assert upgraded(tmp_path) == len(children)
+
+
+def upgraded(directory: Path) -> int:
+    return sum(__version__ in file.read_text() for file in directory.glob(f"*/{VERSION_FILE}"))
+
+
+def test_the_doctor_asks_for_a_full_stop_beside_the_first_release(tmp_path: Path) -> None:
+    cluster, first = Cluster(tmp_path, 3), environment_of(FIRST, tmp_path)
+    for store in cluster.stores:
+        store.child.environment = first
+    with cluster:
+        cluster.kill(1)
+        cluster.store(1).child.environment = {}
+        cluster.restart(1)
+        assert wait_until(lambda: "needs a full stop" in str(next(examine(None, None, cluster.pd_address))), HANG_S)
 
 
 def test_the_former_version_is_refused_on_a_newer_directory(tmp_path: Path) -> None:

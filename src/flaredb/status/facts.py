@@ -163,3 +163,5 @@ class ClusterFacts:
     """True if halt-scheduling is on: PD moves nothing."""
 
     wrong_clocks: tuple[WrongClock, ...] = ()
+    of_first_release: tuple[int, ...] = ()
+    """Stores that run FlareDB 0.1 beside newer ones."""

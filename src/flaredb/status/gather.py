@@ -117,6 +117,7 @@ def facts_of(
         replicas_wanted=pd.replicas_wanted(),
         replace_after_s=schedule.replace_after_s,
         pd_members=tuple(PdMemberFacts(item.name or str(item.id), item.is_well) for item in pd.health()),
+        of_first_release=_of_first_release(pd, [store for store in listed if store.id in held]),
         backups=_backups(pd, now_s, clocks.time_s),
         wrong_clocks=clocks.wrong,
         halted=schedule.is_halted,
@@ -210,6 +211,16 @@ def ended_ages(lines: Iterable[str], now_s: float) -> Iterable[float]:
         if found is None or at_s is None or not {"replica", "region"} & set(found.kind.split(",")):
             continue
         yield max(0.0, now_s - at_s)
+
+
+def _of_first_release(pd: Pd, running: Sequence[Store]) -> tuple[int, ...]:
+    """Those of FlareDB's running stores that have version 0.1, unless all do.
+
+    They report no release, and a PD of 0.1 keeps that of no store. What tells them apart is that they lack /slow.
+    """
+    pages = ask_stores(status_addresses([store for store in running if not store.release], pd.hosts), "/slow", pd.tls)
+    old = sorted(store_id for store_id, page in pages.items() if page.is_missing)
+    return tuple(old) if len(old) < len(running) else ()
 
 
 def _backups(pd: Pd, now_s: float, cluster_s: float) -> BackupFacts:

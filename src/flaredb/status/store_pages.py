@@ -34,6 +34,9 @@ class Page:
     at_s: float = 0.0
     """Monotonic time of the answer."""
 
+    is_missing: bool = False
+    """True if the store answers that it has no such page."""
+
 
 def ask_stores(
     addresses: Mapping[int, str], path: str, tls: Tls = NO_TLS, timeout_s: float = TIMEOUT_S
@@ -66,7 +69,7 @@ def ask_store(address: str, path: str, tls: Tls = NO_TLS, timeout_s: float = TIM
     finally:
         connection.close()
     if response.status != 200:
-        return Page(why=f"answers {response.status} to {path}")
+        return Page(why=f"answers {response.status} to {path}", is_missing=response.status == 404)
     return Page(text, answered=True, at_s=time.monotonic())
 
 

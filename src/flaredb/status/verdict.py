@@ -9,6 +9,7 @@ from enum import IntEnum
 from flaredb.status.backups import backup_note, backup_sentence
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
+from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.pd_members import missing, pd_sentence, restart_pd
 from flaredb.status.words import about, ago, count, named
 
@@ -83,6 +84,8 @@ def judge(facts: ClusterFacts) -> Verdict:
     counts = count_regions(facts, gone)
     remaining_s = remaining(facts)
     level, sentence = _level(facts, counts, gone)
+    if level == Level.HEALTHY and facts.of_first_release:
+        level, sentence = Level.DEGRADED, f"Degraded: {first_release_trouble(facts)}."
     survives, why = survived(facts, gone)
     return Verdict(
         level,
@@ -102,6 +105,8 @@ def judge(facts: ClusterFacts) -> Verdict:
 
 def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     """What to do about a cluster that is not healthy. It never costs data."""
+    if facts.of_first_release:
+        return FULL_STOP
     if not facts.has_regions:
         if facts.foreign_cluster:
             return "find out which PD those processes belong to, and keep their data directories"
@@ -433,6 +438,8 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     if busy:
         verb = "asks" if len(busy) == 1 else "ask"
         yield f"{named('store', busy).capitalize()} {verb} clients to slow down."
+    if facts.of_first_release:
+        yield f"{first_release_trouble(facts)}; {FULL_STOP}."
     versions = {store.version for store in facts.stores if store.version}
     if len(versions) > 1:
         yield f"Stores run different versions: {', '.join(sorted(versions))}."
