@@ -1,0 +1,1 @@
+"""What releases promised: their public surface, and their data."""
