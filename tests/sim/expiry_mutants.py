@@ -12,9 +12,9 @@ from .shapes import EXPIRY
 
 def _judged_by_the_replica() -> Patches:
     """Each replica judges a write by its own clock, not by the time in the log entry."""
-    from flaredb.store.applier import Applier
+    from flaredb.store.writes.rows import RowWriter
 
-    true = Applier._is_expired
+    true = RowWriter._is_expired
 
     def is_expired(self: Any, peer: Any, cf: int, key: bytes) -> bool:
         kept, self._wall_ms = self._wall_ms, self._wall_ms + peer.parts.clock.now % 1_000
@@ -23,21 +23,21 @@ def _judged_by_the_replica() -> Patches:
         finally:
             self._wall_ms = kept
 
-    return [(Applier, "_is_expired", is_expired)]
+    return [(RowWriter, "_is_expired", is_expired)]
 
 
 def _sweep_takes_new_values() -> Patches:
     """A sweep deletes what it has found expired, although it was written again."""
-    from flaredb.store.applier import Applier
+    from flaredb.store.writes.rows import RowWriter
 
-    true = Applier._apply_other
+    true = RowWriter._apply_other
 
     def apply_other(self: Any, peer: Any, operation: Any) -> Any:
         if operation[0] != DROP_EXPIRED:
             return true(self, peer, operation)
         return self._delete(peer, operation[1], operation[2])
 
-    return [(Applier, "_apply_other", apply_other)]
+    return [(RowWriter, "_apply_other", apply_other)]
 
 
 def _reads_show_expired_rows() -> Patches:
@@ -48,9 +48,9 @@ def _reads_show_expired_rows() -> Patches:
 
 def _restart_forgets_expiry() -> Patches:
     """A store that starts does not look whether its regions have rows that expire."""
-    from flaredb.store import store
+    from flaredb.store.replicas import stats
 
-    return [(store, "has_expiring_rows", lambda *_: False)]
+    return [(stats, "has_expiring_rows", lambda *_: False)]
 
 
 def _expire_is_repeated() -> Patches:

@@ -287,7 +287,7 @@ def _read_of_a_split_region() -> Patches:
 
 def _swap_decided_before_the_log() -> Patches:
     """Compare-and-swap reads only the engine, not the changes in the same batch."""
-    from flaredb.store.applier import PendingWrites
+    from flaredb.store.writes.pending import PendingWrites
 
     def get(self: Any, cf: int, key: bytes) -> bytes | None:
         from flaredb.model.commands import DATA_CFS

@@ -82,6 +82,6 @@ class SimLink:
         return StoreStats(
             node.store_id,
             capacity_bytes=1 << 30,
-            available_bytes=(1 << 30) - sum(p.approximate_size_bytes for p in node.store.peers.values()),
+            available_bytes=(1 << 30) - sum(p.stats.size_bytes for p in node.store.peers.values()),
             region_count=len(node.store.peers),
         )

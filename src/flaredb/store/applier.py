@@ -1,7 +1,7 @@
 """Applies committed entries: puts and deletes go into the same batch as the new applied index.
 
 Applying is deterministic: it depends on the entry, the region and the data, never on time or on which replica it is.
-Compare-and-swap is decided here, in log order, so it needs no lock and gives every replica the same outcome.
+What the operations of a write do is in writes/rows.py.
 """
 
 from __future__ import annotations
@@ -10,20 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from flaredb.engine.base import CF_EXPIRY, CF_RAFT, Engine, TooManyDeleted, WriteBatch
+from flaredb.engine.base import CF_RAFT, Engine, WriteBatch
 from flaredb.model.commands import (
-    COMPARE_AND_SWAP,
-    DATA_CFS,
-    DELETE,
-    DELETE_RANGE,
-    DROP_EXPIRED,
-    EXPIRY,
-    EXPIRY_BYTES,
-    MODIFY,
-    PUT,
-    PUT_EXPIRING,
-    SWAP_EXPIRING,
-    CasResult,
     Operation,
     Request,
     Write,
@@ -31,21 +19,20 @@ from flaredb.model.commands import (
 from flaredb.model.errors import StaleCommand
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import changes_key
-from flaredb.model.modify import Action, Modified, modify
 from flaredb.model.region import Region
 from flaredb.model.watch import Entry as Changed
 from flaredb.model.watch import position_at
 from flaredb.raft import Entry, EntryType
-from flaredb.store.expiry.rows import decode_expiry, encode_expiry
 from flaredb.store.ranges.merge import MergeApplied, MergeMarked, SourceNotReady, TakeSource, apply_merge
 from flaredb.store.ranges.split import SplitApplied, apply_split
 from flaredb.store.replicas.lifecycle import Creation, stage_destruction
 from flaredb.store.replicas.peer import Peer, Proposal
 from flaredb.store.replication.conf_change import ChangeApplied, apply_change
 from flaredb.store.snapshots.install import InstallBegun
-from flaredb.store.watches.history import PARTS, History, Recorder, copy_history, drop_outdated
+from flaredb.store.watches.history import PARTS, History, copy_history, drop_outdated
 from flaredb.store.watches.record import apply_record
 from flaredb.store.writes.long_write import OPERATION_BYTES_MIN, BegunWrite, begin_long_write
+from flaredb.store.writes.rows import Result, RowWriter
 from flaredb.wire.entries import (
     COMPACT_LOG,
     COMPARE,
@@ -60,11 +47,6 @@ from flaredb.wire.entries import (
 from flaredb.wire.history import encode_items
 
 _NORMAL = EntryType.EntryNormal
-SAMPLE_OPERATIONS = 61
-"""One of this many puts and deletes looks up what it replaces. A prime, to avoid resonance with patterns of writes."""
-
-SAMPLE_BYTES = 64 * 1024
-"""Likewise after this many bytes, so that each large value is looked up."""
 
 Answer = Callable[[Request, Any], None]
 
@@ -81,67 +63,6 @@ Outcome = SplitApplied | ChangeApplied | InstallBegun | CompareReached | MergeMa
 """A change of a region in a batch. The state in memory is updated once the batch is written (outcomes.py)."""
 
 
-Result = CasResult | Modified | None
-"""The answer to one operation."""
-
-Written = dict[tuple[int, bytes], bytes | None]
-"""Column family and key to the value put; None: deleted."""
-
-
-class _Dated(Written):
-    """Remembers for each key how many ranges had been deleted when it was written."""
-
-    __slots__ = ("_ranges", "after")
-
-    def __init__(self, earlier: Written, ranges: list[tuple[int, bytes, bytes | None]]) -> None:
-        super().__init__(earlier)
-        self._ranges = ranges
-        self.after: dict[tuple[int, bytes], int] = {}
-
-    def __setitem__(self, place: tuple[int, bytes], value: bytes | None) -> None:
-        self.after[place] = len(self._ranges)
-        super().__setitem__(place, value)
-
-
-class PendingWrites:
-    """What the batch of this step will change, for compare-and-swap, which must see it before it is written."""
-
-    __slots__ = ("_engine", "_ranges", "keys")
-
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
-        self.keys: Written = {}
-        """Another object after the first ``delete_range``."""
-        self._ranges: list[tuple[int, bytes, bytes | None]] = []
-
-    def delete_range(self, cf: int, start: bytes, end: bytes | None) -> None:
-        """Note the deletion of [start, end). The deleted keys are not looked up, because there may be many."""
-        if not self._ranges:
-            self.keys = _Dated(self.keys, self._ranges)
-        self._ranges.append((cf, start, end))
-
-    def get(self, cf: int, key: bytes) -> bytes | None:
-        """The value as it will be after the batch so far."""
-        place, keys = (cf, key), self.keys
-        if isinstance(keys, _Dated):
-            for at, start, end in self._ranges[keys.after.get(place, 0) :]:
-                if at == cf and start <= key and (end is None or key < end):
-                    return None
-        return keys[place] if place in keys else self._engine.get(DATA_CFS[cf], key)
-
-    def keys_of(self, cf: int, start: bytes, end: bytes | None, count_max: int) -> list[bytes] | None:
-        """The keys in [start, end) that will have a value, in order. None if that takes a look at more than so many."""
-        found = {key for at, key in self.keys if at == cf and start <= key and (end is None or key < end)}
-        try:
-            rows = self._engine.scan(
-                DATA_CFS[cf], start, end, limit=count_max + 1, keys_only=True, deleted_max=count_max
-            )
-            found.update(key for key, _ in rows)
-        except TooManyDeleted:
-            return None
-        return [key for key in sorted(found) if self.get(cf, key) is not None] if len(found) <= count_max else None
-
-
 class Applier:
     """Applies entries of any number of regions into one batch. One per step."""
 
@@ -152,14 +73,13 @@ class Applier:
         "_engine",
         "_operations_left",
         "_operations_max",
-        "_pending",
         "_short_bytes_max",
         "_stops",
         "_take_source",
-        "_wall_ms",
         "changes",
         "outcomes",
         "refused",
+        "rows",
     )
 
     def __init__(
@@ -179,12 +99,10 @@ class Applier:
         self._short_bytes_max = operations_max * OPERATION_BYTES_MIN
         self._engine = engine
         self._batch = batch
-        self._pending = PendingWrites(engine)
+        self.rows = RowWriter(engine, batch)
         self._answer = answer
         self._decide_creation = decide_creation
         self._take_source = take_source
-        self._wall_ms = 0
-        """Unix time in the entry that is being applied; 0: it has none, and nothing has expired."""
         self.changes: dict[RegionId, list[Changed]] = {}
         """What the entries of watched regions have changed, in order."""
         self._stops = False
@@ -193,11 +111,6 @@ class Applier:
         """Staged by this batch, in the order staged; to be finished once it is written."""
         self.refused: list[tuple[Peer, Request]] = []
         """Requests whose region changed before they were applied. Their error names the regions after all splits."""
-
-    @property
-    def written(self) -> Written:
-        """Every row that the batch writes, though it may delete it again as part of a range."""
-        return self._pending.keys
 
     def apply(self, peer: Peer, entries: list[Entry]) -> None:
         """Stage the entries and the applied index; answer the requests that proposed them.
@@ -254,10 +167,9 @@ class Applier:
         """Apply the next operations of a long write. The entry behind it waits for the next step, so that the reads
         that waited have their turn.
         """
-        self._wall_ms = write.wall_ms
         operations = write.take(self._operations_max)
         self._operations_left -= len(operations)
-        write.results += self._apply_operations(peer, operations)
+        write.results += self.rows.apply(peer, operations, write.wall_ms)
         if not write.is_over:
             return
         peer.long_write = None
@@ -285,16 +197,15 @@ class Applier:
             self._apply_change(peer, entry, proposal)
             return
         if proposal is not None and proposal.operations:
-            self._wall_ms = proposal.wall_ms
-            self._apply_write(peer, proposal.version, proposal.operations, proposal)
+            self._apply_write(peer, proposal.version, proposal.operations, proposal.wall_ms, proposal)
             return
         payload = decode_entry(entry.data)
         if payload[0] == WRITE:
-            self._wall_ms = 0
-            self._apply_write(peer, payload[1], payload[2], proposal)
+            _, version, operations = payload
+            self._apply_write(peer, version, operations, 0, proposal)
         elif payload[0] == TIMED_WRITE:
-            self._wall_ms = payload[2]
-            self._apply_write(peer, payload[1], payload[3], proposal)
+            _, version, wall_ms, operations = payload
+            self._apply_write(peer, version, operations, wall_ms, proposal)
         elif payload[0] == SPLIT:
             self._apply_split(peer, payload, proposal)
         elif payload[0] == COMPARE:
@@ -309,7 +220,9 @@ class Applier:
             if merged is not None:
                 self.outcomes.append(merged)
 
-    def _apply_write(self, peer: Peer, version: int, operations: list[Operation], proposal: Proposal | None) -> None:
+    def _apply_write(
+        self, peer: Peer, version: int, operations: list[Operation], wall_ms: int, proposal: Proposal | None
+    ) -> None:
         if version != peer.region.epoch.version:
             self._refuse(peer, proposal)
             return
@@ -317,9 +230,9 @@ class Applier:
         if proposal is not None and proposal.txns and peer.parts.check_txns is not None:
             peer.parts.check_txns(proposal.txns)
         if peer.history is None:
-            outcomes = self._apply_operations(peer, operations)
+            outcomes = self.rows.apply(peer, operations, wall_ms)
         else:
-            outcomes = self._apply_recorded(peer, peer.history, operations)
+            outcomes = self._apply_recorded(peer, peer.history, operations, wall_ms)
         if proposal is None:
             return
         if proposal.txns is not None:
@@ -336,15 +249,10 @@ class Applier:
             if type(request.command) is Write:  # a long one has an entry for itself
                 at += len(request.command.operations)
 
-    def _apply_recorded(self, peer: Peer, history: History, operations: list[Operation]) -> list[Result]:
+    def _apply_recorded(self, peer: Peer, history: History, operations: list[Operation], wall_ms: int) -> list[Result]:
         """Stage the operations of one entry, and what they change for the region's watches."""
         batch = self._batch
-        is_expired = (lambda key: self._is_expired(peer, 0, key)) if peer.has_expiring else None
-        self._batch = recorder = Recorder(batch, self._pending, is_expired, history.old_since is not None)
-        try:
-            outcomes = self._apply_operations(peer, operations)
-        finally:
-            self._batch = batch
+        outcomes, recorder = self.rows.apply_recorded(peer, operations, wall_ms, history.old_since is not None)
         if recorder.items:
             region, index, config = peer.region, peer.applied_index + 1, peer.parts.config.raftstore
             version, now_ms = position_at(region.epoch, index)[0], peer.parts.clock.now
@@ -390,158 +298,3 @@ class Applier:
         """Refuse an entry whose region has changed since it was proposed. All replicas do the same."""
         if proposal is not None:
             self.refused += [(peer, request) for request in proposal.requests]
-
-    def _apply_operations(self, peer: Peer, operations: list[Operation], keeps_expiry: bool = False) -> list[Result]:
-        """Stage operations in order. Returns the answer to each. ``keeps_expiry``: puts leave the expiry as it is.
-
-        Most operations are puts, so these are handled inline, without a call for each.
-        """
-        put, noted = self._batch.put, self._pending.keys
-        outcomes: list[Result] = [None] * len(operations)
-        puts = size_bytes = 0
-        unsampled, unsampled_bytes = peer.unsampled, peer.unsampled_bytes
-        has_expiring = peer.has_expiring and not keeps_expiry
-        for at, operation in enumerate(operations):
-            if operation[0] != PUT:
-                peer.unsampled, peer.unsampled_bytes = unsampled, unsampled_bytes
-                outcomes[at] = self._apply_other(peer, operation)
-                noted = self._pending.keys
-                unsampled, unsampled_bytes = peer.unsampled, peer.unsampled_bytes
-                has_expiring = peer.has_expiring
-                continue
-            _, cf, key, value = operation
-            taken_bytes = len(key) + len(value)
-            unsampled += 1
-            unsampled_bytes += taken_bytes
-            if unsampled >= SAMPLE_OPERATIONS or unsampled_bytes >= SAMPLE_BYTES:
-                _count_puts(peer, puts, size_bytes)
-                puts = size_bytes = 0
-                peer.unsampled = unsampled
-                self._sample(peer, cf, key)
-                unsampled = unsampled_bytes = 0
-            put(DATA_CFS[cf], key, value)
-            noted[cf, key] = value
-            if cf:
-                if cf == EXPIRY:  # a backup is being restored
-                    peer.has_expiring = has_expiring = True
-            elif has_expiring:
-                self._set_expiry(peer, key, 0)
-            puts += 1
-            size_bytes += taken_bytes
-        peer.unsampled, peer.unsampled_bytes = unsampled, unsampled_bytes
-        _count_puts(peer, puts, size_bytes)
-        return outcomes
-
-    def _apply_other(self, peer: Peer, operation: Operation) -> Result:
-        code, cf, key = operation[0], operation[1], operation[2]
-        if code == DELETE:
-            self._delete(peer, cf, key)
-        elif code == DELETE_RANGE:
-            self._delete_range(peer, cf, key, operation[3])
-        elif code == PUT_EXPIRING:
-            self._put_expiring(peer, cf, key, operation[3], operation[4])
-        elif code == DROP_EXPIRED:
-            if self._is_expired(peer, cf, key):
-                self._delete(peer, cf, key)
-        elif code == MODIFY:
-            return self._modify(peer, cf, key, operation[3], operation[4], operation[5])
-        elif code == SWAP_EXPIRING:
-            return self._compare_and_swap(peer, cf, key, operation[3], operation[4], operation[5])
-        else:
-            assert code == COMPARE_AND_SWAP, f"unknown operation {code}"
-            return self._compare_and_swap(peer, cf, key, operation[3], operation[4])
-        return None
-
-    def _modify(self, peer: Peer, cf: int, key: bytes, action: int, operand: bytes, ttl_ms: int) -> Modified:
-        before = None if self._is_expired(peer, cf, key) else self._pending.get(cf, key)
-        result = modify(action, before, operand)
-        if result.error:
-            return result
-        if action == Action.EXPIRE:
-            if before is not None:
-                self._set_expiry(peer, key, ttl_ms and self._wall_ms + ttl_ms)
-        elif result.value is None:
-            if before is not None:
-                self._delete(peer, cf, key)
-        elif before is None or action == Action.REPLACE:
-            self._put_expiring(peer, cf, key, result.value, ttl_ms)
-        elif action != Action.CREATE and result.value != before:
-            self._apply_operations(peer, [(PUT, cf, key, result.value)], keeps_expiry=True)
-        return result
-
-    def _put_expiring(self, peer: Peer, cf: int, key: bytes, value: bytes, ttl_ms: int) -> None:
-        self._apply_operations(peer, [(PUT, cf, key, value)], keeps_expiry=ttl_ms > 0)
-        if ttl_ms:
-            self._set_expiry(peer, key, self._wall_ms + ttl_ms)
-
-    def _set_expiry(self, peer: Peer, key: bytes, expiry_ms: int) -> None:
-        """Set when a key of the first family expires; 0: never."""
-        known = self._pending.get(EXPIRY, key) if peer.has_expiring else None
-        if expiry_ms:
-            value = encode_expiry(expiry_ms)
-            self._batch.put(CF_EXPIRY, key, value)
-            self._pending.keys[EXPIRY, key] = value
-            peer.has_expiring = True
-            if known is None:
-                peer.approximate_size_bytes += len(key) + EXPIRY_BYTES
-        elif known is not None:
-            self._batch.delete(CF_EXPIRY, key)
-            self._pending.keys[EXPIRY, key] = None
-            peer.approximate_size_bytes = max(peer.approximate_size_bytes - len(key) - EXPIRY_BYTES, 0)
-
-    def _is_expired(self, peer: Peer, cf: int, key: bytes) -> bool:
-        if cf or not peer.has_expiring:
-            return False
-        expiry = self._pending.get(EXPIRY, key)
-        return expiry is not None and decode_expiry(expiry) <= self._wall_ms
-
-    def _delete(self, peer: Peer, cf: int, key: bytes) -> None:
-        peer.unsampled += 1
-        peer.unsampled_bytes += len(key)
-        if peer.unsampled >= SAMPLE_OPERATIONS or peer.unsampled_bytes >= SAMPLE_BYTES:
-            self._sample(peer, cf, key)
-        self._batch.delete(DATA_CFS[cf], key)
-        self._pending.keys[cf, key] = None
-        if peer.has_expiring and not cf:
-            self._set_expiry(peer, key, 0)
-
-    def _sample(self, peer: Peer, cf: int, key: bytes) -> None:
-        """Look up what this put or delete replaces, as an estimate for all since the last sample.
-
-        This only affects the approximate sizes, never the data.
-        """
-        value = self._pending.get(cf, key)
-        if value is not None:
-            taken_bytes = (len(key) + len(value)) * peer.unsampled
-            peer.approximate_size_bytes = max(peer.approximate_size_bytes - taken_bytes, 0)
-            peer.approximate_keys = max(peer.approximate_keys - peer.unsampled, 0)
-        peer.unsampled = peer.unsampled_bytes = 0
-
-    def _delete_range(self, peer: Peer, cf: int, start: bytes, end: bytes) -> None:
-        bound = end or peer.region.end_key or None
-        for family in (cf, EXPIRY) if peer.has_expiring and not cf else (cf,):
-            self._batch.delete_range(DATA_CFS[family], start, bound)
-            self._pending.delete_range(family, start, bound)
-        peer.is_miscounted = True
-
-    def _compare_and_swap(
-        self, peer: Peer, cf: int, key: bytes, expected: bytes | None, value: bytes | None, ttl_ms: int = 0
-    ) -> CasResult:
-        current = None if self._is_expired(peer, cf, key) else self._pending.get(cf, key)
-        if current != expected:
-            return CasResult(False, current)
-        if value is not None:
-            self._put_expiring(peer, cf, key, value, ttl_ms)
-        elif current is not None:
-            self._delete(peer, cf, key)
-        return CasResult(True, current)
-
-
-def _count_puts(peer: Peer, puts: int, size_bytes: int) -> None:
-    """Count puts as if all keys were new. ``_sample`` corrects for those that replace a value."""
-    traffic = peer.traffic
-    traffic.keys_written += puts
-    traffic.bytes_written += size_bytes
-    peer.approximate_size_bytes += size_bytes
-    peer.grown_bytes += size_bytes
-    peer.approximate_keys += puts

@@ -119,7 +119,7 @@ def continue_installs(store: StoreState) -> None:
     confirm_again(peer)
     store.must_sync = True
     store.touched.add(peer.region.id)
-    store.note("snapshot is installed", region_id=peer.region.id, keys=peer.approximate_keys)
+    store.note("snapshot is installed", region_id=peer.region.id, keys=peer.stats.keys)
 
 
 def resume_install(store: StoreState, peer: Peer, name: str) -> None:

@@ -28,9 +28,10 @@ from flaredb.store.placement.routes import RouteCache
 from flaredb.store.ranges.split_check import SplitChecks
 from flaredb.store.reads.queue import ReadCounts, RoundNames
 from flaredb.store.replicas.bootstrap import is_bootstrapped
-from flaredb.store.replicas.peer import Peer, PeerParts, Traffic
+from flaredb.store.replicas.peer import Peer, PeerParts
 from flaredb.store.replicas.region_map import RegionMap
 from flaredb.store.replicas.region_views import RegionViews
+from flaredb.store.replicas.stats import Traffic
 from flaredb.store.replication.early_messages import EarlyMessages
 from flaredb.store.replication.outbox import Outbox
 from flaredb.store.snapshots.install import SnapshotInstaller
@@ -253,7 +254,7 @@ class StoreState:
     def traffic(self) -> Traffic:
         """Traffic of regions while they were led here, since the start. It may lag after a leader change."""
         total = Traffic()
-        for part in (self.reported_traffic, *(peer.traffic for peer in self.peers.values() if peer.is_leader)):
+        for part in (self.reported_traffic, *(peer.stats.traffic for peer in self.peers.values() if peer.is_leader)):
             total.add(part.bytes_written, part.keys_written, part.bytes_read, part.keys_read)
         return total
 
@@ -290,7 +291,7 @@ class StoreState:
         peer = Peer(self.parts, meta, region, first_start=first_start)
         peer.history = load_history(self.engine, region.id, self.now_ms)
         peer.next_report_ms = peer.asked_pd_ms = self.now_ms
-        peer.traffic.since_s = max(self.now_ms - self.config.raftstore.pd_heartbeat_tick_interval_ms, 0) // 1000
+        peer.stats.traffic.since_s = max(self.now_ms - self.config.raftstore.pd_heartbeat_tick_interval_ms, 0) // 1000
         if peer.is_initialised:
             self.region_map.insert(region)
             if region.merge is not None:

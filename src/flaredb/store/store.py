@@ -21,7 +21,6 @@ from flaredb.raft import StateRole
 from flaredb.store.admission import admit, admit_held, expire, expire_held, may_expire, on_timestamp, take_request
 from flaredb.store.checks import epoch_not_match
 from flaredb.store.config import StoreConfig
-from flaredb.store.expiry.rows import has_expiring_rows
 from flaredb.store.health.slow_disks import SlowDisks
 from flaredb.store.hibernation.sleep import (
     check_membership,
@@ -67,7 +66,7 @@ from flaredb.store.placement import orders
 from flaredb.store.placement.heartbeat import pending_peers
 from flaredb.store.ranges.merging import take_source
 from flaredb.store.ranges.split import give_up_split, on_split_ids, split_request
-from flaredb.store.ranges.split_check import estimate_size, outgrown
+from flaredb.store.ranges.split_check import outgrown
 from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.reads.lease_trust import update_lease_trust
@@ -149,9 +148,7 @@ class Store(StoreState):
             if region.id in installs:
                 resume_install(self, peer, installs.pop(region.id))
                 continue
-            peer.approximate_size_bytes, peer.approximate_keys = estimate_size(self.engine, region)
-            peer.grown_bytes = peer.approximate_size_bytes
-            peer.has_expiring = has_expiring_rows(self.engine, region)
+            peer.stats.load(self.engine, region)
         if installs:
             raise StateCorrupted(f"regions {sorted(installs)} are being installed, but are not on disk")
 
@@ -429,8 +426,7 @@ class Store(StoreState):
             self._next_split_check_ms = self.now_ms + self.config.raftstore.split_region_check_tick_interval_ms
             for peer in self.awake.values():
                 if outgrown(self.config, peer) and self.split_checks.start(peer.region):
-                    peer.grown_bytes = 0
-                    peer.is_miscounted = False
+                    peer.stats.check_begun()
 
     def _tick_stores(self) -> None:
         tick_liveness(self)
@@ -473,7 +469,7 @@ class Store(StoreState):
                 admit_held(self, peer)
 
     def _tick_leader(self, peer: Peer) -> None:
-        self.outgoing_snapshots.sizes[peer.region.id] = peer.approximate_size_bytes
+        self.outgoing_snapshots.sizes[peer.region.id] = peer.stats.size_bytes
         is_news = peer.has_pending and pending_peers(peer) != peer.reported_pending
         if is_news or self.now_ms >= peer.next_report_ms:
             self.report(peer)
@@ -539,7 +535,7 @@ class Store(StoreState):
         size_bytes = batch.size_bytes
         step.write()
         if self._executor.empty_ranges:
-            self._executor.empty_ranges.written(step.applier.written)
+            self._executor.empty_ranges.written(step.applier.rows.written)
         self.reserved.clear()
         for peer in handled:
             if peer.txns is not None and settle(self, peer):

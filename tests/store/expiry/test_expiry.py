@@ -166,9 +166,9 @@ def test_expired_rows_leave_the_disk_of_every_replica(rig: Rig) -> None:
     rig.await_slowly(lambda: all(rig.rows(store) == left for store in (1, 2, 3)))
     assert [[key for key, _ in rig.rows(store, "expiry")] for store in (1, 2, 3)] == [[b"z"]] * 3
     rig.run_for(2 * SWEEP_MS)
-    rig.await_slowly(lambda: not any(rig.replica(store).has_expiring for store in (1, 2, 3)))
+    rig.await_slowly(lambda: not any(rig.replica(store).stats.has_expiring for store in (1, 2, 3)))
     assert [rig.rows(store) for store in (1, 2, 3)] == [[left[0], left[2]]] * 3
-    assert all(rig.replica(store).approximate_size_bytes < 1_000 for store in (1, 2, 3)), "sizes follow"
+    assert all(rig.replica(store).stats.size_bytes < 1_000 for store in (1, 2, 3)), "sizes follow"
 
 
 def test_snapshots_splits_and_restarts_keep_the_expiry(rig: Rig) -> None:
@@ -178,7 +178,7 @@ def test_snapshots_splits_and_restarts_keep_the_expiry(rig: Rig) -> None:
     rig.change(1, (ChangeKind.ADD_LEARNER_NODE, newcomer))
     rig.await_caught_up(1, newcomer)
     assert [key for key, _ in rig.rows(4, "expiry")] == [b"m"]
-    assert rig.replica(4).has_expiring
+    assert rig.replica(4).stats.has_expiring
     rig.run_for(500)
     for store in (1, 2, 3):
         rig.crash(store)

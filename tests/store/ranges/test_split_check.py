@@ -15,7 +15,8 @@ from flaredb.model.orders import SplitOrder, SplitPolicy
 from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import AskSplit
-from flaredb.store.ranges.split_check import SLICE_ROWS_MAX, CheckDone, SplitChecks, estimate_size
+from flaredb.store.ranges.split_check import SLICE_ROWS_MAX, CheckDone, SplitChecks
+from flaredb.store.replicas.stats import estimate_size
 from tests.store.harness import CONFIG, Cluster, put, region
 
 SMALL = CONFIG.changed(
@@ -179,7 +180,7 @@ def test_the_leader_knows_the_size_of_each_piece() -> None:
     cluster.run_until(lambda: all(token in node.answers for token in tokens))
     cluster.run_until(lambda: len(cluster.regions_of(1)) == 3)
     peers = [node.store.peers[of.id] for of in cluster.regions_of(1)]
-    assert [(peer.approximate_size_bytes, peer.approximate_keys) for peer in peers] == [
+    assert [(peer.stats.size_bytes, peer.stats.keys) for peer in peers] == [
         (1000, 10),
         (1000, 10),
         (600, 6),
@@ -193,7 +194,7 @@ def test_a_region_that_is_split_again_and_again_has_its_true_size() -> None:
         cluster.order(cluster.regions_of(1)[-1].id, SplitOrder(SplitPolicy.SCAN))
         cluster.run_until(lambda pieces=pieces: len(cluster.regions_of(1)) == pieces)
     of = cluster.regions_of(1)[-1]
-    assert cluster.await_leader(of.id).store.peers[of.id].approximate_size_bytes == 200
+    assert cluster.await_leader(of.id).store.peers[of.id].stats.size_bytes == 200
 
 
 def test_overwriting_the_same_keys_splits_nothing() -> None:
@@ -204,7 +205,7 @@ def test_overwriting_the_same_keys_splits_nothing() -> None:
     cluster.run_for(300)
     assert cluster.regions_of(1) == [WHOLE]
     leader = cluster.await_leader(1)
-    assert leader.store.peers[WHOLE.id].approximate_size_bytes <= SMALL.coprocessor.max_size_bytes
+    assert leader.store.peers[WHOLE.id].stats.size_bytes <= SMALL.coprocessor.max_size_bytes
 
 
 def test_overwrites_and_deletes_are_estimated_by_looking_some_of_them_up() -> None:
@@ -221,11 +222,11 @@ def test_overwrites_and_deletes_are_estimated_by_looking_some_of_them_up() -> No
     keys = [b"%06d" % number for number in range(1000)]
     for _ in range(4):
         write(*((PUT, 0, key, b"v" * 94) for key in keys))
-    assert 95_000 <= peer.approximate_size_bytes <= 110_000
-    assert 950 <= peer.approximate_keys <= 1_100
+    assert 95_000 <= peer.stats.size_bytes <= 110_000
+    assert 950 <= peer.stats.keys <= 1_100
     write(*((DELETE, 0, key) for key in keys[:500]))
-    assert 43_000 <= peer.approximate_size_bytes <= 60_000
-    assert 430 <= peer.approximate_keys <= 600
+    assert 43_000 <= peer.stats.size_bytes <= 60_000
+    assert 430 <= peer.stats.keys <= 600
 
 
 def test_large_values_are_looked_up_one_by_one() -> None:
@@ -234,7 +235,7 @@ def test_large_values_are_looked_up_one_by_one() -> None:
     for _ in range(5):
         cluster.put(WHOLE, b"large", b"v" * 100_000)
     peer = cluster.await_leader(1).store.peers[WHOLE.id]
-    assert (peer.approximate_size_bytes, peer.approximate_keys) == (100_005, 1)
+    assert (peer.stats.size_bytes, peer.stats.keys) == (100_005, 1)
 
 
 def test_rows_are_counted_again_after_a_range_was_deleted() -> None:
@@ -243,9 +244,9 @@ def test_rows_are_counted_again_after_a_range_was_deleted() -> None:
     node = cluster.await_leader(1)
     assert cluster.call(node, WHOLE, Write([(DELETE_RANGE, 0, b"000002", b"000012")], 12)) is None
     peer = node.store.peers[WHOLE.id]
-    assert peer.approximate_size_bytes == 1200
-    cluster.run_until(lambda: peer.approximate_size_bytes == 200)
-    assert (peer.approximate_keys, peer.is_miscounted) == (2, False)
+    assert peer.stats.size_bytes == 1200
+    cluster.run_until(lambda: peer.stats.size_bytes == 200)
+    assert (peer.stats.keys, peer.stats.is_miscounted) == (2, False)
     assert cluster.regions_of(1) == [WHOLE]
 
 
@@ -255,8 +256,8 @@ def test_a_giant_key_is_not_read_again_and_again() -> None:
     cluster.run_for(200)
     leader = cluster.await_leader(1)
     peer = leader.store.peers[WHOLE.id]
-    assert peer.approximate_size_bytes == 100_005
-    assert peer.grown_bytes == 0, "looked at"
+    assert peer.stats.size_bytes == 100_005
+    assert peer.stats.grown_bytes == 0, "looked at"
     for _ in range(50):
         cluster.round(10)
         assert not leader.store.split_checks.has_work()
@@ -288,7 +289,7 @@ def test_sizes_after_a_restart_are_estimated() -> None:
     node = cluster.restart(1)
     assert estimate_size(node.engine, WHOLE) == (4000, 40)
     peer = node.store.peers[WHOLE.id]
-    assert (peer.approximate_size_bytes, peer.approximate_keys) == (4000, 40)
+    assert (peer.stats.size_bytes, peer.stats.keys) == (4000, 40)
 
 
 def test_the_store_asks_for_as_many_ids_as_there_are_cuts() -> None:

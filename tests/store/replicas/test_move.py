@@ -384,7 +384,7 @@ def test_pd_hears_at_once_that_there_is_nothing_to_split() -> None:
     made.order(1, SplitOrder(SplitPolicy.SCAN))
     made.run_for(100)
     assert leader.peers[R1].next_report_ms > reported_ms
-    assert leader.peers[R1].approximate_keys == 1
+    assert leader.peers[R1].stats.keys == 1
 
 
 def test_an_ordered_split_cuts_at_the_keys_given() -> None:

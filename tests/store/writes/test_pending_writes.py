@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flaredb.engine.memory import MemoryEngine
-from flaredb.store.applier import PendingWrites
+from flaredb.store.writes.pending import PendingWrites
 
 KEYS = st.binary(min_size=1, max_size=1)
 CFS = st.integers(0, 1)

@@ -2,7 +2,7 @@
 
 The column family ``expiry`` has a row for each key of ``default`` that expires: the Unix time in milliseconds, as 8
 bytes, at which it does. Values are stored unchanged, and a region without such rows pays nothing for them
-(Replica.has_expiring).
+(RegionStats.has_expiring).
 
 A row exists while its expiry lies ahead. A write is judged by the time in its log entry, so all replicas decide alike;
 a read by the clock of the store that serves it. The leader deletes expired rows through the log (expiry/sweeps.py).

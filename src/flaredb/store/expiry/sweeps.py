@@ -2,7 +2,7 @@
 
 At intervals of StoreConfig.sweep_interval_ms a store looks for replicas with rows that may expire. Of the regions that
 it leads it reads the family ``expiry``, a slice per step, and proposes the deletion of what has expired. A write that
-meanwhile gives such a key a new value comes earlier in the log, so the deletion does nothing (applier.py). After a
+meanwhile gives such a key a new value comes earlier in the log, so the deletion does nothing (writes/rows.py). After a
 region was read, the store leaves it alone for about a hundred times as long as that took.
 """
 
@@ -54,7 +54,7 @@ class Sweeps:
         if not self._queue:
             return
         peer = store.peers.get(self._queue[0])
-        if peer is None or not peer.has_expiring or (isinstance(peer, Peer) and peer.install is not None):
+        if peer is None or not peer.stats.has_expiring or (isinstance(peer, Peer) and peer.install is not None):
             self._finish(store)
         elif not peer.is_leader:
             self._read(store, peer, 1)
@@ -68,7 +68,7 @@ class Sweeps:
         self.next_look_ms = store.now_ms + store.config.sweep_interval_ms
         self._rests_until_ms = {at: until for at, until in self._rests_until_ms.items() if until > store.now_ms}
         known = {*self._rests_until_ms, *self._queue}
-        self._queue += [at for at, peer in store.peers.items() if peer.has_expiring and at not in known]
+        self._queue += [at for at, peer in store.peers.items() if peer.stats.has_expiring and at not in known]
 
     def _finish(self, store: StoreState) -> None:
         region_id = self._queue.popleft()
@@ -86,7 +86,7 @@ class Sweeps:
             return 0
         if not rows:
             if not self._count:
-                peer.has_expiring = False
+                peer.stats.nothing_expires()
             return 0
         self._count += len(rows)
         self._cursor = rows[-1][0] + b"\0"

@@ -38,7 +38,7 @@ def make_report(config: StoreConfig, peer: Peer | Hibernated, now_ms: int) -> Re
 
     Pre: the replica leads (PD accepts reports from leaders only, wire facts 4.4).
     """
-    traffic = peer.traffic.take(now_ms // 1000)
+    traffic = peer.stats.traffic.take(now_ms // 1000)
     node = peer.kept if isinstance(peer, Hibernated) else peer
     # A leader hibernates without its node only if all members hold its log and are alive.
     down = _down_peers(config, node, now_ms) if node is not None else []
@@ -57,8 +57,8 @@ def make_report(config: StoreConfig, peer: Peer | Hibernated, now_ms: int) -> Re
         keys_written=traffic.keys_written,
         bytes_read=traffic.bytes_read,
         keys_read=traffic.keys_read,
-        approximate_size_bytes=max(peer.approximate_size_bytes, 1),
-        approximate_keys=peer.approximate_keys,
+        approximate_size_bytes=max(peer.stats.size_bytes, 1),
+        approximate_keys=peer.stats.keys,
         interval_start_s=traffic.since_s,
         interval_end_s=now_ms // 1000,
     )

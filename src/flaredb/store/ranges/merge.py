@@ -164,9 +164,5 @@ def _commit(peer: Peer, entry: MergeEntry, batch: WriteBatch, take_source: TakeS
     stage_merged(source, after, batch)
     write_region(after, batch)
     peer.region = peer.storage.region = after
-    peer.has_expiring = peer.has_expiring or source.has_expiring
-    peer.is_miscounted = peer.is_miscounted or source.is_miscounted
-    peer.approximate_size_bytes += source.approximate_size_bytes
-    peer.approximate_keys += source.approximate_keys
-    peer.grown_bytes += source.approximate_size_bytes
+    peer.stats.merge(source.stats)
     return MergeApplied(peer, before, after, source)

@@ -76,7 +76,7 @@ def split_request(store: StoreState, asked: SplitRequested) -> Request:
 def wanted_by_check(peer: Peer | Hibernated, done: CheckDone) -> SplitRequested | None:
     """Store the sizes that a split check has counted. Returns the split that it proposes, if any."""
     if done.is_whole:
-        peer.approximate_size_bytes, peer.approximate_keys = done.size_bytes, done.key_count
+        peer.stats.counted(done.size_bytes, done.key_count)
     if not done.keys or not peer.is_leader:
         return None
     epoch = peer.region.epoch
@@ -131,7 +131,7 @@ def give_up_split(store: StoreState, peer: Peer, error: RegionError) -> None:
     """Give up the split under way. If it is proposed already, it may still be applied, and its proposal is answered."""
     if peer.split is not None and not peer.split.is_proposed:
         store.answer(peer.split.request, error)
-        peer.grown_bytes = store.config.coprocessor.region_split_size_bytes
+        peer.stats.allow_check(store.config.coprocessor.region_split_size_bytes)
     peer.split = None
 
 
@@ -243,18 +243,17 @@ def finish_split(store: StoreState, applied: SplitApplied) -> None:
     Pre: the batch that apply_split staged is written.
     """
     parent, results = applied.parent, applied.results
-    sizes = _sizes_of_results(parent, len(results))
+    shares = parent.stats.shares(len(results), parent.split.pieces if parent.split is not None else ())
     store.region_map.remove(applied.before)
     store.region_map.insert(results[-1])
     parent.split = None
-    for region, (size_bytes, keys) in zip(results, sizes, strict=True):
+    for region, share in zip(results, shares, strict=True):
         if region.id in applied.not_created:
             continue
         is_parent = region.id == parent.region.id
         peer = parent if is_parent else store.add_peer(region, first_start=True, eager=parent.is_leader)
-        peer.approximate_size_bytes, peer.approximate_keys = size_bytes, keys
-        peer.has_expiring = parent.has_expiring
-        peer.grown_bytes = store.config.coprocessor.region_split_size_bytes
+        peer.stats.split_from(parent.stats, share)
+        peer.stats.allow_check(store.config.coprocessor.region_split_size_bytes)
     # The ranges of the parent's replicas differ until all have applied the split.
     parent.node.raft.void_lease()
     # Let the followers apply the split now, not after the next write or heartbeat: the new regions need their votes.
@@ -275,14 +274,3 @@ def _tell(store: StoreState, applied: SplitApplied) -> None:
         store.note(IDS_TAKEN, "ERROR", region_id=parent.region.id, region_ids=taken)
     new_ids = [region.id for region in applied.results[:-1]]
     store.note("region split", region_id=parent.region.id, region_ids=new_ids, index=parent.applied_index)
-
-
-def _sizes_of_results(parent: Peer, count: int) -> list[tuple[int, int]]:
-    """(bytes, keys) of each result, as counted by the split check plus an equal share of what was written since.
-    Without a check each result gets an equal share of the whole.
-    """
-    counted = parent.split.pieces if parent.split is not None else ()
-    if len(counted) == count:
-        grown_bytes = max(parent.approximate_size_bytes - sum(size_bytes for size_bytes, _ in counted), 0)
-        return [(size_bytes + grown_bytes // count, keys) for size_bytes, keys in counted]
-    return [(parent.approximate_size_bytes // count, parent.approximate_keys // count)] * count

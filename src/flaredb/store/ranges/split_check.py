@@ -1,7 +1,7 @@
 """Split checks: find the regions that are too large, and the keys at which to split them.
 
 The size of a region is counted while writes are applied; how much overwrites and deletes remove is estimated from
-samples (applier.py). Once the count exceeds the maximum, or a range was deleted, the region's rows are read from a
+samples (writes/rows.py). Once the count exceeds the maximum, or a range was deleted, the region's rows are read from a
 snapshot, a slice per step. This gives the exact size and the split keys. To limit the work, a region is read again only
 after it has grown by a sixteenth of the split size, or after another range was deleted.
 
@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from heapq import merge
 
-from flaredb.engine.base import CF_EXPIRY, Engine, Snapshot, TooManyDeleted
+from flaredb.engine.base import Engine, Snapshot, TooManyDeleted
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import whole_key
@@ -32,7 +32,6 @@ FIRST_SLICE_ROWS = 8
 """Rows in the first slice, before their size is known: they may be large."""
 
 GROWTH_SHARE = 16
-SAMPLED_ROWS = 16
 
 Rows = list[tuple[bytes, bytes]]
 
@@ -41,28 +40,11 @@ def outgrown(config: StoreConfig, peer: Peer) -> bool:
     """True if the region should be checked for a split."""
     if not config.coprocessor.region_split_size_bytes or not peer.is_leader or peer.split is not None:
         return False
-    if peer.is_miscounted:
+    if peer.stats.is_miscounted:
         return True
-    if peer.grown_bytes < config.coprocessor.region_split_size_bytes // GROWTH_SHARE:
+    if peer.stats.grown_bytes < config.coprocessor.region_split_size_bytes // GROWTH_SHARE:
         return False
-    return (
-        peer.approximate_size_bytes >= config.coprocessor.max_size_bytes
-        or peer.approximate_keys >= config.coprocessor.max_keys
-    )
-
-
-def estimate_size(engine: Engine, region: Region) -> tuple[int, int]:
-    """Estimate the bytes and keys of a region that was loaded from disk."""
-    end = region.end_key or None
-    size_bytes = keys = 0
-    for cf in DATA_CFS:
-        cf_bytes = engine.approximate_size_bytes(cf, region.start_key, end)
-        sample = [len(key) + len(value) for key, value in engine.scan(cf, region.start_key, end, limit=SAMPLED_ROWS)]
-        size_bytes += cf_bytes
-        if cf == CF_EXPIRY:  # its keys are counted in another family
-            continue
-        keys += max(cf_bytes * len(sample) // max(sum(sample), 1), len(sample))
-    return size_bytes, keys
+    return peer.stats.size_bytes >= config.coprocessor.max_size_bytes or peer.stats.keys >= config.coprocessor.max_keys
 
 
 @dataclass(slots=True)

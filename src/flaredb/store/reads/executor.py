@@ -149,18 +149,18 @@ class ReadExecutor:
             self._late.append(request)  # but a client that takes its answers gets its single values
         elif isinstance(command, Get):
             value = self._engine.get(DATA_CFS[command.cf], command.key)
-            if peer.has_expiring and not command.cf and is_expired(self._engine, command.key, self._wall_ms):
+            if peer.stats.has_expiring and not command.cf and is_expired(self._engine, command.key, self._wall_ms):
                 value = None
             size_bytes = len(command.key) + len(value or b"")
-            peer.traffic.keys_read += 1
-            peer.traffic.bytes_read += size_bytes
+            peer.stats.traffic.keys_read += 1
+            peer.stats.traffic.bytes_read += size_bytes
             self._left_bytes -= size_bytes + GET_BYTES
             self._answer(request, value)
         elif isinstance(command, TxnRead) and isinstance(command.command, KvGet):
             self._get_version(peer, request, command.command)
         elif isinstance(command, GetTtl):
             self._left_bytes -= len(command.key) + 2 * GET_BYTES
-            peer.traffic.keys_read += 1
+            peer.stats.traffic.keys_read += 1
             self._answer(request, read_ttl(self._engine, command.key, self._wall_ms))
         elif isinstance(command, TxnWrite):
             self._answer(request, command.answer)
@@ -175,8 +175,8 @@ class ReadExecutor:
         answer = get(command, self._engine)
         value = answer.value if isinstance(answer, GetAnswer) else answer
         size_bytes = len(command.key) + len(value or b"")
-        peer.traffic.keys_read += 1
-        peer.traffic.bytes_read += size_bytes
+        peer.stats.traffic.keys_read += 1
+        peer.stats.traffic.bytes_read += size_bytes
         self._left_bytes -= size_bytes + 2 * GET_BYTES
         self._answer(request, answer)
 
@@ -377,7 +377,7 @@ def _take_late(requests: deque[Request] | list[Request], now_ms: int) -> list[Re
 
 def _count_read(job: ReadJob, result: Any) -> None:
     """Count a read for PD and the metrics. Requested keys count whether or not they have a value."""
-    command, traffic = job.request.command, job.peer.traffic
+    command, traffic = job.request.command, job.peer.stats.traffic
     if isinstance(result, list):
         traffic.keys_read += len(command.keys) if isinstance(command, BatchGet) else len(result)
         traffic.bytes_read += job.size_bytes

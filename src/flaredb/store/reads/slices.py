@@ -143,7 +143,7 @@ class ReadJob:
         """``wall_ms``: Unix time when the read began; rows that had expired by then are left out."""
         self._engine = engine
         self._config = config
-        self._wall_ms = wall_ms if peer.has_expiring else 0
+        self._wall_ms = wall_ms if peer.stats.has_expiring else 0
         self._empty_ranges = empty_ranges
         self.row_bytes = max(SLICE_BYTES // config.scan_slice_rows, 1)
         self.request = request

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from flaredb.raft import Config, HardState, LeaseClock, Message, RawNode, ReadOn
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import ReceivedSnapshot
 from flaredb.store.reads.queue import ReadCounts, ReadQueue, RoundNames
+from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.replication.raft_storage import RaftStorage
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.latches import Pending
@@ -84,31 +85,6 @@ class Install:
 
 
 @dataclass(slots=True)
-class Traffic:
-    """Bytes and keys that a replica has read and written since its last report to PD."""
-
-    bytes_written: int = 0
-    keys_written: int = 0
-    bytes_read: int = 0
-    keys_read: int = 0
-    since_s: int = 0
-
-    def add(self, bytes_written: int, keys_written: int, bytes_read: int, keys_read: int) -> None:
-        """Add to the counts."""
-        self.bytes_written += bytes_written
-        self.keys_written += keys_written
-        self.bytes_read += bytes_read
-        self.keys_read += keys_read
-
-    def take(self, now_s: int) -> Traffic:
-        """Return the counts and start again from zero."""
-        taken = replace(self)
-        self.bytes_written = self.keys_written = self.bytes_read = self.keys_read = 0
-        self.since_s = now_s
-        return taken
-
-
-@dataclass(slots=True)
 class Unsynced:
     """A Ready whose contents are written but not durable yet, and the messages that must wait for that."""
 
@@ -139,15 +115,10 @@ class Replica:
 
     __slots__ = (
         "applied_index",
-        "approximate_keys",
-        "approximate_size_bytes",
         "asked_pd_ms",
-        "grown_bytes",
-        "has_expiring",
         "has_pending",
         "heard_conf_ver",
         "history",
-        "is_miscounted",
         "is_report_queued",
         "leader_id",
         "merges",
@@ -155,10 +126,8 @@ class Replica:
         "next_report_ms",
         "region",
         "reported_pending",
+        "stats",
         "synced_applied_index",
-        "traffic",
-        "unsampled",
-        "unsampled_bytes",
     )
 
     def __init__(self, meta: PeerMeta, region: Region) -> None:
@@ -183,19 +152,8 @@ class Replica:
         """True if the last report to PD named replicas that lag, or members have changed since."""
         self.reported_pending: tuple[PeerMeta, ...] = ()
         """The lagging replicas that the last report to PD named."""
-        self.traffic = Traffic()
+        self.stats = RegionStats()
         """The same object for as long as the replica is on this store."""
-        self.approximate_size_bytes = 0
-        self.approximate_keys = 0
-        self.unsampled = 0
-        self.unsampled_bytes = 0
-        """Puts and deletes, and their bytes, since the applier last looked up how much one of them replaces."""
-        self.has_expiring = False
-        """Whether rows of the region may expire. If False, the family ``expiry`` has no row in its range."""
-        self.is_miscounted = False
-        """True once a range was deleted. The size is unknown until the rows are counted again."""
-        self.grown_bytes = 0
-        """Bytes written since the last split check of the region."""
 
     def take_facts(self, other: Replica) -> None:
         """Copy everything from ``other``: the same replica before it began to hibernate, or before it woke up."""
@@ -233,8 +191,8 @@ class Replica:
                 "hard_state": {"term": hard_state.term, "vote": hard_state.vote, "commit": hard_state.commit},
             },
             "apply_state": {"applied_index": self.applied_index, "truncated_index": truncated_index},
-            "approximate_size": self.approximate_size_bytes,
-            "approximate_keys": self.approximate_keys,
+            "approximate_size": self.stats.size_bytes,
+            "approximate_keys": self.stats.keys,
         }
 
 

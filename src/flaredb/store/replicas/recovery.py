@@ -91,7 +91,7 @@ def replica_state(store: StoreState, replica: Peer | Hibernated) -> ReplicaState
         replica.applied_index,
         has_leader,
         is_whole,
-        replica.approximate_size_bytes,
+        replica.stats.size_bytes,
     )
 
 

@@ -149,9 +149,7 @@ class SnapshotInstaller:
         self._engine.write(batch)
         if not done:
             return None
-        peer.approximate_size_bytes = peer.grown_bytes = install.size_bytes
-        peer.approximate_keys = install.keys
-        peer.has_expiring = install.has_expiring
+        peer.stats.reset(install.size_bytes, install.keys, install.has_expiring)
         peer.history = load_history(self._engine, peer.region.id, peer.parts.clock.now)
         self.drop(peer)
         return peer

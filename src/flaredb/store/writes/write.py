@@ -121,7 +121,7 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
         operations += more
         if more[0][0] >= TIMED_FROM:
             lets_expire = True
-    if not (lets_expire or peer.has_expiring or _may_have_expiring(peer)):
+    if not (lets_expire or peer.stats.has_expiring or _may_have_expiring(peer)):
         wall_ms = 0
     version = peer.region.epoch.version
     if type(command) is LongWrite:

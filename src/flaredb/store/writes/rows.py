@@ -1,0 +1,226 @@
+"""The rules of raw writes: what each operation does to the rows, what it answers, and what a watch sees of it.
+
+Every replica runs them in log order (applier.py), and so do the clients in memory (testing/memory_raw.py). They depend
+only on the operations, the rows and the time in the log entry. So compare-and-swap needs no lock, and has the same
+result everywhere.
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from flaredb.engine.base import CF_EXPIRY, Engine, WriteBatch
+from flaredb.model.commands import (
+    COMPARE_AND_SWAP,
+    DATA_CFS,
+    DELETE,
+    DELETE_RANGE,
+    DROP_EXPIRED,
+    EXPIRY,
+    EXPIRY_BYTES,
+    MODIFY,
+    PUT,
+    PUT_EXPIRING,
+    SWAP_EXPIRING,
+    CasResult,
+    Operation,
+)
+from flaredb.model.modify import Action, Modified, modify
+from flaredb.model.region import Region
+from flaredb.store.expiry.rows import decode_expiry, encode_expiry
+from flaredb.store.replicas.stats import RegionStats
+from flaredb.store.watches.history import Recorder
+from flaredb.store.writes.pending import PendingWrites, Written
+
+SAMPLE_OPERATIONS = 61
+"""One of this many puts and deletes looks up what it replaces. A prime, to avoid resonance with patterns of writes."""
+
+SAMPLE_BYTES = 64 * 1024
+"""Likewise after this many bytes, so that each large value is looked up."""
+
+Result = CasResult | Modified | None
+"""The answer to one operation."""
+
+
+class Target(Protocol):
+    """The replica whose rows are written."""
+
+    region: Region
+    stats: RegionStats
+
+
+class RowWriter:
+    """Stages operations of any number of regions in one batch. Each sees what the earlier ones did."""
+
+    __slots__ = ("_batch", "_pending", "_wall_ms")
+
+    def __init__(self, engine: Engine, batch: WriteBatch) -> None:
+        self._batch = batch
+        self._pending = PendingWrites(engine)
+        self._wall_ms = 0
+
+    @property
+    def written(self) -> Written:
+        """Every row that the batch writes, though it may delete it again as part of a range."""
+        return self._pending.keys
+
+    def apply_recorded(
+        self, target: Target, operations: list[Operation], wall_ms: int, with_old: bool
+    ) -> tuple[list[Result], Recorder]:
+        """Like ``apply``, and also returns the changes for watches; ``with_old``: with the values that they replace."""
+        batch = self._batch
+        is_expired = (lambda key: self._is_expired(target, 0, key)) if target.stats.has_expiring else None
+        self._batch = recorder = Recorder(batch, self._pending, is_expired, with_old)
+        try:
+            return self.apply(target, operations, wall_ms), recorder
+        finally:
+            self._batch = batch
+
+    def apply(
+        self, target: Target, operations: list[Operation], wall_ms: int, keeps_expiry: bool = False
+    ) -> list[Result]:
+        """Stage operations in order. Returns the answer to each. ``keeps_expiry``: puts leave the expiry as it is.
+
+        ``wall_ms``: Unix time in the log entry; 0: it has none, and nothing has expired.
+
+        Most operations are puts, so these are handled inline, without a call for each.
+        """
+        self._wall_ms = wall_ms
+        put, noted, stats = self._batch.put, self._pending.keys, target.stats
+        outcomes: list[Result] = [None] * len(operations)
+        puts = size_bytes = 0
+        unsampled, unsampled_bytes = stats.unsampled, stats.unsampled_bytes
+        has_expiring = stats.has_expiring and not keeps_expiry
+        for at, operation in enumerate(operations):
+            if operation[0] != PUT:
+                stats.unsampled, stats.unsampled_bytes = unsampled, unsampled_bytes
+                outcomes[at] = self._apply_other(target, operation)
+                noted = self._pending.keys
+                unsampled, unsampled_bytes = stats.unsampled, stats.unsampled_bytes
+                has_expiring = stats.has_expiring
+                continue
+            _, cf, key, value = operation
+            taken_bytes = len(key) + len(value)
+            unsampled += 1
+            unsampled_bytes += taken_bytes
+            if unsampled >= SAMPLE_OPERATIONS or unsampled_bytes >= SAMPLE_BYTES:
+                stats.count_puts(puts, size_bytes)
+                puts = size_bytes = 0
+                stats.unsampled = unsampled
+                self._sample(stats, cf, key)
+                unsampled = unsampled_bytes = 0
+            put(DATA_CFS[cf], key, value)
+            noted[cf, key] = value
+            if cf:
+                if cf == EXPIRY:  # a backup is being restored
+                    stats.count_expiry(0)
+                    has_expiring = True
+            elif has_expiring:
+                self._set_expiry(target, key, 0)
+            puts += 1
+            size_bytes += taken_bytes
+        stats.unsampled, stats.unsampled_bytes = unsampled, unsampled_bytes
+        stats.count_puts(puts, size_bytes)
+        return outcomes
+
+    def _apply_other(self, target: Target, operation: Operation) -> Result:
+        cf, key = operation[1], operation[2]
+        if operation[0] == DELETE:
+            self._delete(target, cf, key)
+        elif operation[0] == DELETE_RANGE:
+            self._delete_range(target, cf, key, operation[3])
+        elif operation[0] == PUT_EXPIRING:
+            self._put_expiring(target, cf, key, operation[3], operation[4])
+        elif operation[0] == DROP_EXPIRED:
+            if self._is_expired(target, cf, key):
+                self._delete(target, cf, key)
+        elif operation[0] == MODIFY:
+            return self._modify(target, cf, key, operation[3], operation[4], operation[5])
+        elif operation[0] == SWAP_EXPIRING:
+            return self._compare_and_swap(target, cf, key, operation[3], operation[4], operation[5])
+        else:
+            assert operation[0] == COMPARE_AND_SWAP, f"unknown operation {operation[0]}"
+            return self._compare_and_swap(target, cf, key, operation[3], operation[4])
+        return None
+
+    def _modify(self, target: Target, cf: int, key: bytes, action: int, operand: bytes, ttl_ms: int) -> Modified:
+        before = None if self._is_expired(target, cf, key) else self._pending.get(cf, key)
+        result = modify(action, before, operand)
+        if result.error:
+            return result
+        if action == Action.EXPIRE:
+            if before is not None:
+                self._set_expiry(target, key, ttl_ms and self._wall_ms + ttl_ms)
+        elif result.value is None:
+            if before is not None:
+                self._delete(target, cf, key)
+        elif before is None or action == Action.REPLACE:
+            self._put_expiring(target, cf, key, result.value, ttl_ms)
+        elif action != Action.CREATE and result.value != before:
+            self.apply(target, [(PUT, cf, key, result.value)], self._wall_ms, keeps_expiry=True)
+        return result
+
+    def _put_expiring(self, target: Target, cf: int, key: bytes, value: bytes, ttl_ms: int) -> None:
+        self.apply(target, [(PUT, cf, key, value)], self._wall_ms, keeps_expiry=ttl_ms > 0)
+        if ttl_ms:
+            self._set_expiry(target, key, self._wall_ms + ttl_ms)
+
+    def _set_expiry(self, target: Target, key: bytes, expiry_ms: int) -> None:
+        """Set when a key of the first family expires; 0: never."""
+        known = self._pending.get(EXPIRY, key) if target.stats.has_expiring else None
+        if expiry_ms:
+            value = encode_expiry(expiry_ms)
+            self._batch.put(CF_EXPIRY, key, value)
+            self._pending.keys[EXPIRY, key] = value
+            if known is None:
+                target.stats.count_expiry(len(key) + EXPIRY_BYTES)
+        elif known is not None:
+            self._batch.delete(CF_EXPIRY, key)
+            self._pending.keys[EXPIRY, key] = None
+            target.stats.count_removed(0, len(key) + EXPIRY_BYTES)
+
+    def _is_expired(self, target: Target, cf: int, key: bytes) -> bool:
+        if cf or not target.stats.has_expiring:
+            return False
+        expiry = self._pending.get(EXPIRY, key)
+        return expiry is not None and decode_expiry(expiry) <= self._wall_ms
+
+    def _delete(self, target: Target, cf: int, key: bytes) -> None:
+        stats = target.stats
+        stats.unsampled += 1
+        stats.unsampled_bytes += len(key)
+        if stats.unsampled >= SAMPLE_OPERATIONS or stats.unsampled_bytes >= SAMPLE_BYTES:
+            self._sample(stats, cf, key)
+        self._batch.delete(DATA_CFS[cf], key)
+        self._pending.keys[cf, key] = None
+        if target.stats.has_expiring and not cf:
+            self._set_expiry(target, key, 0)
+
+    def _sample(self, stats: RegionStats, cf: int, key: bytes) -> None:
+        """Look up what this put or delete replaces, as an estimate for all since the last sample.
+
+        This only affects the approximate sizes, never the data.
+        """
+        value = self._pending.get(cf, key)
+        if value is not None:
+            stats.count_removed(stats.unsampled, (len(key) + len(value)) * stats.unsampled)
+        stats.unsampled = stats.unsampled_bytes = 0
+
+    def _delete_range(self, target: Target, cf: int, start: bytes, end: bytes) -> None:
+        bound = end or target.region.end_key or None
+        for family in (cf, EXPIRY) if target.stats.has_expiring and not cf else (cf,):
+            self._batch.delete_range(DATA_CFS[family], start, bound)
+            self._pending.delete_range(family, start, bound)
+        target.stats.range_deleted()
+
+    def _compare_and_swap(
+        self, target: Target, cf: int, key: bytes, expected: bytes | None, value: bytes | None, ttl_ms: int = 0
+    ) -> CasResult:
+        current = None if self._is_expired(target, cf, key) else self._pending.get(cf, key)
+        if current != expected:
+            return CasResult(False, current)
+        if value is not None:
+            self._put_expiring(target, cf, key, value, ttl_ms)
+        elif current is not None:
+            self._delete(target, cf, key)
+        return CasResult(True, current)
