@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
+import socket
 import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -18,6 +19,7 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.server import syncer
+from flaredb.server.grpc.server import Http2Server
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.syncer import ALONE_SYNC_SECONDS_MAX, SMALL_BYTES, Syncer, measure_sync_seconds
 from tests.patience import HANG_S
@@ -266,3 +268,37 @@ async def test_measured_time_is_that_of_real_syncs(tmp_path: Path) -> None:
         assert 0 < measure_sync_seconds(rocks) < HANG_S
     finally:
         rocks.close()
+
+
+async def test_after_a_stall_the_thread_syncs_until_the_disk_has_been_fast_for_long(threaded):
+    engine = threaded.engine
+    threaded.syncer.is_inline = True
+    on_the_loop = []
+    for sequence, (pause_s, took_s) in enumerate([(0, 2), (0, 2), (0, 0), (syncer.DISTRUST_SECONDS, 0), (0, 0)], 1):
+        engine.now_s += pause_s
+        engine.sync_seconds = took_s
+        engine.let_one_end()
+        threaded.sync(sequence)
+        on_the_loop.append(sequence in threaded.done)
+        await eventually(lambda wanted=sequence: wanted in threaded.done)
+    assert on_the_loop == [True, False, False, False, True]
+
+
+async def test_clients_can_be_cut_off_while_a_sync_blocks_the_event_loop(threaded):
+    server = Http2Server({})
+    address = ("127.0.0.1", server.start("127.0.0.1", 0))
+
+    def on_blocked(_seconds):
+        server.cut_off_clients()
+        threaded.engine.let_one_end()
+
+    threaded.syncer.is_inline, threaded.syncer.on_blocked = True, on_blocked
+    with socket.create_connection(address, HANG_S) as served:
+        await eventually(lambda: server.protocols)
+        with socket.create_connection(address, HANG_S) as not_accepted:
+            threaded.sync(1)
+            assert not_accepted.recv(1) == b""
+        while served.recv(4096):
+            pass
+        await eventually(lambda: not server.protocols)
+    await server.stop(0)

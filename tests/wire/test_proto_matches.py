@@ -59,6 +59,7 @@ RESERVED = {
 
 
 OWN = {
+    "pdpb.StoreStats 1201 stuck_regions repeated:uint64",
     "pdpb.RegionHeartbeatResponse 1001 merge_into metapb.Region",
     "pdpb.StoreHeartbeatRequest 1001 clock bytes",
     "pdpb.StoreHeartbeatResponse 1001 clock bytes",

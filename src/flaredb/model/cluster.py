@@ -86,6 +86,25 @@ class StoreMeta:
     """How long PD had missed the store's heartbeats when it saved this; 0 if it hears them. Set by PD."""
 
 
+SLOW_SCORE = 100
+SLOW_SCORE_MIN = 80
+"""TiKV's scale for slowness goes from 1 to SLOW_SCORE; from this score on PD takes a store for slow."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoreHealth:
+    """Trouble that only a store itself can see."""
+
+    is_slow: bool = False
+    """Its disk hangs or is slow, or has not been fast again for long."""
+
+    stuck_regions: tuple[RegionId, ...] = ()
+    """Its replicas that find no leader, or lead and cannot commit."""
+
+    unheard_stores: tuple[StoreId, ...] = ()
+    """Stores that share a region with it and send nothing."""
+
+
 @dataclass(slots=True)
 class StoreStats:
     """What a store reports every heartbeat (pdpb.StoreStats). Sizes in bytes, times in unix seconds."""
@@ -109,6 +128,7 @@ class StoreStats:
     keys_read: int = 0
     interval_start_s: int = 0
     interval_end_s: int = 0
+    health: StoreHealth = StoreHealth()
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ import errno
 import logging
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -132,6 +133,12 @@ class Listener:
             self._loop.remove_reader(self.socket)
             self.socket.close()
         self._opening.cancel()
+
+    def turn_away(self) -> None:
+        """Close the connections that wait to be accepted. Another thread may call it."""
+        with suppress(OSError):
+            for _ in range(BACKLOG):
+                self.socket.accept()[0].close()
 
     def _watch(self) -> None:
         if self._make_protocol is not None:

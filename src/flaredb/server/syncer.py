@@ -7,6 +7,9 @@ If no other request is pending, a sync on the event loop delays nobody, so it is
 too. That decision uses the duration of recent syncs, because on a busy machine every disk looks slow at start. After
 much data any disk is slow: the thread does those syncs.
 
+A fast disk may begin to stall. After a long sync the thread does all of them for a while. If one hangs on the event
+loop, only the thread can still act: it reports that to ``on_blocked``.
+
 The engine marks only some of its syncs (engine/rocks_mark.py). So when writes pause, one more sync marks the last ones.
 """
 
@@ -18,11 +21,12 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from threading import Thread
 
 from flaredb.engine.base import CF_META, Engine, EngineError
 from flaredb.engine.rocks_mark import MARK_EVERY_S
+from flaredb.model.keys import PROBE_KEY
 from flaredb.model.limits import KIB
 from flaredb.server.observe.histogram import Timeline
 
@@ -37,8 +41,14 @@ SMALL_BYTES = 64 * KIB
 PAUSE_SECONDS = MARK_EVERY_S + 0.1
 """After this long without a sync, one more is made. It finds nothing to write, and the mark old enough."""
 
+STALL_SECONDS = 0.1
+DISTRUST_SECONDS = 30.0
+"""After a sync on the event loop took STALL_SECONDS, the thread syncs until none has taken as long for this time."""
+
+LOOK_SECONDS = 0.25
+"""How often the idle thread looks whether the event loop hangs in a sync."""
+
 _RECENT_SYNCS = 9
-_PROBE_KEY = b"\x00probe"
 _PROBE_ROUNDS = 5
 
 
@@ -47,7 +57,7 @@ def measure_sync_seconds(engine: Engine) -> float:
     samples = []
     for _ in range(_PROBE_ROUNDS):
         batch = engine.batch()
-        batch.put(CF_META, _PROBE_KEY, b"\x01")
+        batch.put(CF_META, PROBE_KEY, b"\x01")
         started = time.perf_counter()
         engine.write(batch)
         engine.sync()
@@ -70,6 +80,12 @@ class Syncer:
 
     def __init__(self, engine: Engine, inline: bool, durations: Timeline) -> None:
         self.is_inline = inline
+        self.on_blocked: Callable[[float], None] = _ignore
+        """Called in the thread, again and again, with the seconds for which a sync has blocked the event loop."""
+        self._inline_sequence = 0
+        """The sync that runs on the event loop now; 0: none."""
+        self._distrusted_until_s = 0.0
+        """0: the disk is trusted."""
         self._durations = durations
         self._engine = engine
         self._loop = asyncio.get_running_loop()
@@ -103,9 +119,9 @@ class Syncer:
         if self._pause is None:
             self._await_pause()
         may_wait = self.is_inline or (is_alone and self._is_fast())
-        if may_wait and size_bytes <= SMALL_BYTES and not self.is_busy:
+        if may_wait and size_bytes <= SMALL_BYTES and not self.is_busy and not self._distrusted_until_s:
             try:
-                self._timed_sync()
+                self._sync_inline(sequence)
             except EngineError as error:
                 self._error = error
                 failed(error)
@@ -137,6 +153,13 @@ class Syncer:
         else:
             self._begin(_ignore)
 
+    def _sync_inline(self, sequence: int) -> None:
+        self._inline_sequence = sequence
+        try:
+            self._timed_sync()
+        finally:
+            self._inline_sequence = 0
+
     def _timed_sync(self) -> None:
         started = time.perf_counter()
         self._durations.begin(started)
@@ -144,6 +167,10 @@ class Syncer:
         ended = time.perf_counter()
         self._durations.end(ended)
         self._recent.append(ended - started)
+        if ended - started >= STALL_SECONDS and (self._inline_sequence or self._distrusted_until_s):
+            self._distrusted_until_s = ended + DISTRUST_SECONDS
+        elif ended >= self._distrusted_until_s:
+            self._distrusted_until_s = 0.0
 
     def _is_fast(self) -> bool:
         recent = sorted(self._recent)
@@ -155,7 +182,7 @@ class Syncer:
 
     def _serve(self) -> None:
         """Body of the thread. Results are dropped if the event loop is closed."""
-        while (order := self._orders.get()) is not None:
+        while (order := self._next_order()) is not None:
             error: Exception | None = None
             try:
                 self._timed_sync()
@@ -163,6 +190,18 @@ class Syncer:
                 error = trouble
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._finish, error, *order)
+
+    def _next_order(self) -> tuple[int, Done] | None:
+        """Wait for an order, and watch the event loop meanwhile. It counts looks, so a pause is no hang."""
+        seen = looks = 0
+        while True:
+            try:
+                return self._orders.get(timeout=LOOK_SECONDS)
+            except Empty:
+                running = self._inline_sequence
+                seen, looks = running, looks + 1 if running and running == seen else 0
+            if looks:
+                self.on_blocked(looks * LOOK_SECONDS)
 
     def _finish(self, error: Exception | None, sequence: int, done: Done) -> None:
         self.is_busy = False

@@ -368,7 +368,8 @@ SLOW = "the disk is slow or hangs"
 RECOVERED = "the disk is fast again"
 STUCK = "regions have no leader or cannot commit"
 NOT_STUCK = "all regions have a leader and commit again"
-HEALTH_EVENTS = frozenset({SLOW, RECOVERED, STUCK, NOT_STUCK})
+UNHEARD = "the silent peers have changed"
+HEALTH_EVENTS = frozenset({SLOW, RECOVERED, STUCK, NOT_STUCK, UNHEARD})
 """Events of Notes after which PD should get a store heartbeat at once."""
 
 

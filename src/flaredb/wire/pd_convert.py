@@ -4,8 +4,16 @@ from __future__ import annotations
 
 from typing import TypeVar
 
-from flaredb.model.cluster import DownPeer, RegionHeartbeat, RegionRoute, StoreStats
-from flaredb.model.ids import StoreId
+from flaredb.model.cluster import (
+    SLOW_SCORE,
+    SLOW_SCORE_MIN,
+    DownPeer,
+    RegionHeartbeat,
+    RegionRoute,
+    StoreHealth,
+    StoreStats,
+)
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.wire.convert import peer_from_pb, peer_to_pb, region_from_pb, region_to_pb
 from flaredb.wire.pb import pdpb_pb2
 
@@ -16,6 +24,9 @@ def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
         capacity=stats.capacity_bytes,
         available=stats.available_bytes,
         used_size=stats.used_size_bytes,
+        slow_score=SLOW_SCORE if stats.health.is_slow else 1,
+        stuck_regions=stats.health.stuck_regions,
+        network_slow_scores=dict.fromkeys(stats.health.unheard_stores, SLOW_SCORE),
         region_count=stats.region_count,
         start_time=stats.start_time_s,
         is_busy=stats.is_busy,
@@ -50,6 +61,11 @@ def stats_from_pb(stats: pdpb_pb2.StoreStats) -> StoreStats:
         keys_read=stats.keys_read,
         interval_start_s=stats.interval.start_timestamp,
         interval_end_s=stats.interval.end_timestamp,
+        health=StoreHealth(
+            stats.slow_score >= SLOW_SCORE_MIN,
+            tuple(map(RegionId, stats.stuck_regions)),
+            tuple(sorted(StoreId(other) for other, score in stats.network_slow_scores.items() if score >= SLOW_SCORE)),
+        ),
     )
 
 

@@ -13,6 +13,7 @@ from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.raft.types import Entry, Message, MessageType
 from flaredb.server.listening import ConnectionLimits
 from flaredb.server.peers.link import PeerCounters, PeerLinkLimits, PeerLinks, PeerServer
+from flaredb.server.peers.silence import SilenceWatch
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.peer_stream import Hello
 from tests.patience import HANG_S
@@ -384,3 +385,24 @@ async def test_a_connection_that_does_not_close_hides_no_other_error(net: Net) -
     server = await net.server()
     server.admit(Clinging())
     await server.stop()
+
+
+async def test_a_connection_is_replaced_once_heartbeats_are_not_confirmed(net):
+    await net.server()
+    links = net.dialler()
+    links.send(TWO, [envelope(0)])
+    await eventually(lambda: net.reached == [TWO])
+    echoes = [*range(1, 12), *[None] * 12]
+    links.watch(lambda _store_id: echoes.pop() if echoes else 0, election_ms=4)
+    await eventually(lambda: net.unreached)
+    assert not echoes
+    links.send(TWO, [envelope(1)])
+    await eventually(lambda: net.indexes() == [0, 1])
+    assert links.counters.reconnects == 1
+
+
+def test_each_new_connection_gets_more_time_until_one_has_worked_for_long():
+    watch = SilenceWatch()
+    assert [look for look in range(30) if watch.gives_up(1)] == [4, 12, 28]
+    assert not any(watch.gives_up(echo) for echo in range(2, 100))
+    assert [look for look in range(5) if watch.gives_up(100)] == [4]

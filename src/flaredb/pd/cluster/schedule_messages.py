@@ -371,6 +371,9 @@ class OperatorView:
     ended_at_ms: int
     """0 while it runs."""
 
+    stalled_s: int = 0
+    """For how long it has made no progress; 0 unless that is too long."""
+
 
 @dataclass(frozen=True, slots=True)
 class ScatterResult:

@@ -120,7 +120,7 @@ class ScheduleCalls:
         operator = operator or controller.last_ended(region_id)
         if operator is None:
             raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {region_id}: no operator runs, and none ran lately")
-        return operator.view()
+        return operator.view(self._view.now_ms)
 
     def _waiting_scatter(self, request: GetOperator) -> OperatorView:
         """Show a queued scatter as a running operator, so that clients that poll for its end go on waiting."""
@@ -135,17 +135,19 @@ class ScheduleCalls:
         controller = self._scheduling.controller
         found = controller.ended if request.ended else iter(controller)
         return tuple(
-            operator.view() for operator in found if not request.ended or operator.ended_at_ms >= request.since_ms
+            operator.view(self._view.now_ms)
+            for operator in found
+            if not request.ended or operator.ended_at_ms >= request.since_ms
         )
 
     def _add_operator(self, request: AddOperator) -> OperatorView:
-        return admin.start(self._view, self._scheduling.scatterer, request.spec).view()
+        return admin.start(self._view, self._scheduling.scatterer, request.spec).view(self._view.now_ms)
 
     def _cancel_operator(self, request: CancelOperator) -> OperatorView:
         operator = self._scheduling.controller.cancel(request.region_id, "it was cancelled by request")
         if operator is None:
             raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {request.region_id}: no operator runs")
-        return operator.view()
+        return operator.view(self._view.now_ms)
 
     # ------------------------------------------------------------ schedulers
 

@@ -61,6 +61,18 @@ def is_stopping(_view: View, store: StoreRecord) -> str:
     return "its process is about to stop" if store.stats is not None and store.stats.is_stopping else ""
 
 
+def is_slow(view: View, store: StoreRecord) -> str:
+    """The store reports a slow disk. If most do, there is no better place, and repairs and drains must go on."""
+    if not _says_slow(store):
+        return ""
+    slow = [_says_slow(other) for other in view.stores if view.is_live(other.meta.id)]
+    return "its disk is slow or hangs" if 2 * sum(slow) <= len(slow) else ""
+
+
+def _says_slow(store: StoreRecord) -> bool:
+    return store.stats is not None and store.stats.health.is_slow
+
+
 def too_many_snapshots(view: View, store: StoreRecord) -> str:
     """The store sends, receives or applies more snapshots than max-snapshot-count."""
     stats = store.stats
@@ -109,7 +121,7 @@ def is_special(_view: View, store: StoreRecord) -> str:
 LASTING: tuple[Filter, ...] = (is_tombstone, is_offline, is_down, is_special, low_space)
 """Reasons against a new replica that will not go away soon."""
 
-PASSING: tuple[Filter, ...] = (is_disconnected, is_busy, is_stopping, too_many_snapshots, too_many_pending)
+PASSING: tuple[Filter, ...] = (is_disconnected, is_busy, is_stopping, is_slow, too_many_snapshots, too_many_pending)
 """Temporary reasons: better to wait for the store than to choose a worse one."""
 
 REGION_TARGET: tuple[Filter, ...] = LASTING + PASSING
@@ -121,6 +133,7 @@ LEADER_TARGET: tuple[Filter, ...] = (
     is_disconnected,
     is_busy,
     is_stopping,
+    is_slow,
     is_special,
     rejects_leaders,
 )

@@ -39,6 +39,8 @@ def _refusal(view: View, source: RegionRecord, target: RegionRecord) -> str:
     for record in (source, target):
         if not record.is_healthy():
             return f"region {record.region.id} has replicas that are down, lag or do not vote, or no leader"
+        if silent := [peer.store_id for peer in record.region.peers if not view.is_live(peer.store_id)]:
+            return f"region {record.region.id} has a replica on store {silent[0]}, which does not answer"
     for store in view.stores:
         if store.meta.state != StoreState.TOMBSTONE and not _knows_merges(store.meta.process.release):
             return f"store {store.meta.id} does not say that it runs FlareDB {MERGES_SINCE} or later"

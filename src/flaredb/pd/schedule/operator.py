@@ -9,7 +9,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Peer, RegionEpoch
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus, OperatorView
-from flaredb.pd.schedule.steps import AddLearner, MergeRegion, RemovePeer, Step, TransferLeader
+from flaredb.pd.schedule.steps import AddLearner, MergeRegion, RemovePeer, Step, TransferLeader, fast_ms
 
 
 class Kind(Flag):
@@ -103,6 +103,11 @@ class Operator:
         """Core time at which the current step times out."""
         return self.step_since_ms + self.step.timeout_ms(self.size_mib)
 
+    def stalled_s(self, now_ms: int) -> int:
+        """For how long the current step has run, if that is far longer than copying the region takes; otherwise 0."""
+        took_ms = now_ms - self.step_since_ms
+        return took_ms // 1000 if self.is_running and took_ms >= fast_ms(self.size_mib) // 2 else 0
+
     def advance(self, record: RegionRecord, now_ms: int) -> bool:
         """Skip the steps that the report shows finished; True if none is left."""
         while self.current < len(self.steps) and self.step.is_finished(record):
@@ -141,7 +146,7 @@ class Operator:
         coming.leaders += leaders
         coming.leader_mib += leaders * self.size_mib
 
-    def view(self) -> OperatorView:
+    def view(self, now_ms: int) -> OperatorView:
         """The operator as tools show it."""
         return OperatorView(
             self.region_id,
@@ -158,4 +163,5 @@ class Operator:
             self.created_at_ms,
             self.started_at_ms,
             self.ended_at_ms,
+            self.stalled_s(now_ms),
         )

@@ -17,6 +17,7 @@ from flaredb.pd.cluster.region_tree import RegionTree
 from flaredb.pd.cluster.schedule_messages import SendOrder
 from flaredb.pd.cluster.stores import Stores
 from flaredb.pd.schedule.controller import OperatorController
+from flaredb.pd.schedule.filters import is_slow
 from flaredb.pd.schedule.patrol import Patrol
 from flaredb.pd.schedule.scatter import Scatterer
 from flaredb.pd.schedule.schedulers.registry import Schedulers
@@ -142,7 +143,7 @@ class Scheduling:
             self.schedulers.wake()
 
     def _give_up_lost_targets(self) -> None:
-        """Cancel operators that move replicas to stores that are down or leave, or leaders to disconnected stores."""
+        """Cancel operators that move replicas to stores that are down or leave, or leaders to silent or slow ones."""
         view = self.view
         for store in view.stores:
             reason = f"store {store.meta.id} is {view.stores.state_name(store, view.now_ms)}"
@@ -150,3 +151,5 @@ class Scheduling:
                 self.controller.cancel_adding_to(store.meta.id, reason)
             if view.stores.is_disconnected(store, view.now_ms):
                 self.controller.cancel_leading_to(store.meta.id, reason)
+            elif is_slow(view, store):
+                self.controller.cancel_leading_to(store.meta.id, f"the disk of store {store.meta.id} is slow")

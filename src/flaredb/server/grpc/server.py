@@ -9,7 +9,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import os
+import socket
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
 from flaredb.model.address import Address
 from flaredb.security.rights import Right
@@ -51,6 +54,7 @@ class Http2Protocol(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport: asyncio.Transport = transport  # type: ignore[assignment]
         self._transport.set_write_buffer_limits(high=self._limits.write_buffer_bytes_max)
+        self._socket = transport.get_extra_info("socket")
         self._server.protocols.add(self)
         self._handshake = self._loop.call_later(self._limits.handshake_seconds, self._on_handshake_time)
         self.flush()
@@ -119,6 +123,11 @@ class Http2Protocol(asyncio.Protocol):
         self.connection.close(ErrorCode.NO_ERROR)
         self._perform()
         self.flush()
+
+    def cut_off(self) -> None:
+        """End the connection without the event loop, which later finds it closed."""
+        with suppress(OSError), socket.socket(fileno=os.dup(self._socket.fileno())) as same:
+            same.shutdown(socket.SHUT_RDWR)
 
     def check_alive(self, now_s: float) -> None:
         """Send a PING to a silent client; disconnect one that does not respond or keeps memory in use."""
@@ -260,6 +269,14 @@ class Http2Server:
             await asyncio.sleep(0.01)
         for protocol in list(self.protocols):
             protocol._transport.abort()
+
+    def cut_off_clients(self) -> None:
+        """End all connections from another thread, while the event loop is blocked. Clients see what they would if the
+        process had died."""
+        for protocol in list(self.protocols):
+            protocol.cut_off()
+        if self._listener is not None:
+            self._listener.turn_away()
 
     def flush_soon(self, protocol: Http2Protocol) -> None:
         """Flush this connection at the end of this round of the event loop, unless ``flush`` is called first."""

@@ -132,3 +132,8 @@ def _stat(path: str) -> list[str]:
 
 def _escape(text: str) -> str:
     return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+
+
+def disk_stalled(is_slow: bool) -> Metric:
+    """The same metric for stores and PD."""
+    return plain("flaredb_disk_stalled", "gauge", "1: the disk hangs or is slow, or was a moment ago", int(is_slow))

@@ -95,6 +95,8 @@ class GroupLinks:
             on_refused=self._on_refused,
         )
         self._closers.append(self._links.stop)
+        store = self._member.store
+        self._links.watch(store.liveness.echo_ms, store.speed.election_ms)
         return peer_address
 
     async def stop(self) -> None:

@@ -67,7 +67,7 @@ from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import PdSettings
 from flaredb.server.store.loop import monotonic_ms
 from flaredb.server.store.snapshots import StoreSnapshots
-from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_seconds
+from flaredb.server.syncer import Syncer
 from flaredb.store.messages import LeadersHandedOver
 from flaredb.store.pd_link.generation import Generation
 from flaredb.wire.pd_members import LocalMember, MemberRecord
@@ -135,7 +135,8 @@ class PdNode:
         rng = random.SystemRandom()
         member = PdMember(_core_config(settings), group, me.member_id, engine, rng, monotonic_ms(), snapshots.files)
         self._closers.append(member.close)
-        syncer = Syncer(engine, measure_sync_seconds(engine) <= INLINE_SYNC_SECONDS_MAX, Timeline())
+        # PD syncs rarely, and must go on answering and forwarding calls while its disk hangs.
+        syncer = Syncer(engine, inline=False, durations=Timeline())
         self._closers.append(syncer.close)
         self.loop = PdLoop(member, syncer, self._fatal)
         self._closers.append(self.loop.stop)

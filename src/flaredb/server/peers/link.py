@@ -18,6 +18,7 @@ from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.observe.peer_counters import PeerCounters
 from flaredb.server.peers.frame_stream import FrameStream, Refused
 from flaredb.server.peers.server import PeerServer
+from flaredb.server.peers.silence import LOOKS_PER_ELECTION, SilenceWatch
 from flaredb.server.settings.addresses import read_address
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import encode_envelopes_after
@@ -92,6 +93,14 @@ class PeerLinks:
         self.what = what
         self._links: dict[StoreId, _Link] = {}
         self._stopped = False
+        self._watch_timer: asyncio.TimerHandle | None = None
+
+    def watch(self, echo_of: Callable[[StoreId], int | None], election_ms: int) -> None:
+        """From now on, replace connections that deliver nothing for two election timeouts (silence.py)."""
+        delay_s = election_ms / LOOKS_PER_ELECTION / 1000
+        self._watch_timer = asyncio.get_running_loop().call_later(delay_s, self.watch, echo_of, election_ms)
+        for store_id, link in self._links.items():
+            link.close_if_silent(echo_of(store_id))
 
     def send(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
         """Send in order, without waiting. If messages have to be dropped, ``on_unreached`` is called."""
@@ -115,6 +124,8 @@ class PeerLinks:
     async def stop(self) -> None:
         """Flush for up to ``stop_flush_ms``, then close every connection. Later messages are dropped."""
         self._stopped = True
+        if self._watch_timer is not None:
+            self._watch_timer.cancel()
         await asyncio.gather(*(link.stop() for link in self._links.values()))
 
 
@@ -139,6 +150,7 @@ class _Link:
         self._was_connected = False
         self._last_failure = ""
         self._unreached_at_s = float("-inf")
+        self._silence = SilenceWatch()
 
     @property
     def is_connected(self) -> bool:
@@ -152,6 +164,12 @@ class _Link:
         self._keep_first(envelopes)
         if self._dialling is None:
             self._dialling = asyncio.get_running_loop().create_task(self._dial_until_connected())
+
+    def close_if_silent(self, echo: int | None) -> None:
+        if self._stream is not None and self._silence.gives_up(echo):
+            stream, self._stream = self._stream, None
+            stream.abort()
+            self._failed("it confirms no heartbeats")
 
     async def stop(self) -> None:
         if self._dialling is not None:

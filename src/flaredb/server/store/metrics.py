@@ -10,6 +10,7 @@ from flaredb.server.observe.counters import Counters, rise
 from flaredb.server.observe.prometheus import (
     Metric,
     counter,
+    disk_stalled,
     gauge,
     histogram,
     plain,
@@ -72,6 +73,13 @@ def store_metrics(
         ),
         counter(
             "flaredb_busy_total", "Requests refused with ServerIsBusy", _from_zero(BUSY, store.busy_counts), "full"
+        ),
+        disk_stalled(store.speed.own.is_slow),
+        plain(
+            "flaredb_stuck_replicas",
+            "gauge",
+            "Replicas that find no leader, or lead and cannot commit",
+            len(store.stuck.region_ids),
         ),
         plain("flaredb_admitted_share", "gauge", "Share of writes that flow control admits", store.flow.share),
         plain("flaredb_appends_dropped_total", "counter", "Raft entries dropped on overload", store.appends_dropped),

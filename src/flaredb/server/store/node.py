@@ -51,6 +51,7 @@ from flaredb.server.process import run_server
 from flaredb.server.ready_file import write_ready_file
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import StoreSettings
+from flaredb.server.store.blocked import on_blocked
 from flaredb.server.store.damaged import LostWrites, mark_damaged, needed_by, set_aside
 from flaredb.server.store.identity import find_pd
 from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
@@ -64,7 +65,9 @@ from flaredb.server.store.status_port import open_status_port
 from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_seconds
 from flaredb.store.admission import refusal_of_write
+from flaredb.store.health.report import health_of
 from flaredb.store.messages import (
+    HEALTH_EVENTS,
     LeadersHandedOver,
     Note,
     PurgeRange,
@@ -198,6 +201,7 @@ class StoreNode:
             tls=self._security.outgoing,
         )
         self._closers.append(self.links.stop)
+        self.links.watch(store.liveness.echo_ms, store.speed.election_ms)
         try:
             await self.pd_link.start(is_pd_there)
         except PdStoreDuplicate:
@@ -274,6 +278,7 @@ class StoreNode:
         server = Http2Server(routes, service.submit_gathered, limits, connections)
         self.loop.store.clients = server.held
         self._flush_answers = server.flush
+        self._syncer.on_blocked = partial(on_blocked, self.loop.store, server)
         port = server.start(*address, "server.addr")
         self._closers.append(lambda: _stop_grpc(server, health))
         self._closers.append(admin.stop)
@@ -354,6 +359,8 @@ class StoreNode:
     def note(self, note: Note) -> None:
         fields = dict(note.fields)
         log_event(log, getattr(logging, note.level), note.event, **fields)
+        if note.event in HEALTH_EVENTS:
+            self.pd_link.beat_soon()
         if fields.get(LOST_ENTRIES) and self._lost_writes.is_sure(fields["region_id"], time.monotonic()):
             self._checks.leave(f"the disk has lost writes that were synced: {fields['reason']}")
 
@@ -432,6 +439,7 @@ class StoreNode:
             is_stopping=self._is_stopping,
             interval_start_s=now_s - heartbeat_s,  # PD learns from it how often to expect a heartbeat
             interval_end_s=now_s,
+            health=health_of(self.loop.store),
         )
 
     def _disk_usage(self) -> tuple[int, int]:

@@ -11,11 +11,13 @@ begin later than they would have.
 from __future__ import annotations
 
 from flaredb.engine.base import CF_META
+from flaredb.model.ids import StoreId
 from flaredb.model.keys import PROBE_KEY
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole, Region
 from flaredb.raft import MessageType, majority
-from flaredb.store.messages import RECOVERED, SLOW
+from flaredb.store.health.report import unheard_stores
+from flaredb.store.messages import RECOVERED, SLOW, UNHEARD
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.transfer_leader import transfer_leader
 from flaredb.store.state import StoreState
@@ -43,16 +45,14 @@ class SlowDisks:
         self._searched = 0
         """Readys that wait for syncs before this one were searched for heartbeat responses."""
         self._next_wake_ms = 0
+        self._unheard: tuple[StoreId, ...] = ()
 
     def tick(self, store: StoreState, running: int, last: int) -> None:
         """``running``, ``last``: sequences of the oldest sync that is not done (0: none), and of the newest sync."""
         speed = store.speed
         was_slow = speed.own.is_slow
         speed.tick(store.now_ms, running)
-        if speed.own.is_slow and not was_slow:
-            store.note(SLOW, level="WARNING", waited_ms=speed.own.lag_ms)
-        elif was_slow and not speed.own.is_slow:
-            store.note(RECOVERED)
+        self._note_changes(store, was_slow)
         if speed.take_probe():
             _probe(store)
         if speed.waiting_ms:
@@ -66,6 +66,16 @@ class SlowDisks:
                 peer.node.delay_election(_election_delay_ticks(store, peer) if is_delaying else 0)
         if speed.is_stalling:
             self._hand_over(store)
+
+    def _note_changes(self, store: StoreState, was_slow: bool) -> None:
+        own = store.speed.own
+        if own.is_slow and not was_slow:
+            store.note(SLOW, level="WARNING", took_ms=own.lag_ms)
+        elif was_slow and not own.is_slow:
+            store.note(RECOVERED)
+        before, self._unheard = self._unheard, unheard_stores(store)
+        if before != self._unheard:
+            store.note(UNHEARD, level="DEBUG", count=len(self._unheard))
 
     def _hand_over(self, store: StoreState) -> None:
         for peer in store.awake.values():

@@ -32,7 +32,7 @@ class StuckReplicas:
         """(applied index, for how many looks it has not changed)"""
 
     def tick(self, awake: Iterable[Peer]) -> list[Effect]:
-        """Count a tick. Returns questions to PD, and a log line if the first replica is stuck or the last goes on."""
+        """Count a tick. Returns questions to PD, and log lines about what has changed."""
         self._ticks += 1
         if self._ticks % self._election_ticks:
             return []

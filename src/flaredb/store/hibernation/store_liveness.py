@@ -132,6 +132,10 @@ class StoreLiveness:
         partner = self._known.get(store_id)
         return partner.echo_ms if partner is not None else None
 
+    def silent_for(self, ticks: int) -> tuple[StoreId, ...]:
+        """The stores that have sent nothing for so many ticks."""
+        return tuple(store_id for store_id, partner in self._known.items() if partner.silent_ticks >= ticks)
+
     def is_silent(self, store_id: StoreId | None) -> bool:
         """True for a store that is probably down or cut off."""
         return self.silent_ticks(store_id) >= self._patience_ticks

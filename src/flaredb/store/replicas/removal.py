@@ -156,13 +156,14 @@ def _ask_members(store: StoreState, peer: Peer, current: Region) -> None:
     """Ask the current members according to PD, and those that the replica knows.
 
     A member answers a removed replica with a tombstone notice, and any other with a refusal. If the region was merged,
-    there is no member, and every store that has sent it a message may know of the merge.
+    there is no member, and it may have moved before: so its successor's stores and all others known here are asked.
     """
     own, term = peer.meta.id, peer.term + 1
     epoch = peer.region.epoch
     asked = dict.fromkeys((*current.peers, *peer.region.peers))
     if current.id != peer.region.id:
-        asked = dict.fromkeys((*peer.region.peers, *(PeerMeta(ANY_PEER, each) for each in peer.store_of.values())))
+        stores = (*peer.store_of.values(), *(meta.store_id for meta in current.peers), *store.liveness.silent_for(0))
+        asked = dict.fromkeys((*peer.region.peers, *(PeerMeta(ANY_PEER, each) for each in stores)))
     for meta in asked:
         if meta.store_id != store.store_id:
             question = Message(MessageType.MsgRequestPreVote, meta.id, own, term)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from flaredb.model.cluster import StoreMeta
+from flaredb.model.cluster import SLOW_SCORE, StoreMeta
 from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorView, SchedulerView, StoreStatus
@@ -56,7 +56,7 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "region_weight": _number(status.region_weight),
         "region_score": _number(status.region_score),
         "region_size": size_mib(status.region_size_bytes),
-        "slow_score": 1,
+        "slow_score": SLOW_SCORE if stats and stats.health.is_slow else 1,
         "start_ts": rfc3339(meta.start_timestamp_s),
         "last_heartbeat_ts": rfc3339(heard_at_s),
         "uptime": _uptime(int(heard_at_s) - (meta.start_timestamp_s or int(heard_at_s))),
@@ -68,6 +68,8 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "receiving_snap_count": stats.receiving_snap_count if stats else 0,
         "applying_snap_count": stats.applying_snap_count if stats else 0,
         "is_busy": stats.is_busy if stats else False,
+        "stuck_regions": list(stats.health.stuck_regions) if stats else [],
+        "unheard_stores": list(stats.health.unheard_stores) if stats else [],
         "refused_copy": status.copy_address,
         "replaced_by": meta.replaced_by,
     }
@@ -152,7 +154,7 @@ def operator_text(view: OperatorView) -> str:
         f"{view.desc} {{{view.brief}}} (kind:{view.kind}, region:{view.region_id}({view.epoch.version}, "
         f"{view.epoch.conf_ver}), createAt:{_at(view.created_at_ms)}, startAt:{_at(view.started_at_ms)}, "
         f"currentStep:{view.current_step}, size:{size_mib(view.size_bytes)}, steps:[{steps}], timeout:[{timeouts}])"
-    )
+    ) + (f" (stalled:{view.stalled_s}s)" if view.stalled_s else "")
 
 
 def operator_status_text(view: OperatorView) -> str:

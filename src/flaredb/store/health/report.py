@@ -1,0 +1,23 @@
+"""What a store tells PD about its health."""
+
+from __future__ import annotations
+
+from flaredb.model.cluster import StoreHealth
+from flaredb.model.ids import StoreId
+from flaredb.store.state import StoreState
+
+UNHEARD_AFTER = 3
+"""Election timeouts."""
+
+STUCK_REPORTED_MAX = 1_024
+"""Those with the lowest ids, so that the stores of a region mostly agree."""
+
+
+def health_of(store: StoreState) -> StoreHealth:
+    """The part of a store heartbeat."""
+    return StoreHealth(store.speed.own.is_slow, store.stuck.region_ids[:STUCK_REPORTED_MAX], unheard_stores(store))
+
+
+def unheard_stores(store: StoreState) -> tuple[StoreId, ...]:
+    """Stores that are down, frozen or cut off. PD itself needs much longer to notice."""
+    return store.liveness.silent_for(UNHEARD_AFTER * store.config.raftstore.election_timeout_ticks_min)
