@@ -24,6 +24,7 @@ nav:
   - Operations: docs/operations.md
   - Several members of PD: docs/pd.md
   - Recovery: docs/recovery.md
+  - Upgrades: docs/upgrades.md
   - TLS and rights: docs/security.md
   - Settings: docs/configuration.md
   - Errors: docs/errors.md
@@ -32,6 +33,7 @@ nav:
   - The simulator: docs/sim.md
   - How it is tested: docs/testing.md
   - Figures: bench/README.md
+  - Contributing: CONTRIBUTING.md
   - Architecture: ARCHITECTURE.md
   - How things happen: docs/internals/paths.md
   - Invariants: docs/internals/invariants.md
