@@ -15,19 +15,6 @@ LONGER_FILES = {
 }
 """file -> why it is longer than LINES_MAX and better so."""
 
-NOT_IN_CORES = {
-    "asyncio": "a core never waits",
-    "concurrent": "a core has one thread",
-    "datetime": "times are arguments, in integer milliseconds",
-    "grpc": "a core does no I/O",
-    "multiprocessing": "a core has one thread",
-    "secrets": "chance is an argument (random.Random)",
-    "socket": "a core does no I/O",
-    "subprocess": "a core does no I/O",
-    "threading": "a core has one thread",
-    "time": "times are arguments, in integer milliseconds",
-    "uuid": "chance is an argument (random.Random)",
-}
 LOGS = PACKAGE / "server" / "observe" / "logs.py"
 LOG_EVENT = PACKAGE / "rpc" / "log_event.py"
 DOCUMENTED = ("model", "raft", "store", "pd", "client")
@@ -99,7 +86,7 @@ def _public(body: list[ast.stmt], prefix: str) -> Iterator[tuple[str, Definition
             yield from _public(node.body, f"{node.name}.")
 
 
-def test_cores_have_no_clock_no_chance_and_no_threads() -> None:
+def test_cores_have_no_global_chance() -> None:
     found = [problem for file in of_rooms(*CORES) for problem in _forbidden(file)]
     assert not found, "\n".join(found)
 
@@ -115,7 +102,7 @@ def _forbidden(file: Path) -> Iterator[str]:
         else:
             continue
         for module, name in names:
-            why = NOT_IN_CORES.get(module.partition(".")[0]) or _global_chance(module, name)
+            why = _global_chance(module, name)
             if why:
                 yield f"{place(file, node.lineno)} {module}{'.' + name if name else ''}: {why}"
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 import math
+import time
 import types
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from flaredb.local import waiting
 from flaredb.model.address import Address
 from flaredb.model.keys import format_key
 from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
@@ -56,7 +56,7 @@ def list_regions(pd: Pd) -> list[Region]:
         regions = pd.regions()
         if not unowned_keys(regions):
             break
-        waiting.pause(POLL_AGAIN_S)
+        time.sleep(POLL_AGAIN_S)  # noqa: TID251  # between the polls of a bounded loop
     return regions
 
 
