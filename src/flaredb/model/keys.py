@@ -238,11 +238,16 @@ def parse_key(text: str) -> bytes:
     return text.encode("utf-8", "surrogateescape")
 
 
+_LITERAL = r"""(?:b?(?:'[^'\\]*+(?:\\.[^'\\]*+)*+'|"[^"\\]*+(?:\\.[^"\\]*+)*+")\s*+)++"""
+
+
 def _parse_literal(text: str) -> bytes:
     import ast  # here, because these modules take milliseconds to load
     import warnings
 
     try:
+        if not re.fullmatch(_LITERAL, text, re.DOTALL):
+            raise ValueError("Python would also take a tuple, or a comment after the literal")
         with warnings.catch_warnings():
             warnings.simplefilter("error")  # refuse invalid escapes, for which Python only warns
             value = ast.literal_eval(text)
