@@ -1,0 +1,101 @@
+"""Users' text stays text in spreadsheets and terminals, and comes back as the same bytes."""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from flaredb.cli.kv.formats import ObjectWriter, PairWriter, read_entries, read_objects
+from flaredb.cli.kv.lines import LINE_BYTES_MAX, Lines
+from flaredb.cli.notation import in_file
+from flaredb.cli.output import tsv_line
+
+PIECES = [*",;\t\n\r \"'=-@|\0\x1b\u202e\ufeffa1é", "key", "value", "Key", "sep=", "id", "b'", 'escaped:"', "'=1"]
+TEXTS = st.lists(st.sampled_from(PIECES), max_size=3).map("".join)
+PAIRS = st.dictionaries(TEXTS.map(str.encode), TEXTS.map(str.encode), max_size=4).map(lambda rows: sorted(rows.items()))
+FORMS = st.sampled_from(["csv", "jsonl"])
+SEEDED = settings(derandomize=True, max_examples=150, deadline=None)
+
+
+def lines_of(target):
+    return Lines(io.BytesIO(target.getvalue().encode()), None, 0, LINE_BYTES_MAX)
+
+
+def compact(fields):
+    return json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+@SEEDED
+@given(PAIRS, FORMS, st.booleans(), st.booleans())
+def test_pairs_come_back(pairs, form, is_hex, has_more):
+    target = io.StringIO(newline="")
+    writer = PairWriter(target, form, is_hex, has_more, has_more)
+    for pair in pairs:
+        writer.write(*pair)
+    assert [entry[1:3] for entry in read_entries(lines_of(target), form, False)] == pairs
+
+
+@SEEDED
+@given(PAIRS)
+def test_pairs_come_back_as_version_0_1_wrote_them(pairs):
+    target = io.StringIO(newline="")
+    csv.writer(target, lineterminator="\n").writerows([("key", "value"), *(map(in_file, pair) for pair in pairs)])
+    assert [entry[1:3] for entry in read_entries(lines_of(target), "csv", False)] == pairs
+
+
+@SEEDED
+@given(TEXTS, st.lists(st.tuples(TEXTS, TEXTS.filter(bool)), max_size=3), FORMS)
+def test_objects_come_back(name, rows, form):
+    pairs = [(key.encode(), compact({name: text, "id": key})) for text, key in rows]
+    target = io.StringIO(newline="")
+    writer = ObjectWriter(target, form)
+    for pair in pairs:
+        writer.write(*pair)
+    assert [entry[1:3] for entry in read_objects(lines_of(target), form, "id")] == pairs
+
+
+def test_exports_of_version_0_1_with_rows_that_look_like_something_else(rig):
+    rig.stdin(b"key,value\n,\n , \n'=1,=2\nkey,value\nsep=,\n")
+    assert "sorted like an export" in rig.kv("import", "-", "--format", "csv").err
+    assert dict(rig.db.scan()) == {b"": b"", b" ": b" ", b"'=1": b"=2", b"key": b"value", b"sep=": b""}
+    rig.stdin(b"id,a,b,c\n1,'=2,b'=3',x\ry\n")
+    rig.done("import", "-", "--format", "csv", "--key-column", "id")
+    assert json.loads(rig.db[b"1"]) == {"id": "1", "a": "'=2", "b": "b'=3'", "c": "x\ry"}
+
+
+@pytest.mark.parametrize("text", ["=2*3", "+A1", "-2+A1", "@SUM(A1)", "\t=A1", '"=A1"', "x;=A1"])
+def test_no_cell_is_a_formula(text, rig):
+    rig.db.put_many({text.encode(): text.encode(), b"o": compact({text: text})})
+    tables = [(rig.kv(*words).out, "\t") for words in (["scan"], ["get", "o", "hex:" + text.encode().hex()])]
+    for more in ([], ["--objects", "--prefix", "o"]):
+        tables += [(rig.kv("export", "-", "--format", "csv", *more).out, mark) for mark in ",;"]
+    for table, mark in tables:
+        cells = [cell for row in csv.reader(io.StringIO(table), delimiter=mark) for cell in row]
+        assert cells
+        assert not [cell for cell in cells if cell.lstrip().startswith(tuple("=+-@"))]
+
+
+def test_numbers_and_our_own_words_stay(rig):
+    rig.db.put(b"n", b"-1.5")
+    assert rig.kv("export", "-", "--format", "csv").out == "key,value\nn,-1.5\n"
+    assert tsv_line(["-inf", "+inf", "-", "--addr", "+3"]) == "-inf\t+inf\t-\t--addr\t+3"
+
+
+@pytest.mark.parametrize("letter", ["\x1b", "\x9b", "\u202e"])
+def test_no_control_character_is_printed(letter, rig):
+    rig.db.put(b"o", compact({letter: [letter], "text": letter}))
+    lines = [f"{verb} -o {form}" for verb in ("get o", "scan") for form in ("table", "tsv", "json", "jsonl")]
+    lines += [f"export - --format {form} {more}" for form in ("csv", "jsonl") for more in ("", "--objects")]
+    for line in lines:
+        ran = rig.kv(*line.split())
+        assert (ran.code, letter in ran.out) == (0, False), line
+
+
+def test_an_export_of_objects_says_when_it_loses_types(rig):
+    rig.db.put(b"1", b'{"id":1}')
+    assert "would change the types" in rig.kv("export", "-", "--objects", "--format", "csv").err

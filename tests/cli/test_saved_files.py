@@ -1,0 +1,155 @@
+"""Files as people save them: each is imported like the clean one, or the command says what is wrong."""
+
+from __future__ import annotations
+
+import gzip
+import itertools
+import json
+
+import pytest
+
+from flaredb.cli.kv import csv_rows
+from flaredb.cli.kv.exact_json import NESTING_MAX
+from flaredb.cli.kv.formats import BadLine, read_entries
+from tests.cli.rig import run
+
+PAIRS = {b"rye": b"2,40", b"oat": "crème".encode()}
+CLEAN = 'key,value\nrye,"2,40"\noat,crème\n'
+SKU = "--key-column sku"
+OBJECTS = {b"7": '{"sku":"7","item":"crème"}'.encode()}
+
+
+def imported(rig, data, options="", form="csv"):
+    rig.stdin(data.encode() if isinstance(data, str) else data)
+    return rig.kv("import", "-", "--format", form, *options.split())
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r", "\r\r\n"])
+def test_byte_order_marks_and_line_ends(encoding, end, rig):
+    objects = "".join(json.dumps({"key": k.decode(), "value": v.decode()}) + "\n" for k, v in PAIRS.items())
+    for form, text in (("csv", CLEAN), ("jsonl", objects)):
+        ran = imported(rig, ("\ufeff" + text.replace("\n", end)).encode(encoding), form=form)
+        assert (ran.code, ran.err, dict(rig.db.scan())) == (0, "", PAIRS)
+        rig.db.delete_range(everything=True)
+
+
+READ = {
+    "semicolons and a decimal comma": ("key;value\nrye;2,40\noat;crème", "", PAIRS, ""),
+    "tabs": ("key\tvalue\nrye\t2,40\noat\tcrème\n", "", PAIRS, ""),
+    "a named delimiter": ("rye~2,40\noat~crème\n", "--delimiter ~", PAIRS, ""),
+    "semicolons without headings": ("rye;2,40\noat;crème\n", "", PAIRS, "split at semicolons"),
+    "a sep line": ("sep=,\n" + CLEAN, "", PAIRS, ""),
+    "a sep line decides": ("sep=;\r\nrye;2,40\r\n", "", {b"rye": b"2,40"}, ""),
+    "a skipped title": ("Stock,\n,\n" + CLEAN, "--skip 1", PAIRS, ""),
+    "empty rows": ("\n,\n" + CLEAN + ",\n  \n,,,\n", "", PAIRS, ""),
+    "an empty last row": ("key,value\nrye,2\n,\n", "", {b"rye": b"2"}, ""),
+    "an empty column": (CLEAN.replace("\n", ",\n"), "", PAIRS, ""),
+    "spaces after commas": ('key, value\nrye, "2,40"\noat, crème\n', "", PAIRS, ""),
+    "joined files": (CLEAN + '\ufeff"Key","Value"\noat,crème\n', "", PAIRS, "line 4: the headings are repeated"),
+    "headings among sorted rows": ("key,value\nb,1\nkey,value\nc,2\n", "", {b"b": b"1", b"c": b"2"}, "repeated"),
+    "one more column": ("key,value,by\nrye,2,me\n", "", {b"rye": b"2"}, 'not imported: "by"'),
+    "other headings": ("sku,item\n7,oat\n", "", {b"sku": b"item", b"7": b"oat"}, 'line 1: "sku,item" is taken as data'),
+    "a rounded number": ("key,value\n4.00638E+12,oat\n", "", {b"4.00638E+12": b"oat"}, "spreadsheet has rounded"),
+    "totals": ("key,value\nrye,2\nTotal,2\n", "", {b"rye": b"2", b"Total": b"2"}, "row of totals"),
+    "objects with semicolons": ("sku;item\n7;crème\n", SKU, OBJECTS, ""),
+    "objects with an empty row": ("sku,item\n7,crème\n,\n", SKU, OBJECTS, ""),
+    "objects with spaces": ("sku, item\n7, crème\n", SKU, OBJECTS, "--plain keeps them"),
+    "objects with spaces kept": ("sku, a\n7, b\n", f"{SKU} --plain", {b"7": b'{"sku":"7"," a":" b"}'}, ""),
+    "objects with headings twice": ("sku,item\nsku,item\n7,crème\n", SKU, OBJECTS, "repeated"),
+    "objects in UTF-16": ("sku,item\n7,crème\n".encode("utf-16"), SKU, OBJECTS, ""),
+    "objects in cp1252": ("sku,item\n7,crème\n".encode("cp1252"), f"{SKU} --encoding cp1252", OBJECTS, ""),
+}
+
+
+@pytest.mark.parametrize(("data", "options", "rows", "note"), READ.values(), ids=READ)
+def test_a_file_is_read(data, options, rows, note, rig):
+    dry = imported(rig, data, options + " --dry-run")
+    assert list(rig.db) == []
+    ran = imported(rig, data, options)
+    assert (ran.code, dict(rig.db.scan()), ran.err) == (0, rows, dry.err)
+    assert note in ran.err if note else not ran.err
+
+
+REFUSED = {
+    "a title": ("Stock,\n" + CLEAN, "", "line 2: these look like headings"),
+    "a title above objects": ("Stock\nof May\n\nsku;item\n7;oat\n", SKU, "--skip 2"),
+    "a column twice": ("sku,fax,fax\n7,x,y\n", SKU, '2 columns have the heading "fax"'),
+    "another spelling": ("SKU;Item\n7;oat\n", SKU, 'no "sku", only SKU, Item'),
+    "two possible delimiters": ("rye;2,40\n", "", "commas or semicolons"),
+    "the same below skipped headings": ("item;price\nrye;big;2,40\n", "--skip 1", "commas or semicolons"),
+    "cp1252": ("sku,item\n7,crème\n".encode("cp1252"), SKU, "--encoding cp1252"),
+    "cp1252 in skipped headings": ("sku,qté\n7,1\n".encode("cp1252"), f"{SKU} --skip 1", "--encoding"),
+    "UTF-16 without a mark": (CLEAN.encode("utf-16-le"), "", "--encoding utf-16-le"),
+    "a wrong encoding": (CLEAN.encode("utf-8-sig"), "--encoding cp1252", "byte order mark says utf-8"),
+    "a cut character": ("key,value\nrye,2".encode("utf-16")[:-1], "", "line 2: this is not valid utf-16-le"),
+    "gzip": (gzip.compress(CLEAN.encode()), "", "gzip"),
+    "a missing key": ("key;value\n;2\n", "", "the key is empty"),
+    "mixed line ends": ("key,value\nrye,2\roat,\n", "", "one kind of line end"),
+    "headings in another order": ("key;value\nvalue;key\n2;rye\n", "", "another table"),
+    "two literals": ("key,value\nrye,\"b'x', b'y'\"\n", "", "is not a value"),
+    "text after a literal": ("key,value\nrye,b'x' # y\n", "", "is not a value"),
+}
+
+
+@pytest.mark.parametrize(("data", "options", "cause"), REFUSED.values(), ids=REFUSED)
+def test_a_file_is_refused(data, options, cause, rig):
+    ran = imported(rig, data, options)
+    assert (ran.code, list(rig.db)) == (1, [])
+    assert cause in ran.err
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [("--key sku", "--key-column sku"), ("--encoding hex", "cp1252"), ("--delimiter ;;", "one character")],
+)
+def test_wrong_options(options, cause, rig):
+    ran = imported(rig, CLEAN, options)
+    assert (ran.code, cause in ran.err) == (2, True)
+
+
+def test_numbers_keep_their_digits(rig):
+    line = '{"sku": 98765432109876543210, "n": [98765432109876543.210, 1e999, -0, ' + "9" * 5000 + "]}\n"
+    assert imported(rig, line, SKU, "jsonl").code == 0
+    assert dict(rig.db.scan()) == {b"98765432109876543210": line.replace(" ", "").strip().encode()}
+    assert rig.kv("export", "-", "--objects").out == line
+
+
+def test_json_that_would_lose_a_field_or_is_too_deep(rig):
+    assert '"n" is there twice' in imported(rig, '{"sku":1,"o":{"n":1,"n":2}}', SKU, "jsonl").err
+    for depth, code in ((NESTING_MAX - 1, 0), (NESTING_MAX, 1), (200_000, 1)):
+        ran = imported(rig, '{"sku":1,"n":' + "[" * depth + "]" * depth + "}", SKU, "jsonl")
+        assert (ran.code, f"more than {NESTING_MAX} deep" in ran.err) == (code, bool(code))
+
+
+def test_an_open_quote_does_not_read_on_forever(monkeypatch):
+    monkeypatch.setattr(csv_rows, "LINE_BYTES_MAX", 200_000)
+    with pytest.raises(BadLine, match="begins on line 1 is longer"):
+        list(read_entries(itertools.chain([b'a,"\n'], itertools.repeat(b'x","y' * 20 + b"\n")), "csv", False))
+
+
+SETTING = '[log]\nlevel = "error"\n'
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_configuration_from_windows(encoding, tmp_path):
+    (tmp_path / "s.toml").write_bytes(SETTING.replace("\n", "\r\n").encode(encoding))
+    assert "log.level\terror" in run("config", "show", str(tmp_path / "s.toml"), "--diff").out
+
+
+BAD_SETTINGS = {
+    "no-break space": SETTING.replace("= ", "=\xa0").encode(),
+    "left double quotation mark": SETTING.replace('"', "\u201c").encode(),
+    "line 3 is not in UTF-8": (SETTING + "# crème").encode("cp1252"),
+    "UTF-16": SETTING.encode("utf-16-le"),
+    "single quotes": rb'dir = "C:\data"',
+    "nested more than": b"a = " + b"[" * 5000,
+    "32 deep": b"a." * 100_000 + b"a = 1",
+}
+
+
+@pytest.mark.parametrize("cause", BAD_SETTINGS)
+def test_a_configuration_is_refused_with_its_cause(cause, tmp_path):
+    (tmp_path / "s.toml").write_bytes(BAD_SETTINGS[cause])
+    ran = run("config", "check", str(tmp_path / "s.toml"))
+    assert (ran.code, cause in ran.err) == (2, True)
