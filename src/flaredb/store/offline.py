@@ -43,6 +43,9 @@ class DiskReplica:
     damage: str = ""
     """What cannot be read; "" if all can."""
 
+    commit_index: int = 0
+    """Entries up to here are committed; later ones may be."""
+
 
 def read_replicas(engine: Engine) -> list[DiskReplica]:
     """All replicas, by region id. Errors: EngineError."""
@@ -66,7 +69,8 @@ def _read_replica(engine: Engine, store_id: StoreId, region_id: RegionId, data: 
         )
         if hard_data is None or apply_data is None:
             raise StateCorrupted("it has no Raft state")
-        replica.term = decode_hard_state(hard_data).term
+        hard_state = decode_hard_state(hard_data)
+        replica.term, replica.commit_index = hard_state.term, hard_state.commit
         replica.applied_index = replica.last_index = load_record(apply_data, ApplyState).applied_index
     except StateCorrupted as error:
         replica.damage = str(error)

@@ -1,8 +1,7 @@
-"""``flaredb disk get``, ``scan`` and ``export``: rows as one stopped store had them."""
+"""``flaredb disk get`` and ``scan``: rows as one stopped store had them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import click
@@ -11,14 +10,12 @@ from flaredb.cli.disk.directory import directory_argument, open_store
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.grammar import PrintingCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
-from flaredb.cli.kv.exporting import open_target
-from flaredb.cli.kv.formats import FORMATS, PairWriter, format_of
 from flaredb.cli.notation import KEY, json_row
 from flaredb.cli.output import Column
 from flaredb.cli.output_rows import Rows
 from flaredb.cli.terminal import echo
 from flaredb.client.core.limits import prefix_end
-from flaredb.engine.base import CF_DEFAULT, Engine
+from flaredb.engine.base import CF_DEFAULT
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.notation import shown
 
@@ -51,35 +48,13 @@ def get(session: Session, directory: Path, key: bytes, cf: str) -> int:
 def scan(session: Session, directory: Path, bounds: Bounds, limit: int | None, cf: str) -> None:
     """Print the pairs of a range in DIR in key order; without options, all of them."""
     with open_store(directory) as engine, Rows(session.form, _PAIR) as rows:
-        for key, value in _pairs(engine, cf, bounds, limit):
+        for key, value in engine.scan(cf, *key_range(bounds), limit=limit):
             rows.add([shown(key), shown(value)], json_row(key, value))
 
 
-@click.command("export", cls=PrintingCommand)
-@directory_argument
-@click.argument("name", metavar="FILE")
-@range_options
-@click.option("--format", "form", type=click.Choice(FORMATS), help="of the file  [default: as its name ends]")
-@click.option("--force", is_flag=True, help="replace FILE if it exists")
-@_FAMILY
-@pass_session
-def export(
-    session: Session, directory: Path, name: str, bounds: Bounds, form: str | None, force: bool, cf: str
-) -> None:
-    """Write the pairs of a range in DIR to a csv or jsonl file, which flaredb kv import reads."""
-    chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
-    count = 0
-    with open_store(directory) as engine, open_target(name, force) as target:
-        writer = PairWriter(target, chosen, is_hex=False)
-        for key, value in _pairs(engine, cf, bounds, None):
-            writer.write(key, value)
-            count += 1
-    if name != "-":
-        session.show({"pairs": count}, f"exported {count:,} pairs")
-
-
-def _pairs(engine: Engine, cf: str, bounds: Bounds, limit: int | None) -> Iterator[tuple[bytes, bytes]]:
+def key_range(bounds: Bounds) -> tuple[bytes, bytes | None]:
+    """Start and end of the range that the options name; None is no end."""
     start, end, prefix = bounds["start"], bounds["end"], bounds["prefix"]
     if prefix is not None:
         start, end = prefix, prefix_end(prefix)
-    return engine.scan(cf, start or b"", end or None, limit=limit)
+    return start or b"", end or None

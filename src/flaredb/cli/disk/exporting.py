@@ -1,0 +1,183 @@
+"""``flaredb disk export``: the data of one stopped store, and what its directory cannot decide."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from flaredb.cli.disk.directory import directory_argument, open_store
+from flaredb.cli.disk.rows import key_range
+from flaredb.cli.grammar import PrintingCommand, Session, pass_session
+from flaredb.cli.kv.calls import Bounds, range_options
+from flaredb.cli.kv.exporting import open_target
+from flaredb.cli.kv.formats import FORMATS, PairWriter, format_of
+from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
+from flaredb.cli.terminal import echo
+from flaredb.engine.base import CF_DEFAULT, CF_EXPIRY, Engine
+from flaredb.model.commands import CLIENT_CFS, DATA_CFS
+from flaredb.model.keys import format_key, format_range
+from flaredb.model.region import Region, ranges_overlap
+from flaredb.status.words import count
+from flaredb.store.expiry.rows import decode_expiry
+from flaredb.store.offline import read_replicas
+from flaredb.store.salvage.committed import Found, committed_values
+from flaredb.store.salvage.log_tail import Touched, replay
+from flaredb.store.salvage.overlay import Overlay
+from flaredb.txn.rows import encode_key
+
+NAMED_MAX = 10
+"""A line names this many keys or ranges, and counts the others."""
+
+
+@click.command("export", cls=PrintingCommand)
+@directory_argument
+@click.argument("name", metavar="FILE")
+@range_options
+@click.option("--format", "form", type=click.Choice(FORMATS), help="of the file  [default: as its name ends]")
+@click.option("--force", is_flag=True, help="replace FILE if it exists")
+@click.option("--cf", type=click.Choice(DATA_CFS), help="only the keys and values of this column family")
+@click.option("--txn", "is_txn", is_flag=True, help="only transactional data")
+@click.option("--certain-only", is_flag=True, help="without the last writes in the log, if they may not be committed")
+@click.option("--undecided", metavar="FILE", help="write the values of undecided transactions to this second file")
+@pass_session
+def export(
+    session: Session,
+    directory: Path,
+    name: str,
+    bounds: Bounds,
+    form: str | None,
+    force: bool,
+    cf: str | None,
+    is_txn: bool,
+    certain_only: bool,
+    undecided: str | None,
+) -> None:
+    """Write the pairs of a range in DIR to a csv or jsonl file, which flaredb kv import reads.
+
+    It has plain data with its expiry times, and what transactions have committed. Standard error names what this
+    directory lacks or cannot decide.
+    """
+    if is_txn:
+        check_no_family(cf)
+    if undecided and Path(undecided).resolve() == Path(name).resolve():
+        raise click.UsageError("--undecided needs a file of its own")
+    with open_store(directory) as engine, contextlib.ExitStack() as files:
+
+        def writer_of(file: str, has_kinds: bool, has_expiry: bool) -> PairWriter:
+            chosen = "jsonl" if file == "-" and form is None else format_of(file, form)
+            return PairWriter(files.enter_context(open_target(file, force)), chosen, False, has_kinds, has_expiry)
+
+        data = _Data(engine, bounds, certain_only)
+        has_txn = any(found.value is not None or found.doubt for found in data.transactional())
+        family = None if is_txn else cf or CF_DEFAULT
+        has_expiry = family == CF_DEFAULT and data.has_rows(CF_EXPIRY)
+        writer = writer_of(name, has_txn and not cf, has_expiry and not cf)
+        second = writer_of(undecided, True, False) if undecided else None
+        pairs = data.write_plain(writer, family, has_expiry and not cf) if family else 0
+        if not cf:
+            pairs += data.write_transactional(writer, second)
+        elif cf == CF_DEFAULT:
+            for what, is_there in (("transactional keys", has_txn), ("expiry times", has_expiry)):
+                if is_there:
+                    _tell(f"not exported: {what}; leave --cf out")
+        for other in CLIENT_CFS:
+            if not cf and other != family and data.has_rows(other):
+                advice = "leave --txn out" if other == CF_DEFAULT else f"use --cf {other}"
+                _tell(f"not exported: plain keys in the column family {other}; {advice}")
+    if "-" not in (name, undecided):
+        session.show({"pairs": pairs}, f"exported {pairs:,} pairs")
+
+
+class _Data:
+    """The rows of a range after the logs are applied. It reports each doubt when it meets it."""
+
+    def __init__(self, engine: Engine, bounds: Bounds, is_certain_only: bool) -> None:
+        self._rows = Overlay(engine)
+        self._start, self._end = key_range(bounds)
+        self._whole: list[Region] = []
+        # All replicas, because a transaction's primary key can be outside of the range.
+        for replica in read_replicas(engine):
+            region, place = replica.region, f"region {replica.region_id}"
+            is_wanted = region is None or self._overlaps(region.start_key, region.end_key)
+            if region is None or replica.damage or replica.is_installing:
+                if is_wanted:
+                    _tell(f"{place}: rows may be missing or old: {replica.damage or 'a snapshot was being installed'}")
+                continue
+            self._whole.append(region)
+            tail = replay(engine, replica, self._rows, is_certain_only)
+            if tail.damage:
+                _tell(f"{place}: {tail.damage}")
+            if changes := _changes(tail.unsure):
+                action = "left out" if is_certain_only else "applied (--certain-only leaves them out)"
+                _tell(f"{place}: cannot tell whether the last writes in its log were committed; {action}: {changes}")
+            if changes := _changes(tail.blocked):
+                _tell(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
+        if gaps := [format_range(*gap) for gap in self._gaps() if self._overlaps(*gap)]:
+            _tell(f"this directory has no whole replica of {_listed(gaps)}: export those keys from another store")
+
+    def has_rows(self, cf: str) -> bool:
+        """Whether a plain column family has a row in the range."""
+        return any(self._rows.scan(cf, self._start, self._end, limit=1, keys_only=True))
+
+    def transactional(self) -> Iterator[Found]:
+        """The transactional keys of the range."""
+        return committed_values(self._rows, self._whole, self._start, self._end)
+
+    def write_plain(self, writer: PairWriter, cf: str, has_expiry: bool) -> int:
+        """Returns the number of pairs. Expired ones are among them, with their times: the import judges those."""
+        pairs = 0
+        for key, value in self._rows.scan(cf, self._start, self._end):
+            expiry = self._rows.get(CF_EXPIRY, key) if has_expiry else None
+            writer.write(key, value, PLAIN, None if expiry is None else decode_expiry(expiry))
+            pairs += 1
+        return pairs
+
+    def write_transactional(self, writer: PairWriter, second: PairWriter | None) -> int:
+        """Returns the number of pairs given to ``writer``. ``second`` gets the undecided values."""
+        pairs = doubts = 0
+        for found in self.transactional():
+            if found.value is not None:
+                writer.write(found.key, found.value, TXN)
+                pairs += 1
+            if found.doubt:
+                doubts += 1
+                if doubts <= NAMED_MAX or second is not None:
+                    _tell(f"cannot decide {format_key(found.key)}: {found.doubt}")
+            if second is not None and found.undecided is not None:
+                second.write(found.key, found.undecided, TXN)
+        if doubts:
+            advice = "" if second else "; --undecided FILE names all, and saves the new values"
+            _tell(f"{count(doubts, 'transactional key')} undecided: the export has the state before{advice}")
+        return pairs
+
+    def _overlaps(self, start: bytes, end: bytes) -> bool:
+        """Whether a region's range can have wanted rows, of either kind."""
+        encoded = encode_key(self._start), encode_key(self._end) if self._end else b""
+        return ranges_overlap(start, end, self._start, self._end or b"") or ranges_overlap(start, end, *encoded)
+
+    def _gaps(self) -> Iterator[tuple[bytes, bytes]]:
+        reached = b""
+        for region in sorted(self._whole, key=lambda region: region.start_key):
+            if region.start_key > reached:
+                yield reached, region.start_key
+            if not region.end_key:
+                return
+            reached = max(reached, region.end_key)
+        yield reached, b""
+
+
+def _changes(touched: Touched) -> str:
+    return _listed(
+        ["the deletion of a range"] * bool(touched.ranges) + [format_key(key) for key in sorted(touched.keys)]
+    )
+
+
+def _listed(texts: list[str]) -> str:
+    return ", ".join(texts[:NAMED_MAX]) + (f" and {len(texts) - NAMED_MAX:,} more" if len(texts) > NAMED_MAX else "")
+
+
+def _tell(sentence: str) -> None:
+    echo(f"flaredb: {sentence}", err=True)

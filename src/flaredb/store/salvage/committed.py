@@ -1,0 +1,87 @@
+"""The newest committed value of each transactional key in a stopped store. Locks are judged by txn/fate.py.
+
+The replicas of one store are not of one moment, because each may lag behind its leader. So a transaction that has not
+committed here may have committed elsewhere: only a commit or a rollback decides.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
+from operator import itemgetter
+from typing import NamedTuple
+
+from flaredb.model.keys import format_key
+from flaredb.model.region import Region
+from flaredb.txn.commands import Op
+from flaredb.txn.fate import Fate, State, fate_of
+from flaredb.txn.rows import PUT_LONG, Lock, decode_key, decode_lock, decode_version, encode_key, value_key
+from flaredb.txn.versions import value_of
+from flaredb.txn.view import View
+
+
+class Found(NamedTuple):
+    """What is known about one key."""
+
+    key: bytes
+    value: bytes | None
+    """The newest value that is known to be committed."""
+
+    doubt: str = ""
+    """Why there may be a newer one."""
+
+    undecided: bytes | None = None
+    """The value that an undecided transaction would write."""
+
+
+_LOST = "its value is missing from this directory"
+
+
+def committed_values(rows: View, whole: Iterable[Region], start: bytes, end: bytes | None) -> Iterator[Found]:
+    """The keys of [start, end) in order. ``whole``: the regions of which ``rows`` has all rows."""
+    regions = sorted(whole, key=lambda region: region.start_key)
+    starts = [region.start_key for region in regions]
+
+    def rows_of(key: bytes) -> View | None:
+        encoded = encode_key(key)
+        at = bisect_right(starts, encoded)
+        return rows if at and regions[at - 1].contains(encoded) else None
+
+    def family(cf: str) -> Iterator[tuple[bytes, str, bytes]]:
+        return ((key, cf, row) for key, row in rows.scan(cf, encode_key(start), encode_key(end) if end else None))
+
+    for encoded, group in itertools.groupby(heapq.merge(family("txn-latest"), family("txn-lock")), itemgetter(0)):
+        stored = {cf: row for _, cf, row in group}
+        found = _latest(rows, encoded, stored.get("txn-latest"))
+        if "txn-lock" in stored and (lock := decode_lock(stored["txn-lock"])).op != Op.LOCK:
+            found = _with_lock(rows, found, lock, fate_of(lock, rows_of))
+        yield found
+
+
+def _latest(rows: View, encoded: bytes, row: bytes | None) -> Found:
+    if row is None or row[0] != PUT_LONG:
+        return Found(decode_key(encoded), value_of(rows, encoded, row))
+    value = _long_value(rows, encoded, decode_version(row).start_ts)
+    return Found(decode_key(encoded), value, _LOST if value is None else "")
+
+
+def _long_value(rows: View, encoded: bytes, start_ts: int) -> bytes | None:
+    """A replica that was installing a snapshot can lack it."""
+    return rows.get("txn-history", value_key(encoded, start_ts))
+
+
+def _with_lock(rows: View, before: Found, lock: Lock, fate: Fate) -> Found:
+    if fate.state is State.ROLLED_BACK:
+        return before
+    is_delete, value = lock.op == Op.DELETE, None
+    if not is_delete:
+        value = _long_value(rows, encode_key(before.key), lock.start_ts) if lock.value is None else lock.value
+    if fate.state is State.COMMITTED:
+        return Found(before.key, value, _LOST if value is None and not is_delete else "")
+    why = "had not committed as far as this store knew"
+    if fate.missing:
+        why = f"is decided by {format_key(fate.missing[0])}, which is not in this directory"
+    doubt = f"transaction {lock.start_ts}, which would {'delete' if is_delete else 'write'} it, {why}"
+    return before._replace(doubt=doubt, undecided=value)

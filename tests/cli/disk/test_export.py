@@ -1,0 +1,144 @@
+"""``flaredb disk export`` gives what was committed, and names what one directory cannot decide."""
+
+from __future__ import annotations
+
+import json
+import math
+
+import msgspec
+import pytest
+
+from flaredb.engine.rocks import open_rocks
+from flaredb.model import commands
+from flaredb.model.keys import install_key, log_key
+from flaredb.raft import Entry
+from flaredb.store.replicas.bootstrap import create_regions, write_store_ident
+from flaredb.testing import Cluster
+from flaredb.txn import rows
+from flaredb.txn.commands import Op
+from flaredb.txn.rows import encode_key
+from flaredb.wire.entries import SPLIT, encode_write
+from flaredb.wire.states import encode_log_entry
+from tests.cli.rig import run
+from tests.patience import HANG_S
+from tests.store.harness import region
+
+REGION = region(1, end=b"t")
+"""One of three replicas. The keys from t on are on other stores."""
+
+
+@pytest.fixture
+def export(tmp_path):
+    engine = open_rocks(tmp_path / "store")
+    write_store_ident(engine, 7, 1)
+    create_regions(engine, 1, [REGION])
+    engine.close()
+
+    def exported(stored, *options):
+        engine = open_rocks(tmp_path / "store")
+        batch = engine.batch()
+        for row in stored:
+            batch.put(*row)
+        engine.write(batch)
+        engine.close()
+        ran = run("disk", "export", str(tmp_path / "store"), "-", *options)
+        assert ran.code == 0, ran
+        return {line["key"]: line["value"] for line in map(json.loads, ran.out.splitlines())}, ran.err
+
+    return exported
+
+
+def version(key, value=b"old", start_ts=1, kind=rows.PUT):
+    return "txn-latest", encode_key(key), rows.encode_version(kind, start_ts + 1, start_ts, start_ts + 1, value)
+
+
+def lock(key, primary, op=Op.PUT, value=b"new", **more):
+    return "txn-lock", encode_key(key), rows.encode_lock(rows.Lock(op, 10, primary, 3000, value=value, **more))
+
+
+def log(*payloads):
+    entries = [Entry(term=6, index=index, data=data) for index, data in enumerate(payloads, 6)]
+    return [("raft", log_key(1, entry.index), encode_log_entry(entry)) for entry in entries]
+
+
+def write(*operations, version=REGION.epoch.version):
+    return encode_write(version, list(operations))
+
+
+COMMITTED = version(b"p", start_ts=10)
+ASYNC = {"use_async_commit": True, "min_commit_ts": 11}
+LONG = ("txn-history", rows.value_key(encode_key(b"k"), 10), b"long")
+FATES = {
+    "committed": ([lock(b"k", b"p"), COMMITTED], "new", ""),
+    "a long value": ([lock(b"k", b"p", value=None), LONG, COMMITTED], "long", ""),
+    "a delete": ([lock(b"k", b"p", Op.DELETE, None), COMMITTED], None, ""),
+    "only locked": ([lock(b"k", b"p", Op.LOCK, None), COMMITTED], "old", ""),
+    "pessimistic": ([lock(b"k", b"p", Op.PESSIMISTIC_LOCK, None), COMMITTED], "old", ""),
+    "rolled back": ([lock(b"k", b"p"), ("txn-history", rows.rollback_key(encode_key(b"p"), 10), b"")], "old", ""),
+    "async": ([lock(b"k", b"p", **ASYNC), lock(b"p", b"p", secondaries=[b"k"], **ASYNC)], "new", ""),
+    "async, in part elsewhere": ([lock(b"k", b"k", secondaries=[b"x"], **ASYNC)], "old", "decided by b'x'"),
+    "primary elsewhere": ([lock(b"k", b"x")], "old", "decided by b'x'"),
+    "primary locked": ([lock(b"k", b"p"), lock(b"p", b"p")], "old", "had not committed"),
+    "a lost value": ([version(b"k", b"", kind=rows.PUT_LONG)], None, "value is missing"),
+    "half a snapshot": ([("meta", install_key(1), b"")], "old", "snapshot was being installed"),
+}
+
+
+@pytest.mark.parametrize(("stored", "value", "doubt"), FATES.values(), ids=FATES)
+def test_locks_are_judged(stored, value, doubt, export):
+    pairs, said = export([version(b"k"), *stored], "--prefix", "k")
+    assert pairs == ({"k": value} if value else {})
+    assert doubt in said if doubt else not said
+
+
+def test_undecided_values_go_to_a_second_file(export, tmp_path):
+    pairs, said = export([lock(b"k", b"x")], "--undecided", str(tmp_path / "more.csv"))
+    assert (pairs, (tmp_path / "more.csv").read_text()) == ({}, "key,value,flaredb_kind\nk,new,txn\n")
+    assert "no whole replica of [b't', +inf)" in said
+
+
+def test_what_is_left_out_is_named(export):
+    assert "use --cf lock" in export([version(b"k"), ("default", b"a", b"1"), ("lock", b"l", b"1")])[1]
+    pairs, said = export([], "--cf", "default")
+    assert (pairs, "not exported: transactional keys" in said) == ({"a": "1"}, True)
+    assert export([], "--txn")[0] == {"k": "old"}
+
+
+def test_the_end_of_the_log_is_applied_in_memory_and_named(export):
+    tail = log(
+        b"",
+        write((commands.COMPARE_AND_SWAP, 0, b"a", b"1", b"2"), (commands.PUT, 0, b"c", b"1")),
+        write((commands.DELETE_RANGE, 0, b"b", b""), (commands.PUT, 0, b"d", b"1")),
+        write((commands.PUT, 0, b"refused", b"1"), version=99),
+        write((commands.PUT, commands.TXN_LATEST, *COMMITTED[1:])),
+        b"damaged",
+    )
+    pairs, said = export([("default", b"a", b"1"), ("default", b"b", b"1"), lock(b"k", b"p"), *tail])
+    assert pairs == {"a": "2", "d": "1", "k": "new", "p": "old"}
+    assert "the deletion of a range, b'a', b'c', b'd', b'p'" in said
+    assert "left out from entry 11 on" in said
+    assert export([], "--certain-only")[0] == {"a": "1", "b": "1"}
+
+
+def test_writes_after_an_unapplied_split_are_named(export):
+    split = msgspec.msgpack.encode([SPLIT, 1, 1, True, [[b"g", 2, [21, 22, 23]]]])
+    pairs, said = export(log(split, write((commands.PUT, 0, b"a", b"1"))))
+    assert (pairs, "split or merge in its log are left out: b'a'" in said) == ({}, True)
+
+
+@pytest.mark.process
+def test_all_that_a_killed_store_acknowledged_is_imported_again(rig, tmp_path):
+    orders = {b"a": b"1", b"x": b"long" * 100}
+    with Cluster(stores=1, split_keys=["m"], directory=tmp_path / "cluster") as cluster:
+        with cluster.connect(timeout=HANG_S) as db:
+            db.put(b"a", b"plain")
+            db.run_transaction(lambda txn: txn.put_many(orders))
+            db.put(b"s", b"session", ttl=9_000)
+        cluster.kill(cluster.stores[0])
+        (current,) = (tmp_path / "cluster").glob("store*/CURRENT")
+        ran = run("disk", "export", str(current.parent), str(tmp_path / "rows.csv"))
+    assert (ran.out, ran.err) == ("exported 4 pairs\n", "")
+    rig.done("import", str(tmp_path / "rows.csv"))
+    with rig.db.snapshot() as snapshot:
+        assert dict(snapshot.scan()) == orders
+    assert (rig.db[b"a"], rig.db.ttl(b"a"), 8_000 < rig.db.ttl(b"s") <= 9_001) == (b"plain", math.inf, True)
