@@ -64,7 +64,7 @@ def test_exports_of_version_0_1_with_rows_that_look_like_something_else(rig):
     assert "sorted like an export" in rig.kv("import", "-", "--format", "csv").err
     assert dict(rig.db.scan()) == {b"": b"", b" ": b" ", b"'=1": b"=2", b"key": b"value", b"sep=": b""}
     rig.stdin(b"id,a,b,c\n1,'=2,b'=3',x\ry\n")
-    rig.done("import", "-", "--format", "csv", "--key-column", "id")
+    assert "kept as text" in rig.kv("import", "-", "--format", "csv", "--key-column", "id").err
     assert json.loads(rig.db[b"1"]) == {"id": "1", "a": "'=2", "b": "b'=3'", "c": "x\ry"}
 
 
@@ -99,3 +99,12 @@ def test_no_control_character_is_printed(letter, rig):
 def test_an_export_of_objects_says_when_it_loses_types(rig):
     rig.db.put(b"1", b'{"id":1}')
     assert "would change the types" in rig.kv("export", "-", "--objects", "--format", "csv").err
+
+
+def test_a_scan_saved_as_tsv_is_imported(rig, tmp_path):
+    pairs = {b"a,b": b"=1", b"c": b"\t"}
+    rig.db.put_many(pairs)
+    (tmp_path / "scan.tsv").write_text(rig.done("scan"))
+    rig.db.delete_range(everything=True)
+    rig.done("import", str(tmp_path / "scan.tsv"))
+    assert dict(rig.db.scan()) == pairs

@@ -57,6 +57,8 @@ READ = {
     "objects with spaces": ("sku, item\n7, crème\n", SKU, OBJECTS, "--plain keeps them"),
     "objects with spaces kept": ("sku, a\n7, b\n", f"{SKU} --plain", {b"7": b'{"sku":"7"," a":" b"}'}, ""),
     "objects with headings twice": ("sku,item\nsku,item\n7,crème\n", SKU, OBJECTS, "repeated"),
+    "objects with mixed line ends": ("sku,item\n7,crème\r\n", SKU, OBJECTS, "line ends are mixed"),
+    "data like a sep line": ("a,sku\nsep=,;\n", SKU, {b";": b'{"a":"sep=","sku":";"}'}, ""),
     "objects in UTF-16": ("sku,item\n7,crème\n".encode("utf-16"), SKU, OBJECTS, ""),
     "objects in cp1252": ("sku,item\n7,crème\n".encode("cp1252"), f"{SKU} --encoding cp1252", OBJECTS, ""),
 }
@@ -83,6 +85,7 @@ REFUSED = {
     "UTF-16 without a mark": (CLEAN.encode("utf-16-le"), "", "--encoding utf-16-le"),
     "a wrong encoding": (CLEAN.encode("utf-8-sig"), "--encoding cp1252", "byte order mark says utf-8"),
     "a cut character": ("key,value\nrye,2".encode("utf-16")[:-1], "", "line 2: this is not valid utf-16-le"),
+    "endless columns": ("key,value\n" + "," * 100_000, "", "more than 100,000 columns"),
     "gzip": (gzip.compress(CLEAN.encode()), "", "gzip"),
     "a missing key": ("key;value\n;2\n", "", "the key is empty"),
     "mixed line ends": ("key,value\nrye,2\roat,\n", "", "one kind of line end"),

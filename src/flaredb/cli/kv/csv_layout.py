@@ -89,7 +89,7 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
     before = 1 if sep else 0
     tables = {delimiter: _rows(head, before, delimiter) for delimiter in named or DELIMITERS}
     found = [
-        (rows[at][0], -len(rows[at][1]), order, delimiter, at)
+        (rows[at][0], len(rows[at][1]) == 1, order, delimiter, at)
         for order, (delimiter, rows) in enumerate(tables.items())
         if (at := _headings_at(rows, reading)) is not None
     ]

@@ -11,10 +11,11 @@ import itertools
 import re
 from collections.abc import Iterable, Iterator
 
-from flaredb.cli.kv.csv_layout import SEP_LINE, Layout, Reading, find_layout, folded, trimmed, unescaped
+from flaredb.cli.kv.csv_layout import Layout, Note, Reading, find_layout, folded, trimmed, unescaped
 from flaredb.cli.kv.lines import LINE_BYTES_MAX, NAME_ENCODING, BadLine
 from flaredb.model.keys import parse_key
 
+COLUMNS_MAX = 100_000
 HEAD_LINES = 100
 HEAD_BYTES = 1024 * 1024
 """The layout is found in this much of a file."""
@@ -36,7 +37,8 @@ def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, d
     csv.field_size_limit(LINE_BYTES_MAX)
     head, rest = _split_head(iter(lines))
     layout = find_layout([_masked(line[:HEAD_BYTES].decode(errors="surrogateescape")) for line in head], reading)
-    rows = _parsed(itertools.chain(head[layout.lines_before :], rest), layout, reading)
+    may_be_exported = bool(head) and reading.key_field is not None and b"\r" not in head[0]
+    rows = _parsed(itertools.chain(head[layout.lines_before :], rest), layout, reading, may_be_exported)
     notation = _EXPORT_STARTS.get(head[0]) if head and reading.key_field is None else None
     names = [name.replace(_RETURN, "\r") for name in layout.names]
     has_escapes = reading.key_field is not None and not reading.is_plain
@@ -86,8 +88,11 @@ def _masked(line: str) -> str:
     return line.replace("\r", _RETURN, line.rstrip("\r\n").count("\r")) if "\r" in line else line
 
 
-def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading) -> Iterator[Row]:
-    """All rows, also the skipped ones, without empty cells beyond the last column."""
+def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exported: bool) -> Iterator[Row]:
+    """All rows, also the skipped ones, without empty cells beyond the last column.
+
+    ``may_be_exported``: as objects by version 0.1, which wrote carriage returns without quotes.
+    """
     number = ended = layout.lines_before
     row_bytes, has_return, width = 0, False, len(layout.names)
 
@@ -105,6 +110,8 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading) -> Iterato
                 raise BadLine(number, f"this is no UTF-8: {NAME_ENCODING}") from error
             if layout.delimiter == "\t" and (text.startswith('"') or '\t"' in text):
                 reading.note("quotes", number, "quotes around a cell are removed, as in csv")
+            if number == ended + 1 > reading.skip and (len(text) > COLUMNS_MAX or "\r" in text or _RETURN in text):
+                _check_unquoted(number, text.partition('"')[0], layout, reading.note, may_be_exported)
             has_return = has_return or _RETURN in text
             yield text
 
@@ -124,6 +131,15 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading) -> Iterato
                 raise BadLine(number, "too many columns around a carriage return: save with one kind of line end")
             row = [cell.replace(_RETURN, "\r") for cell in row]
         yield number, trimmed(row, width) if len(row) > width else row
+
+
+def _check_unquoted(line: int, text: str, layout: Layout, note: Note, may_be_exported: bool) -> None:
+    if text.count(layout.delimiter) >= COLUMNS_MAX:
+        raise BadLine(line, f"more than {COLUMNS_MAX:,} columns")
+    if _RETURN in text:
+        note("return", line, "a carriage return inside the line is kept as text")
+    if may_be_exported and text.endswith("\r\n"):
+        note("line ends", line, "line ends are mixed; the carriage return at the end of this line is left out")
 
 
 class _Sieve:
@@ -175,7 +191,7 @@ class _Sieve:
         if row and folded(row[0]) not in self._starts:
             return ""
         cells = [folded(cell) for cell in row]
-        if not any(cells) or SEP_LINE.fullmatch(self._layout.delimiter.join(row)):
+        if not any(cells) or (cells[0] == "sep=" and len(cells) > 1 and not any(cells[1:])):
             return "empty"
         if cells == self._headings and self._layout.has_headings:
             return "repeated"

@@ -44,7 +44,6 @@ TTLS_AT_ONCE = 32
 """A batch needs one call for each time to live in it."""
 
 _LIMITS = ClientOptions()
-_OTHER_SUFFIXES = {".tsv": "csv", ".ndjson": "jsonl"}
 _DELIMITER_NAMES = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";", "space": " "}
 
 
@@ -124,7 +123,10 @@ async def import_(
     if prefix and key_field is None:
         _tell("--prefix has no effect without --key-column")
     suffix = os.path.splitext(name)[1].lower()
-    form = form or _OTHER_SUFFIXES.get(suffix) or ("csv" if delimiter and suffix != ".jsonl" else None)
+    if form is None and suffix in (".jsonl", ".ndjson"):
+        form = "jsonl"
+    elif form is None and (delimiter or suffix == ".tsv"):
+        form, delimiter = "csv", delimiter or "\t"
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
     if delimiter and chosen != "csv":
         raise click.UsageError("--delimiter is for csv: leave it out, or add --format csv")
