@@ -44,6 +44,7 @@ READ = {
     "a skipped title": ("Stock,\n,\n" + CLEAN, "--skip 1", PAIRS, ""),
     "empty rows": ("\n,\n" + CLEAN + ",\n  \n,,,\n", "", PAIRS, ""),
     "an empty last row": ("key,value\nrye,2\n,\n", "", {b"rye": b"2"}, ""),
+    "a wide empty row": ("key,value\n,,,\nrye,2\n", "", {b"rye": b"2"}, ""),
     "an empty column": (CLEAN.replace("\n", ",\n"), "", PAIRS, ""),
     "spaces after commas": ('key, value\nrye, "2,40"\noat, crème\n', "", PAIRS, ""),
     "joined files": (CLEAN + '\ufeff"Key","Value"\noat,crème\n', "", PAIRS, "line 4: the headings are repeated"),

@@ -31,8 +31,9 @@ REGION = region(1, end=b"t")
 def export(tmp_path):
     engine = open_rocks(tmp_path / "store")
     write_store_ident(engine, 7, 1)
-    create_regions(engine, 1, [REGION])
+    create_regions(engine, 1, [REGION, region(2, start=b"t")])
     engine.close()
+    run("disk", "tombstone", str(tmp_path / "store"), "2", "--yes")
 
     def exported(stored, *options):
         engine = open_rocks(tmp_path / "store")

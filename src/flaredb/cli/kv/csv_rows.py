@@ -89,7 +89,7 @@ def _masked(line: str) -> str:
 
 
 def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exported: bool) -> Iterator[Row]:
-    """All rows, also the skipped ones, without empty cells beyond the last column.
+    """All rows, also the skipped ones.
 
     ``may_be_exported``: as objects by version 0.1, which wrote carriage returns without quotes.
     """
@@ -110,7 +110,7 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
                 raise BadLine(number, f"this is no UTF-8: {NAME_ENCODING}") from error
             if layout.delimiter == "\t" and (text.startswith('"') or '\t"' in text):
                 reading.note("quotes", number, "quotes around a cell are removed, as in csv")
-            if number == ended + 1 > reading.skip and (len(text) > COLUMNS_MAX or "\r" in text or _RETURN in text):
+            if number == ended + 1 > reading.skip and (len(text) >= COLUMNS_MAX or "\r" in text or _RETURN in text):
                 _check_unquoted(number, text.partition('"')[0], layout, reading.note, may_be_exported)
             has_return = has_return or _RETURN in text
             yield text
@@ -130,7 +130,7 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
             if len(row) > width and number > reading.skip and any(_RETURN in cell for cell in row[width - 1 :]):
                 raise BadLine(number, "too many columns around a carriage return: save with one kind of line end")
             row = [cell.replace(_RETURN, "\r") for cell in row]
-        yield number, trimmed(row, width) if len(row) > width else row
+        yield number, row
 
 
 def _check_unquoted(line: int, text: str, layout: Layout, note: Note, may_be_exported: bool) -> None:
@@ -157,7 +157,11 @@ class _Sieve:
         """The data among ``rows``. ``notation``: what makes a key of the first cell, if the file may be an export."""
         if notation is not None:
             yield from self._while_sorted(rows, notation)
-        for line, row in rows:
+        yield from self._sifted(rows)
+
+    def _sifted(self, rows: Iterable[Row]) -> Iterator[Row]:
+        for line, cells in rows:
+            row = trimmed(cells, len(self._headings))
             if self._accepts(line, row):
                 yield line, row
 
@@ -167,7 +171,7 @@ class _Sieve:
         for line, row in rows:
             key = _key_of(row, notation)
             if key is None or (before is not None and key <= before):
-                yield from (item for item in (*held, (line, row)) if self._accepts(*item))
+                yield from self._sifted((*held, (line, row)))
                 return
             before = key
             if held:
