@@ -15,6 +15,7 @@ from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.manifest import find_backup, write_manifest
 from flaredb.backup.storage import DirectoryStorage
 from flaredb.backup.upkeep import keep_newest
+from flaredb.errors import ConflictError
 from flaredb.local.waiting import wait_until
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -151,6 +152,17 @@ def test_replacing_a_range_undoes_no_commit_outside_of_it(shop, old):
     shop.die([b"account/9", b"order/9"], is_async=True)
     shop.backup("restore", old / "all", *PREFIX, "--replace")
     assert shop.committed() == ORDERS | {b"account/8": LONG, b"account/9": LONG}
+
+
+def test_a_transaction_that_read_the_replaced_rows_cannot_overwrite_the_restored_ones(shop, old):
+    shop.db.run_transaction(lambda txn: txn.put_many({b"order/%d" % number: b"wrong" for number in range(1_100)}))
+    txn = shop.db.transaction()
+    txn.put(b"order/0", txn.get(b"order/0") + b"!")
+    shop.backup("restore", old / "all", *PREFIX, "--replace")
+    with pytest.raises(ConflictError):
+        txn.commit()
+    assert shop.committed() == ORDERS
+    shop.db.run_transaction(lambda txn: txn.put(b"order/0", b"later"))
 
 
 def test_a_range_is_empty_if_readers_find_nothing(shop, old):

@@ -103,9 +103,8 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
             now_ms = min(time.time_ns() // 1_000_000, await pd.min_ts() >> LOGICAL_BITS)  # one clock may be wrong
             await _prepare(rows, storage, manifest, chunks, start, end, options)
             await _split_like(pd, manifest, start, end)
-            keys = chain(
-                () if options.as_of else selection.raw_keys(now_ms), selection.txn_keys(outcomes, options.as_of)
-            )
+            raw_keys = () if options.as_of else selection.raw_keys(now_ms)
+            keys = chain(raw_keys, selection.txn_keys(outcomes, options.as_of, await pd.min_ts()))
             told = await _write_all(rows, batches(keys), options.on_progress)
     finally:
         await asyncio.to_thread(marker.remove, lambda _text: None)

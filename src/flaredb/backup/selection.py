@@ -18,7 +18,7 @@ from flaredb.model.commands import CLIENT_CFS, DATA_CFS, EXPIRY, PUT, TXN_CFS, T
 from flaredb.model.keys import rows_range
 from flaredb.model.limits import MIB
 from flaredb.txn.fate import ended, settle
-from flaredb.txn.rows import decode_lock, split_key
+from flaredb.txn.rows import HEAD_BYTES, decode_lock, decode_version, encode_version, split_key
 from flaredb.txn.view import MemoryRows
 
 Write = list[tuple[int, bytes, bytes]]
@@ -63,15 +63,29 @@ class Selection:
             for cf in range(1, len(CLIENT_CFS)):
                 yield from ([(cf, *row)] for row in self._rows(section, cf))
 
-    def txn_keys(self, outcomes: Outcomes, as_of: int = 0) -> Iterator[Write]:
-        """The rows of each transactional key. Pre: ``outcomes`` has the transactions of all :meth:`locks`."""
+    def txn_keys(self, outcomes: Outcomes, as_of: int = 0, now_ts: int = 0) -> Iterator[Write]:
+        """The rows of each transactional key. Pre: ``outcomes`` has the transactions of all :meth:`locks`.
+
+        Each key counts as last touched at ``now_ts``. So a transaction that read the replaced rows has a conflict,
+        and the commit records that their deletion has left are still found.
+        """
         for section in self.sections:
             families = (self._labelled(section, cf) for cf in (TXN_LOCK, TXN_HISTORY, TXN_LATEST))
             for _, found in groupby(merge(*families, key=itemgetter(0)), key=itemgetter(0)):
                 rows = [row for _, row in found]
                 if rows[0][0] == TXN_LOCK:
                     rows = _settled(rows, outcomes)
-                yield _taken_back(rows, as_of) if as_of else rows
+                if as_of:
+                    rows = _taken_back(rows, as_of)
+                if rows and rows[-1][0] == TXN_LATEST:
+                    _, key, value = rows[-1]
+                    head = decode_version(value)
+                    rows[-1] = (
+                        TXN_LATEST,
+                        key,
+                        encode_version(*head[:3], max(head.newest_ts, now_ts), value[HEAD_BYTES:]),
+                    )
+                yield rows
 
     def _labelled(self, section: Section, cf: int) -> Iterator[tuple[bytes, tuple[int, bytes, bytes]]]:
         return ((split_key(cf, key), (cf, key, value)) for key, value in self._rows(section, cf))
