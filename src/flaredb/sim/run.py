@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from flaredb.model.region import PeerRole
+from flaredb.sim.backups import SimBackups
 from flaredb.sim.cluster import SimCluster
 from flaredb.sim.convergence import Convergence
 from flaredb.sim.history import Outcome
@@ -128,6 +129,8 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     world.trace("all", "phase", "faults")
     cluster.invariants.begin_count()
     cluster.add_clients()
+    backups = SimBackups(cluster)
+    backups.start()
     nemesis.start()
     world.run_until(world.now_us + options.seconds * SECOND)
     nemesis.stop()
@@ -137,6 +140,7 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     convergence = Convergence(cluster)
     convergence.run()
     check_transactions(cluster)
+    backups.check()
     cluster.history.check()
     cluster.expiry.check()
 
