@@ -4,8 +4,9 @@ ARG PYTHON=docker.io/library/python:3.11-slim
 FROM ${PYTHON} AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends tini
 WORKDIR /build
-COPY requirements/run.txt requirements/
-RUN python3 -m venv /opt/flaredb && /opt/flaredb/bin/pip install --no-cache-dir --require-hashes -r requirements/run.txt
+COPY requirements/run.txt requirements/s3.txt requirements/
+RUN python3 -m venv /opt/flaredb \
+    && /opt/flaredb/bin/pip install --no-cache-dir --require-hashes -r requirements/run.txt -r requirements/s3.txt
 COPY pyproject.toml README.md LICENSE ./
 COPY src src
 RUN /opt/flaredb/bin/pip install --no-cache-dir --no-deps --no-build-isolation . \
@@ -13,7 +14,7 @@ RUN /opt/flaredb/bin/pip install --no-cache-dir --no-deps --no-build-isolation .
 
 FROM ${PYTHON}
 # The group is for platforms that choose a user id for each container, as OpenShift does: it is always in group 0.
-RUN useradd --uid 10001 --home-dir /data flaredb && install -d -o flaredb -g root -m 0770 /data
+RUN useradd --uid 10001 --home-dir /data flaredb && install -d -o flaredb -g root -m 0770 /data /backups
 # The base image has no bytecode of Python's own library, and containers cannot save it: each health check would compile it.
 RUN python3 -m compileall -q -x 'lib2to3|site-packages|test' "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')"
 COPY --from=build /usr/bin/tini-static /usr/bin/tini

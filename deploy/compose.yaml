@@ -23,7 +23,8 @@ services:
       pd --name pd1 --data-dir /data --insecure --initial-stores 3
       --client-urls http://172.31.79.11:2379 --peer-urls http://172.31.79.11:2380
       --initial-cluster pd1=http://172.31.79.11:2380,pd2=http://172.31.79.12:2380,pd3=http://172.31.79.13:2380
-    volumes: ["pd1:/data"]
+    volumes: ["pd1:/data", "backups:/backups"]
+    env_file: [{path: pd.env, required: false}]
     networks: {default: {ipv4_address: 172.31.79.11}}
 
   pd2:
@@ -32,7 +33,8 @@ services:
       pd --name pd2 --data-dir /data --insecure --initial-stores 3
       --client-urls http://172.31.79.12:2379 --peer-urls http://172.31.79.12:2380
       --initial-cluster pd1=http://172.31.79.11:2380,pd2=http://172.31.79.12:2380,pd3=http://172.31.79.13:2380
-    volumes: ["pd2:/data"]
+    volumes: ["pd2:/data", "backups:/backups"]
+    env_file: [{path: pd.env, required: false}]
     networks: {default: {ipv4_address: 172.31.79.12}}
 
   pd3:
@@ -41,7 +43,8 @@ services:
       pd --name pd3 --data-dir /data --insecure --initial-stores 3
       --client-urls http://172.31.79.13:2379 --peer-urls http://172.31.79.13:2380
       --initial-cluster pd1=http://172.31.79.11:2380,pd2=http://172.31.79.12:2380,pd3=http://172.31.79.13:2380
-    volumes: ["pd3:/data"]
+    volumes: ["pd3:/data", "backups:/backups"]
+    env_file: [{path: pd.env, required: false}]
     networks: {default: {ipv4_address: 172.31.79.13}}
 
   store1:
@@ -114,7 +117,7 @@ configs:
       apiVersion: 1
       providers: [{name: FlareDB, options: {path: /etc/grafana/dashboards}}]
 
-volumes: {prometheus:, grafana:, pd1:, pd2:, pd3:, store1:, store2:, store3:}
+volumes: {prometheus:, grafana:, backups:, pd1:, pd2:, pd3:, store1:, store2:, store3:}
 
 networks:
   default:

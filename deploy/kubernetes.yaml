@@ -76,6 +76,8 @@ spec:
             - {name: FLAREDB_CA, value: /certs/ca.crt}
             - {name: FLAREDB_CERT, value: /certs/node.crt}
             - {name: FLAREDB_KEY, value: /certs/node.key}
+          envFrom: # credentials for backups to a bucket
+            - secretRef: {name: backups, optional: true}
           readinessProbe: # no livenessProbe: restarts under load would make things worse
             exec:
               command: [flaredb, ctl, ready, "localhost:2379"]

@@ -50,6 +50,7 @@ def main() -> None:
     dev = compiled(["demo", "dev"], bench)
     run = compiled(["demo"], bench)
     write("run", "FlareDB's run-time dependencies, its demo's client and its build backend", run)
+    write("s3", "What backups to S3 need beyond run.txt", without(compiled(["s3"], bench), run))
     write("dev", "What tests, checks and docs need beyond run.txt", without(dev, run))
     write("bench", "What `make bench` needs beyond run.txt and dev.txt", without(bench, dev))
     tools = without(bench, run) | {"setuptools": run["setuptools"]}

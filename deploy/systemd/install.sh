@@ -10,7 +10,7 @@ test -x /opt/flaredb/bin/pip || python3 -m venv /opt/flaredb
 pip="/opt/flaredb/bin/pip --quiet --disable-pip-version-check"
 package=$(ls -t flaredb-*.whl | head -n 1) # an earlier version may be there, too
 $pip install --force-reinstall --no-deps "./$package"
-$pip install "./$package" # what it needs
+$pip install "./${package}[s3]" # what it needs, also for backups to a bucket
 
 install -d /etc/flaredb
 install -o flaredb -m 0400 ca.crt node.crt node.key /etc/flaredb

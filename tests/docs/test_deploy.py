@@ -26,7 +26,7 @@ def packages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     version = subprocess.run(["/usr/bin/python3", "-V"], capture_output=True, text=True, check=True).stdout.split()[1]
     directory = tmp_path / "packages"
     pip = [sys.executable, "-m", "pip", "download", "--quiet", "--only-binary=:all:", "--python-version", version]
-    wanted = ["--require-hashes", "--requirement", str(ROOT / "requirements" / "run.txt")]
+    wanted = ["--require-hashes", *(f"--requirement={ROOT}/requirements/{name}.txt" for name in ("run", "s3"))]
     subprocess.run([*pip, "--dest", str(directory), *wanted], check=True)
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     monkeypatch.setenv("PIP_FIND_LINKS", str(directory))

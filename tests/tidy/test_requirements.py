@@ -20,6 +20,7 @@ EXTRAS = {
 }
 LISTS = {
     "run.txt": [*RUN_TIME, *EXTRAS["demo"], *map(Requirement, PROJECT["build-system"]["requires"])],
+    "s3.txt": EXTRAS["s3"],
     "dev.txt": [*EXTRAS["dev"], *EXTRAS["test"]],
     "bench.txt": EXTRAS["bench"],
     "lowest.txt": [*RUN_TIME, *EXTRAS["demo"], *EXTRAS["test"]],
