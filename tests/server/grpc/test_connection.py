@@ -116,7 +116,7 @@ def test_a_stream_without_messages_ends_in_one_frame() -> None:
 REFUSALS = [
     ("a method that nobody knows", {"path": "/s/Nope"}, Status.UNIMPLEMENTED, "Method not found!"),
     ("a method that is not built", {"path": REFUSED.decode()}, Status.UNIMPLEMENTED, "Refused is not built"),
-    ("a compression", {"grpc_encoding": "gzip"}, Status.UNIMPLEMENTED, "compression 'gzip' is not supported"),
+    ("a compression", {"grpc_encoding": "zstd"}, Status.UNIMPLEMENTED, "compression 'zstd' is not supported"),
     ("a strange timeout", {"grpc_timeout": "soon"}, Status.INTERNAL, "is not understood"),
     ("a GET", {"method": "GET"}, -1, "405"),
     ("a browser's content", {"content_type": "text/html"}, -1, "415"),
@@ -137,8 +137,8 @@ def test_calls_that_are_refused_by_their_headers(changes: dict[str, str], status
 
 def test_a_refused_compression_names_what_is_taken() -> None:
     peer = Peer()
-    frames = peer.give(peer.open(1, grpc_encoding="gzip"))
-    assert peer.fields(frames[0])["grpc-accept-encoding"] == "identity"
+    frames = peer.give(peer.open(1, grpc_encoding="zstd"))
+    assert peer.fields(frames[0])["grpc-accept-encoding"] == "identity,gzip"
 
 
 @pytest.mark.parametrize("subtype", ["application/grpc+proto", "application/grpc;charset=utf-8"])

@@ -189,12 +189,14 @@ async def test_bytes_that_are_no_request(pd: PdRig) -> None:
         assert "the request is no" in (await stream.details() or "")
 
 
-async def test_a_compressed_message_is_refused_before_it_is_unpacked(pd: PdRig) -> None:
+async def test_a_compressed_message_is_unpacked_unless_it_is_too_large(pd: PdRig) -> None:
     """Some kilobytes of it may be hundreds of megabytes."""
     call = pd.channel.unary_unary(PD_METHODS["GetMembers"].path)
     with pytest.raises(grpc.aio.AioRpcError, match="gzip") as refusal:
-        await call(bytes(1 << 20), timeout=HANG_S, compression=grpc.Compression.Gzip)
-    assert refusal.value.code() is grpc.StatusCode.UNIMPLEMENTED
+        await call(bytes(MESSAGE_BYTES_MAX + 1), timeout=HANG_S, compression=grpc.Compression.Gzip)
+    assert refusal.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+    request = pdpb.GetMembersRequest(header=pd.header()).SerializeToString() * 1_000
+    assert await call(request, timeout=HANG_S, compression=grpc.Compression.Gzip)
 
 
 async def test_a_message_larger_than_any_client_has_for_pd_is_refused(pd: PdRig) -> None:

@@ -16,11 +16,16 @@ from flaredb.server.grpc import frames as f
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.frames import ConnectionFault, ErrorCode
 from flaredb.server.grpc.heads import Head, HeadReader
+from flaredb.server.grpc.inflating import InflatingStream
 from flaredb.server.grpc.limits import Budget, Held, Limits
 from flaredb.server.grpc.sender import Sender
 from flaredb.server.grpc.stream import BadMessage, Stream
+from flaredb.server.grpc.upload_turns import UploadTurns
 
 _SETTINGS_ENTRIES_MAX = 64
+_EARNED_MAX = 16_384
+"""Quick frames that a client can save up: it may read responses long after they were sent."""
+
 _UNPACK = f.HEAD.unpack_from
 
 
@@ -90,6 +95,12 @@ class Connection(Sender):
         """Size of all partly received messages."""
         self._quick = Budget(limits.quick_frames_max, 10)
         self._resets = Budget(limits.resets_max, 16)
+        self._earned_used = 0
+        """Quick frames that the server's DATA frames have allowed for."""
+        self._sent_at_reset = 0
+        self._seen_before_id = 0
+        """``_seen_id`` before the bytes that are being processed."""
+        self._turns = UploadTurns(limits.stream_window_bytes, self._emit)
         self._emit(
             f.settings(
                 {
@@ -109,8 +120,11 @@ class Connection(Sender):
         if self.is_closed:
             return
         self.now_s = self.heard_s = now_s
+        self._seen_before_id = self._seen_id
         try:
             self._receive(self._rest + data if self._rest else data)
+            if self._turns.is_on or self.part_bytes > self.limits.crowded_bytes:
+                self._turns.review(self.streams.values())
         except ConnectionFault as fault:
             self.close(fault.code, fault.text)
 
@@ -128,6 +142,8 @@ class Connection(Sender):
             else:
                 earliest_s = min(earliest_s, deadline_s)
         self.earliest_s = earliest_s
+        if self._turns.is_on and not self.is_closed:
+            self._turns.review(self.streams.values())
 
     def ping(self) -> None:
         """Ask whether the client is there."""
@@ -204,9 +220,24 @@ class Connection(Sender):
         elif kind == f.PUSH_PROMISE:
             raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "PUSH_PROMISE by a client")
         else:
-            if not self._quick.take(self.now_s):
+            if not self._take_quick():
                 raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too many frames that move no call")
             self._on_other(kind, flags, stream_id, body)
+
+    def _take_quick(self) -> bool:
+        """Count a frame that advances no call. False if there are too many."""
+        earned = 2 * self.sent_frames
+        if self._earned_used < earned:
+            self._earned_used = max(self._earned_used + 1, earned - _EARNED_MAX)
+            return True
+        return self._quick.take(self.now_s)
+
+    def _take_reset(self) -> bool:
+        """Count a call that came to nothing. False if there are too many."""
+        if self._sent_at_reset != self.sent_frames:
+            self._sent_at_reset = self.sent_frames
+            self._resets.refill()
+        return self._resets.take(self.now_s)
 
     def _on_other(self, kind: int, flags: int, stream_id: int, body: bytes) -> None:
         if kind == f.PING:
@@ -265,7 +296,7 @@ class Connection(Sender):
     def _on_reset(self, stream_id: int, body: bytes) -> None:
         _check(len(body) == 4, ErrorCode.FRAME_SIZE_ERROR, "RST_STREAM is not of 4 bytes")
         self._check_known(stream_id)
-        if not self._resets.take(self.now_s):
+        if stream_id > self._seen_before_id and not self._take_reset():
             raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too many calls are begun and cancelled")
         stream = self.streams.get(stream_id)
         if stream is not None:
@@ -321,7 +352,7 @@ class Connection(Sender):
             self._begin(flags, stream_id, head)
 
     def _refuse(self, stream_id: int, code: ErrorCode) -> None:
-        if not self._resets.take(self.now_s):
+        if not self._take_reset():
             raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too many calls that are refused")
         self._emit(f.reset(stream_id, code))
         self._note_cut_short(stream_id)
@@ -395,7 +426,7 @@ class Connection(Sender):
         is_last = flags & f.END_STREAM
         if flags & f.PADDED:
             body = _unpadded(body)
-        if not body and not is_last and not self._quick.take(self.now_s):
+        if not body and not is_last and not self._take_quick():
             raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too many empty frames")
         if not is_last:
             self._credit_stream(stream, size)
@@ -430,11 +461,14 @@ class Connection(Sender):
             self.fail(stream, error.status, error.text)
             self.events.append((CANCELLED, stream, b""))
 
-    def _keep(self, stream: Stream, size: int) -> None:
-        """Count a complete message that waits for the client to end its side."""
+    def _count_kept(self, stream: Stream, size: int) -> None:
         self.part_bytes += size - stream.kept_bytes
         self._held.part_bytes += size - stream.kept_bytes
         stream.kept_bytes = size
+
+    def _keep(self, stream: Stream, size: int) -> None:
+        """Count a complete message that waits for the client to end its side."""
+        self._count_kept(stream, size)
         refusal = self._refusal_of_parts()
         if refusal:
             self.fail(stream, Status.RESOURCE_EXHAUSTED, refusal)
@@ -461,6 +495,8 @@ class Connection(Sender):
         else:
             self.events.append((CALLED, stream, stream.message))
             stream.message = None
+            if stream.kept_bytes:
+                self._count_kept(stream, 0)
 
     # ------------------------------------------------------------ the client's windows
 
@@ -477,6 +513,10 @@ class Connection(Sender):
     def resume_reading(self, stream: Stream) -> None:
         """The handler has room again."""
         stream.is_paused = False
+        if isinstance(stream.handler, InflatingStream):
+            stream.handler.pass_on()
+            if stream.is_paused or stream.is_over:
+                return
         withheld, stream.withheld_bytes = stream.withheld_bytes, 0
         if withheld:
             self._credit(withheld)

@@ -26,6 +26,9 @@ StreamCoroutine = Callable[[AsyncIterator[Any], Stream], AsyncGenerator[Any, Non
 REQUESTS_WAITING_MAX = 64
 """Requests of a stream that may wait for its coroutine; beyond it the client gets no more window."""
 
+LARGE_REQUEST_BYTES = 1 << 18
+"""The same after one request of this size."""
+
 UNSENT_BYTES_MAX = 1 << 20
 """Unsent responses of a stream; beyond it the coroutine waits."""
 
@@ -122,7 +125,9 @@ class _StreamTask:
     def on_message(self, data: bytes) -> None:
         """Queue a request."""
         self._waiting.append(data)
-        if len(self._waiting) >= REQUESTS_WAITING_MAX and not self._stream.is_paused:
+        if (
+            len(self._waiting) >= REQUESTS_WAITING_MAX or len(data) > LARGE_REQUEST_BYTES
+        ) and not self._stream.is_paused:
             self._stream.connection.pause_reading(self._stream)
         self._changed.set()
 

@@ -106,14 +106,17 @@ def _percent(text: str) -> bytes:
 
 
 _STATUS_200 = b"\x88"
-_MESSAGE_TEXT_MAX = 2_000
+_MESSAGE_BYTES_MAX = 2_000
+"""Encoded, they may be three times as many; grpc-java and grpcio accept 8 KiB of trailers."""
+
 RESPONSE_BLOCK = _STATUS_200 + literal(b"content-type", b"application/grpc")
 OK_TRAILERS = literal(b"grpc-status", b"0")
 
 
 def trailers(status: int, text: str) -> bytes:
     """The header block that ends a call with a status and a message."""
-    return literal(b"grpc-status", b"%d" % status) + literal(b"grpc-message", _percent(text[:_MESSAGE_TEXT_MAX]))
+    text = text.encode(errors="replace")[:_MESSAGE_BYTES_MAX].decode(errors="ignore")
+    return literal(b"grpc-status", b"%d" % status) + literal(b"grpc-message", _percent(text))
 
 
 def http_status(status: int) -> bytes:
@@ -121,7 +124,7 @@ def http_status(status: int) -> bytes:
     return literal(b":status", b"%d" % status)
 
 
-ACCEPTS_IDENTITY = literal(b"grpc-accept-encoding", b"identity")
+ACCEPTED_ENCODINGS = literal(b"grpc-accept-encoding", b"identity,gzip")
 
 _PREFIX = Struct(f">5sI{len(RESPONSE_BLOCK)}sHBHIBI")
 _SUFFIX = Struct(f">5sI{len(OK_TRAILERS)}s")

@@ -16,13 +16,15 @@ from hpack import Decoder, HPACKError
 
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.frames import (
-    ACCEPTS_IDENTITY,
+    ACCEPTED_ENCODINGS,
     RESPONSE_BLOCK,
     ConnectionFault,
     ErrorCode,
     http_status,
     trailers,
 )
+from flaredb.server.grpc.inflating import inflating
+from flaredb.server.grpc.unknown_methods import unknown_method_text
 
 FORWARDED_HOST = "pd-forwarded-host"
 """Header in which clients of PD name the member that is to handle the call."""
@@ -53,6 +55,9 @@ class Head:
 
     is_malformed: bool = False
     """The headers violate HTTP/2: the stream is reset."""
+
+    is_gzip: bool = False
+    """Messages may be compressed; ``route`` inflates them."""
 
 
 MALFORMED = Head(is_malformed=True)
@@ -125,12 +130,12 @@ def _judge(found: dict[bytes, bytes], route: Route | None) -> Head:
     if not content.startswith(b"application/grpc") or content[16:17] not in (b"", b"+", b";"):
         return Head(refusal=http_status(415))
     if route is None:
-        return _refused(Status.UNIMPLEMENTED, "Method not found!")
+        return _refused(Status.UNIMPLEMENTED, unknown_method_text(found[b":path"]))
     encoding = found.get(b"grpc-encoding", b"identity")
-    if encoding != b"identity":
-        text = f"compression {encoding.decode(errors='replace')!r} is not supported; send messages uncompressed"
+    if encoding not in (b"identity", b"gzip"):
+        text = f"compression {encoding.decode(errors='replace')!r} is not supported; use gzip or none"
         head = _refused(Status.UNIMPLEMENTED, text)
-        return Head(refusal=head.refusal + ACCEPTS_IDENTITY)
+        return Head(refusal=head.refusal + ACCEPTED_ENCODINGS)
     if route.serve is None:
         return _refused(route.status, route.refusal)
     timeout_s = None
@@ -141,7 +146,8 @@ def _judge(found: dict[bytes, bytes], route: Route | None) -> Head:
         timeout_s = int(match[1]) * _UNIT_SECONDS[match[2]]
     own = ((name, value) for name, value in found.items() if name.startswith(_KEPT))
     metadata = tuple((name.decode("ascii"), value.decode("ascii", "replace")) for name, value in own)
-    return Head(route, found.get(b"user-agent", b"").decode("ascii", "replace"), timeout_s, metadata)
+    user_agent, is_gzip = found.get(b"user-agent", b"").decode("ascii", "replace"), encoding == b"gzip"
+    return Head(inflating(route) if is_gzip else route, user_agent, timeout_s, metadata, is_gzip=is_gzip)
 
 
 def _refused(status: Status, text: str) -> Head:

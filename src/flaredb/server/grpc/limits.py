@@ -21,7 +21,8 @@ class Limits:
     """Headers of a call, decoded. The encoded header block has the same limit."""
 
     message_bytes_max: int = 256 * MIB
-    """Largest message, and all partly received messages together. Beyond it: RESOURCE_EXHAUSTED."""
+    """Largest message, also once inflated, and all partly received messages together.
+    Beyond it: RESOURCE_EXHAUSTED."""
 
     all_parts_bytes_max: int = 512 * MIB
     """Partly received messages of all connections. Beyond it: RESOURCE_EXHAUSTED for connections above 1 MiB."""
@@ -61,10 +62,15 @@ class Limits:
     """Shortest time between two checks for calls past their deadline."""
 
     quick_frames_max: int = 1_000
-    """PING, SETTINGS and other frames that advance no call, in a row. The budget refills within 10 s."""
+    """PING, SETTINGS and other frames that advance no call, in a row. The budget refills within 10 s. Each DATA frame
+    of the server allows two more: clients answer it with a PING to measure bandwidth, and then adjust their window."""
 
     resets_max: int = 16_384
-    """Calls that a client may begin and cancel in a row. The budget refills within 16 s."""
+    """Calls in a row that are refused, or cancelled in the same read of the socket that began them. The budget refills
+    within 16 s, and with every response."""
+
+    crowded_bytes: int = 16 * MIB
+    """Partly received messages from which on large requests take turns (upload_turns.py)."""
 
 
 class Held:

@@ -84,6 +84,7 @@ class Sender:
         ):
             self.send_window -= size
             self._output_room -= size
+            self.sent_frames += 1
             self._emit(f.unary_prefix(stream.id, len(data)))
             self._out.append(data)
             self._out.append(f.unary_suffix(stream.id))

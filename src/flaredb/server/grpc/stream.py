@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.frames import MESSAGE_HEAD_BYTES
 from flaredb.server.grpc.heads import Head
+from flaredb.server.grpc.inflating import Compressed
 
 if TYPE_CHECKING:
     from flaredb.server.grpc.connection import Connection
@@ -126,7 +127,8 @@ class Stream:
         self.need_bytes = MESSAGE_HEAD_BYTES
         while len(data) - at >= MESSAGE_HEAD_BYTES:
             body_at = at + MESSAGE_HEAD_BYTES
-            if data[at]:
+            is_compressed = data[at]
+            if is_compressed > self.head.is_gzip:
                 raise BadMessage(Status.INTERNAL, "a message is compressed although its call names no compression")
             size = int.from_bytes(data[at + 1 : body_at])
             if size > message_bytes_max:
@@ -136,7 +138,7 @@ class Stream:
                 self.need_bytes = MESSAGE_HEAD_BYTES + size
                 break
             at = body_at + size
-            messages.append(data[body_at:at])
+            messages.append(Compressed(data[body_at:at]) if is_compressed else data[body_at:at])
         self.parts = [data[at:]] if at < len(data) else []
         self.part_bytes = len(data) - at
         return messages

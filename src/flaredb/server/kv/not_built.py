@@ -13,6 +13,7 @@ _BETWEEN_STORES = (
 _TEXTS = {
     "KvGC": "KvGC is not built, as in TiKV: raise the GC safe point at PD instead",
     "ReadIndex": "ReadIndex is not built; RawGet with replica_read set reads consistently from any replica",
+    "KvImport": "KvImport is not built, as in TiKV: write in transactions, or use `flaredb kv import`",
     "Compact": "Compact is not built; the store compacts by itself",
 }
 _TEXTS |= dict.fromkeys(("Raft", "BatchRaft", "Snapshot", "TabletSnapshot"), _BETWEEN_STORES)
