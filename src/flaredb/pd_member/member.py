@@ -34,6 +34,7 @@ from flaredb.pd_member.region_writer import RegionWriter
 from flaredb.pd_member.rows import ReplicatedRows, delete_operation, put_operation
 from flaredb.pd_member.start import REGION_ID, REMOVED
 from flaredb.store import messages as store
+from flaredb.store.hibernation.sleep import update_partners
 from flaredb.store.replicas.lifecycle import read_tombstone
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.store import Store
@@ -49,7 +50,14 @@ HELD_CALLS_MAX = 10_000
 EXIT_REMOVED = 1
 """Exit status of a member that was removed."""
 
-_IGNORED = (store.ReportRegion, store.ReportSplit, store.AskSplit, store.AskTimestamp, store.RefreshRoutes)
+_IGNORED = (
+    store.ReportRegion,
+    store.ReportSplit,
+    store.AskClock,
+    store.AskSplit,
+    store.AskTimestamp,
+    store.RefreshRoutes,
+)
 """Effects in which a store reports its regions to PD. For PD's own region they are not needed."""
 
 
@@ -79,6 +87,8 @@ class PdMember:
         """This member's record, as the others get it. Set it before the first step."""
 
         self.store = Store(group.store, StoreId(member_id), engine, rng, now_ms, files)
+        self.store.time.clock.expect("pd", ())
+        update_partners(self.store)
         peer = self._peer()
         if peer is not None and peer.region.peers[:1] == (peer.meta,):
             peer.eager = True  # it stands for election as soon as it reaches another member
@@ -237,7 +247,7 @@ class PdMember:
         self._core_inputs.append(called)
 
     def _step_store(self, now_ms: int, inputs: Iterable[store.Input]) -> None:
-        for effect in self.store.step(now_ms, inputs):
+        for effect in self.store.step(now_ms, inputs, self._wall_ms):
             if isinstance(effect, store.Reply):
                 for on_result, result in effect.answers:
                     on_result(result)
@@ -296,7 +306,7 @@ class PdMember:
         self._membership.write_own(self.me)
         self._are_ids_sure = self._engine.get(CF_DEFAULT, IDS_SURE_KEY) is not None
         rows = ReplicatedRows(self._engine, writer.stage)
-        core = PdCore(self._config, rows, self._rng, ids_are_sure=self._are_ids_sure)
+        core = PdCore(self._config, rows, self._rng, ids_are_sure=self._are_ids_sure, clock=self.store.time.clock)
 
         def serve() -> None:
             self.core = core
@@ -313,6 +323,7 @@ class PdMember:
             why = {"reason": reason} if reason else {}
             self._note("this member does not lead PD any more", term=self._term, **why)
         self.core = None
+        self.store.time.clock.expect("store", ())
         self._core_inputs.clear()
         self._effects += [pd.Answer(token, NOT_LEADING) for token in self._open]
         self._open.clear()

@@ -57,6 +57,7 @@ from flaredb.wire.process_metadata import process_metadata
 from flaredb.wire.services import PD_METHODS
 
 if TYPE_CHECKING:
+    from flaredb.model.clocks import ClockReport
     from flaredb.rpc.pd_heartbeats import HeartbeatStream
 
 __all__ = [
@@ -271,6 +272,13 @@ class PdClient:
         """The region with this id; None if PD does not know it."""
         response = await self._call("GetRegionByID", region_id=region_id)
         return route_from_pb(response) if response.HasField("region") else None
+
+    async def compare_clocks(self, store_id: StoreId, report: ClockReport) -> ClockReport | None:
+        """Send the store's clock report. Returns PD's; None if it has none."""
+        from flaredb.wire.clocks import decode_clock, encode_clock  # clients start without it
+
+        response = await self._call("StoreHeartbeat", clock=encode_clock(store_id, report))
+        return decode_clock(response.clock)[1] if response.clock else None
 
     async def min_ts(self) -> int:
         """A new timestamp, above all that PD gave before the call."""

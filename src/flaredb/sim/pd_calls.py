@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
+from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import (
     NO_PROCESS,
     RegionHeartbeat,
@@ -14,7 +15,7 @@ from flaredb.model.cluster import (
     StoreProcess,
     StoreStats,
 )
-from flaredb.model.ids import RegionId
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder
 from flaredb.model.pd_errors import REFUSALS, PdAlreadyBootstrapped, PdRefused, PdUnavailable
 from flaredb.model.region import Region
@@ -93,6 +94,9 @@ class SimPd:
 
     async def report_batch_split(self, regions: Sequence[Region]) -> None:
         await self._call(m.ReportBatchSplit(tuple(regions)))
+
+    async def compare_clocks(self, store_id: StoreId, report: ClockReport) -> ClockReport | None:
+        return cast("ClockReport | None", await self._call(m.CompareClocks(store_id, report)))
 
     async def min_ts(self) -> int:
         stamp: m.Timestamps = await self._call(m.TakeTimestamps(1))

@@ -97,6 +97,8 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
 
 def expire_held(store: StoreState) -> None:
     """Refuse the requests that have waited too long for the store's first regions, or for PD's time."""
+    for request in store.time.take_held():
+        admit(store, request)
     store.unstarted = refuse_late(store, store.unstarted)
     early = store.read_times.early
     if early:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from flaredb.engine.base import EngineError
+from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import RegionHeartbeat, RegionRoute, SplitIds
 from flaredb.model.commands import Request
 from flaredb.model.ids import PeerId, RegionId, StoreId
@@ -204,6 +205,15 @@ class TimestampGranted:
 
 
 @dataclass(frozen=True, slots=True)
+class ClockHeard:
+    """The end of an AskClock. Both fields are empty if PD did not answer."""
+
+    report: ClockReport | None = None
+    timestamp_ms: int = 0
+    """From a PD that compares no clocks: the time of a new timestamp."""
+
+
+@dataclass(frozen=True, slots=True)
 class SafePointRaised:
     """PD's GC safe point: versions that only reads below it would need can be removed."""
 
@@ -257,6 +267,7 @@ Input = (
     | OrderReceived
     | RegionChecked
     | TimestampGranted
+    | ClockHeard
     | SafePointRaised
     | RangePurged
     | LeadersHandedOver
@@ -346,6 +357,14 @@ class AskTimestamp:
 
 
 @dataclass(frozen=True, slots=True)
+class AskClock:
+    """Compare clocks with PD, then submit ClockHeard, even after a failure."""
+
+    report: ClockReport
+    store_id: StoreId
+
+
+@dataclass(frozen=True, slots=True)
 class PurgeRange:
     """Let a thread purge the deleted rows of a region from the engine, then submit RangePurged."""
 
@@ -392,6 +411,7 @@ Effect = (
     | RefreshRoutes
     | CheckRegion
     | AskTimestamp
+    | AskClock
     | PurgeRange
     | Note
     | Fatal

@@ -18,6 +18,7 @@ from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import Region
 from flaredb.raft import LeaseClock
 from flaredb.store.config import StoreConfig
+from flaredb.store.expiry.timekeeping import Timekeeping
 from flaredb.store.health.speed import StoreSpeed
 from flaredb.store.health.stuck import StuckReplicas
 from flaredb.store.hibernation.hibernated import Hibernated
@@ -118,7 +119,7 @@ class StoreState:
         self.files = files
         self.now_ms = now_ms
         self.wall_ms = 0
-        """Unix time of the step, by which rows expire."""
+        """Cluster time of the step, by which rows expire; 0 if none is known."""
         self.lease_clock = LeaseClock(now_ms)
         """The time of the step, for the leases of all peers."""
         self.clients: Client = NO_CLIENTS
@@ -130,7 +131,9 @@ class StoreState:
         """Every replica of this store."""
         self.awake: dict[RegionId, Peer] = {}
         """The replicas that do not hibernate (hibernation/sleep.py)."""
-        self.liveness = StoreLiveness(config.raftstore.election_timeout_ticks_min, rng.getrandbits(62) + 1, now_ms)
+        start_id = rng.getrandbits(62) + 1
+        self.time = Timekeeping(start_id)
+        self.liveness = StoreLiveness(config.raftstore.election_timeout_ticks_min, start_id, now_ms)
         self.to_wake: OrderedDict[RegionId, None] = OrderedDict()
         """Hibernating replicas that wake in the next steps, in this order."""
         self.rare_reports: list[tuple[int, RegionId]] = []

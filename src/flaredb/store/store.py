@@ -28,12 +28,14 @@ from flaredb.store.hibernation.sleep import (
     report_all,
     report_hibernated,
     tick_liveness,
+    update_partners,
     wake_affected,
     wake_all,
 )
 from flaredb.store.messages import (
     AdminReceived,
     CheckRegion,
+    ClockHeard,
     Effect,
     Fatal,
     HeartbeatsWanted,
@@ -163,7 +165,7 @@ class Store(StoreState):
         step.
         """
         self.set_time(now_ms)
-        self.wall_ms = wall_ms or now_ms
+        self.time.advance(now_ms, wall_ms)
         try:
             for item in inputs:
                 self._take(item)
@@ -173,6 +175,7 @@ class Store(StoreState):
                 wake_affected(self)
             self._tick_if_due()
             self._expire_if_due()
+            self.wall_ms = self.time.settle(self)
             propose(self)
             if self.installer:
                 self._executor.empty_ranges.clear()
@@ -315,6 +318,9 @@ class Store(StoreState):
             on_region_checked(self, item)
         elif isinstance(item, SafePointRaised):
             self.read_times.safe_point = max(self.read_times.safe_point, item.safe_point)
+        elif isinstance(item, ClockHeard):
+            update_partners(self)
+            self.time.on_heard(self, item)
         elif isinstance(item, TimestampGranted):
             on_timestamp(self, item)
         elif isinstance(item, RangePurged):
@@ -326,6 +332,7 @@ class Store(StoreState):
             on_admin(self, item)
         elif isinstance(item, HeartbeatsWanted):
             report_all(self)
+            self.time.ask_soon()
         else:
             assert isinstance(item, ShutdownStarted), f"unknown input {item!r}"
             self._start_shutdown()
@@ -431,6 +438,7 @@ class Store(StoreState):
     def _tick_stores(self) -> None:
         tick_liveness(self)
         update_lease_trust(self)
+        self.time.log_changes(self)
         wake_affected(self)
         self._slow_disks.tick(self, self._unsynced[0][0] if self._unsynced else 0, self._sequence)
         for effect in self.stuck.tick(self.awake.values()):
@@ -440,6 +448,7 @@ class Store(StoreState):
             self._ticks_to_beat = self.config.raftstore.raft_heartbeat_ticks
             for beat in self.liveness.beats(self.store_id, self.now_ms):
                 self.speed.tell(beat)
+                self.time.tell(self, beat.to_store)
                 self.outbox.put(beat)
         report_hibernated(self)
         check_membership(self)

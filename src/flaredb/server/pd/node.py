@@ -43,6 +43,7 @@ from flaredb.server.grpc.port_mux import PortMux
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.health import HealthService
 from flaredb.server.listening import ConnectionLimits
+from flaredb.server.machine import machine_id
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.observe.logs import log_event
 from flaredb.server.observe.peer_counters import SnapshotCounters
@@ -134,6 +135,7 @@ class PdNode:
         group = GroupConfig(settings.tick_interval_ms, settings.election_interval_ms)
         rng = random.SystemRandom()
         member = PdMember(_core_config(settings), group, me.member_id, engine, rng, monotonic_ms(), snapshots.files)
+        member.store.time.clock.machine = machine_id()
         self._closers.append(member.close)
         # PD syncs rarely, and must go on answering and forwarding calls while its disk hangs.
         syncer = Syncer(engine, inline=False, durations=Timeline())

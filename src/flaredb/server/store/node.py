@@ -40,6 +40,7 @@ from flaredb.server.kv.health import HealthService
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.service import KvService
 from flaredb.server.listening import ConnectionLimits
+from flaredb.server.machine import machine_id
 from flaredb.server.observe.counters import RAFT_MESSAGE_TYPES, Counters, add
 from flaredb.server.observe.logs import log_event
 from flaredb.server.observe.prometheus import Metric
@@ -156,6 +157,7 @@ class StoreNode:
         snapshots = self._snapshots = _open_snapshots(settings, self.counters)
         now_ms = monotonic_ms()
         store = Store(settings.core, self.store_id, engine, random.Random(), now_ms, snapshots.files)
+        store.time.clock.machine = machine_id()
         self._closers.append(store.close)
         self._syncer = Syncer(engine, measure_sync_seconds(engine) <= INLINE_SYNC_SECONDS_MAX, self.counters.append_log)
         self._closers.append(self._syncer.close)

@@ -90,7 +90,7 @@ class Sweeps:
             return 0
         self._count += len(rows)
         self._cursor = rows[-1][0] + b"\0"
-        if peer.is_leader:
+        if peer.is_leader and store.time.is_known:
             now = encode_expiry(store.wall_ms)
             _drop(store, peer, [key for key, expiry in rows if expiry <= now])
         return len(rows)

@@ -219,10 +219,16 @@ def _depends_on(replica: Peer | Hibernated, stores: set[StoreId]) -> bool:
 
 def tick_liveness(store: StoreState) -> None:
     """Count the silence of other stores."""
+    update_partners(store)
+    store.liveness.tick()
+
+
+def update_partners(store: StoreState) -> None:
+    """Find the stores that share a region with this one, if members have changed."""
     if store.liveness.is_stale:
         partners = {meta.store_id for replica in store.peers.values() for meta in replica.region.peers}
         store.liveness.set_partners(partners - {store.store_id})
-    store.liveness.tick()
+        store.time.clock.expect("peer", partners - {store.store_id})
 
 
 def count_as_heard(store: StoreState, peer: Peer) -> None:

@@ -140,6 +140,11 @@ class StoreLiveness:
         """True for a store that is probably down or cut off."""
         return self.silent_ticks(store_id) >= self._patience_ticks
 
+    @property
+    def is_cut_off(self) -> bool:
+        """True if this store shares regions with others, and all of them are silent."""
+        return bool(self._known) and all(map(self.is_silent, self._known))
+
     def fast_stores(self) -> list[StoreId]:
         """Stores whose clocks run faster than leases allow, compared with this one's. Silent stores grant no leases."""
         return [

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol
 
+from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import RegionHeartbeat, RegionRoute, SplitIds, StoreMeta, StoreStats
-from flaredb.model.ids import RegionId
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder
 from flaredb.model.region import Region
 from flaredb.store.messages import Note
@@ -60,6 +61,9 @@ class Pd(Protocol):
 
     async def report_batch_split(self, regions: Sequence[Region]) -> None:
         """Report the results of a split."""
+
+    async def compare_clocks(self, store_id: StoreId, report: ClockReport) -> ClockReport | None:
+        """Send the store's clock report. Returns PD's; None if it has none."""
 
     async def min_ts(self) -> int:
         """A new timestamp."""

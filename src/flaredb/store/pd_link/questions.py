@@ -1,15 +1,18 @@
-"""The core's calls to PD about single regions. None is retried here: the core asks again if it gets no answer."""
+"""The core's calls to PD about single regions and the time. None is retried here: the core asks again."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
 
-from flaredb.model.pd_errors import PdError
+from flaredb.model.pd_errors import PdError, PdRefused
+from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.store.messages import (
+    AskClock,
     AskSplit,
     AskTimestamp,
     CheckRegion,
+    ClockHeard,
     Input,
     RegionChecked,
     ReportSplit,
@@ -18,7 +21,7 @@ from flaredb.store.messages import (
 )
 from flaredb.store.pd_link.ports import Pd
 
-Question = AskSplit | AskTimestamp | CheckRegion | ReportSplit
+Question = AskClock | AskSplit | AskTimestamp | CheckRegion | ReportSplit
 
 
 async def ask(pd: Pd, question: Question, submit: Callable[[Input], None]) -> None:
@@ -26,12 +29,25 @@ async def ask(pd: Pd, question: Question, submit: Callable[[Input], None]) -> No
     with suppress(PdError):
         if isinstance(question, AskSplit):
             submit(await _split_ids(pd, question))
+        elif isinstance(question, AskClock):
+            submit(await _clock(pd, question))
         elif isinstance(question, CheckRegion):
             submit(await _checked(pd, question))
         elif isinstance(question, AskTimestamp):
             submit(TimestampGranted(question.region_id, question.term, await pd.min_ts(), await pd.gc_safe_point()))
         else:
             await pd.report_batch_split(question.regions)  # if this fails, region heartbeats report the same
+
+
+async def _clock(pd: Pd, question: AskClock) -> ClockHeard:
+    """A PD before 0.3.0 refuses to compare clocks. Then a timestamp tells its time."""
+    with suppress(PdError):
+        with suppress(PdRefused):
+            report = await pd.compare_clocks(question.store_id, question.report)
+            if report is not None:
+                return ClockHeard(report)
+        return ClockHeard(timestamp_ms=await pd.min_ts() >> LOGICAL_BITS)
+    return ClockHeard()
 
 
 async def _split_ids(pd: Pd, question: AskSplit) -> SplitIdsGranted:

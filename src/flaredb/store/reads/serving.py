@@ -10,6 +10,7 @@ from flaredb.model.ids import RegionId
 from flaredb.model.watch import Watch
 from flaredb.store.admission import admit
 from flaredb.store.checks import check_epoch
+from flaredb.store.expiry.timekeeping import read_depends_on_time
 from flaredb.store.messages import AskTimestamp
 from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
@@ -76,6 +77,9 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
         store.read_times.note(ts_read(command.command), store.now_ms)
         if peer.txns is not None and peer.txns.bars(request):
             return
+    elif not store.time.is_known and peer.stats.has_expiring and read_depends_on_time(command, store.engine):
+        store.time.hold(store, request)
+        return
     executor.run(peer, request)
 
 

@@ -52,7 +52,8 @@ def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
         if _take_beat(store, envelope):
             return
     if envelope.region_id == NO_REGION:
-        on_waits(store, envelope)
+        if not store.time.hear(envelope):
+            on_waits(store, envelope)
         return
     if envelope.is_tombstone:
         on_tombstone(store, envelope)

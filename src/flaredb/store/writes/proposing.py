@@ -14,12 +14,13 @@ from __future__ import annotations
 
 from flaredb.model.errors import StaleCommand
 from flaredb.store.admission import admit, hold
+from flaredb.store.expiry.timekeeping import depends_on_time
 from flaredb.store.ranges.merging import continue_merges
 from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState, WriteDelay
 from flaredb.store.txn.deciding import decide_txns
-from flaredb.store.writes.write import propose_writes
+from flaredb.store.writes.write import may_have_expiring, propose_writes
 
 
 def propose(store: StoreState) -> None:
@@ -102,5 +103,17 @@ def _propose_writes(store: StoreState, peer: Peer) -> None:
     if any(request.only_in_term and request.term != peer.term for request in peer.writes):
         for request in peer.take_writes():  # the leader has changed, and changed back, within this step
             admit(store, request)
-    for request in propose_writes(store.config, peer, store.now_ms, store.wall_ms):
+    if not store.time.is_known:
+        _hold_timed(store, peer)
+    for request in propose_writes(store.config, peer, store.now_ms, store.wall_ms, store.time.clock.doubt_ms):
         hold(store, peer.parked, request, StaleCommand())
+
+
+def _hold_timed(store: StoreState, peer: Peer) -> None:
+    """Take out the writes that have to wait until the time is known."""
+    may_expire = peer.stats.has_expiring or may_have_expiring(peer)
+    for request in peer.take_writes():
+        if depends_on_time(request.command, may_expire):
+            store.time.hold(store, request)
+        else:
+            admit(store, request)

@@ -19,6 +19,7 @@ from flaredb.model.errors import RaftEntryTooLarge, ServerIsBusy
 from flaredb.model.limits import ENTRY_ROOM_BYTES, MIB
 from flaredb.raft import ProposalDropped
 from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
+from flaredb.store.expiry.timekeeping import prolonged
 from flaredb.store.replicas.peer import Peer, Proposal
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 from flaredb.wire.long_writes import encode_long_write
@@ -78,7 +79,7 @@ def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes:
         )
 
 
-def propose_writes(config: StoreConfig, peer: Peer, now_ms: int, wall_ms: int) -> list[Request]:
+def propose_writes(config: StoreConfig, peer: Peer, now_ms: int, wall_ms: int, doubt_ms: int) -> list[Request]:
     """Propose the queued writes. Returns those that Raft dropped; they can be tried again once a leader is known."""
     requests = peer.take_writes()
     batch: list[Request] = []
@@ -90,17 +91,17 @@ def propose_writes(config: StoreConfig, peer: Peer, now_ms: int, wall_ms: int) -
         more_bytes = entry_size_bytes(request.command)
         was_long, is_long = is_long, type(request.command) is LongWrite
         if batch and (is_long or was_long or size_bytes + more_bytes > share_bytes):
-            if not _propose(peer, batch, size_bytes, now_ms, wall_ms):
+            if not _propose(peer, batch, size_bytes, now_ms, wall_ms, doubt_ms):
                 return batch + requests[at:]
             batch, size_bytes = [], 0
         batch.append(request)
         size_bytes += more_bytes
-    if batch and not _propose(peer, batch, size_bytes, now_ms, wall_ms):
+    if batch and not _propose(peer, batch, size_bytes, now_ms, wall_ms, doubt_ms):
         return batch
     return []
 
 
-def _may_have_expiring(peer: Peer) -> bool:
+def may_have_expiring(peer: Peer) -> bool:
     """True if an entry that is not applied yet may let a row expire: one of this leader's, or any of an earlier one."""
     term, index = peer.expiring_proposal
     if term != peer.term:
@@ -109,7 +110,7 @@ def _may_have_expiring(peer: Peer) -> bool:
     return index > peer.applied_index
 
 
-def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, wall_ms: int) -> bool:
+def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, wall_ms: int, doubt_ms: int) -> bool:
     operations: list[Operation] = []
     lets_expire = False
     for request in requests:
@@ -121,8 +122,12 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
         operations += more
         if more[0][0] >= TIMED_FROM:
             lets_expire = True
-    if not (lets_expire or peer.stats.has_expiring or _may_have_expiring(peer)):
+    if not (lets_expire or peer.stats.has_expiring or may_have_expiring(peer)):
         wall_ms = 0
+    elif doubt_ms and type(command) is LongWrite:
+        wall_ms += doubt_ms * lets_expire  # it only puts, so the time counts for nothing but new expiries
+    elif doubt_ms:
+        operations = prolonged(operations, doubt_ms)
     version = peer.region.epoch.version
     if type(command) is LongWrite:
         payload = encode_long_write(version, command, wall_ms)

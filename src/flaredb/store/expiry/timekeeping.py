@@ -1,0 +1,156 @@
+"""The time by which rows expire: the cluster time (model/clocks.py), from the clocks of other stores and of PD.
+
+While it is not known, requests that depend on it wait, and then are refused. All others are served.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from flaredb.engine.base import CF_EXPIRY, Reader
+from flaredb.model.clocks import PD, ClusterClock
+from flaredb.model.commands import (
+    COMPARE_AND_SWAP,
+    MODIFY,
+    PUT_EXPIRING,
+    SWAP_EXPIRING,
+    TTL_MS_MAX,
+    Get,
+    GetTtl,
+    LongWrite,
+    Operation,
+    Request,
+    TxnWrite,
+    Write,
+)
+from flaredb.model.errors import ServerIsBusy
+from flaredb.model.ids import StoreId
+from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.messages import AskClock, ClockHeard
+from flaredb.wire.clocks import clock_envelope, report_in
+from flaredb.wire.envelopes import RaftEnvelope
+
+if TYPE_CHECKING:
+    from flaredb.store.state import StoreState
+
+ASK_INTERVAL_MS = 2_000
+ASK_SOON_MS = 200
+TIMESTAMPS_AHEAD_MS = 3_000
+"""How far PD's timestamps are ahead of its clock after a restart."""
+
+_WITH_TTL = (PUT_EXPIRING, SWAP_EXPIRING, MODIFY)
+
+
+class Timekeeping:
+    """Exchanges clock readings with PD, and holds the requests that wait for the time."""
+
+    def __init__(self, process: int) -> None:
+        self.clock = ClusterClock(process)
+        self.clock.expect("pd", [0])
+        self.is_known = True
+        self.is_compared = False
+        """False for a store without a wall clock: its rows expire by the monotonic one."""
+        self._held: list[Request] = []
+        self._asked_ms: int | None = None
+        """When the open call to PD began."""
+        self._next_ask_ms = self._upsets = self._pd_process = 0
+        self._is_wrong = False
+
+    def advance(self, now_ms: int, wall_ms: int) -> None:
+        """Take the local clocks, before the inputs of a step."""
+        self.is_compared = wall_ms != 0
+        if wall_ms:
+            self.clock.advance(now_ms, wall_ms)
+
+    def settle(self, store: StoreState) -> int:
+        """The time of the step, after its inputs. Asks PD if that is due."""
+        if not self.is_compared:
+            return store.now_ms
+        clock = self.clock
+        if not clock.is_agreed and store.liveness.is_cut_off:
+            clock.wait_for_majority()  # PD may share this store's clock
+        self.is_known = clock.is_known
+        if self._asked_ms is None and (store.now_ms >= self._next_ask_ms or clock.upsets != self._upsets):
+            self._asked_ms, self._upsets = store.now_ms, clock.upsets
+            store.emit(AskClock(clock.report(PD), store.store_id))
+        return clock.time_ms
+
+    def tell(self, store: StoreState, other: StoreId) -> None:
+        """Send a clock report to another store, along with a heartbeat."""
+        if self.is_compared:
+            store.outbox.put(clock_envelope(store.store_id, other, self.clock.report(("peer", other))))
+
+    def hear(self, envelope: RaftEnvelope) -> bool:
+        """Take a message of region 0. False if it is no clock report."""
+        report = report_in(envelope)
+        if report is not None:
+            self.clock.hear(("peer", envelope.from_store), report)
+        return report is not None
+
+    def ask_soon(self) -> None:
+        """Ask PD in this step: it may have restarted, and wait for the time."""
+        self._next_ask_ms = 0
+
+    def on_heard(self, store: StoreState, heard: ClockHeard) -> None:
+        """Take PD's response."""
+        clock, asked_ms, self._asked_ms = self.clock, self._asked_ms, None
+        if heard.report is not None:
+            clock.hear(PD, heard.report)
+        elif heard.timestamp_ms and asked_ms is not None:
+            latest_ms = heard.timestamp_ms + store.now_ms - asked_ms
+            clock.hear_roughly(PD, heard.timestamp_ms - TIMESTAMPS_AHEAD_MS, latest_ms)
+        self._next_ask_ms = store.now_ms + (ASK_INTERVAL_MS if clock.is_known else ASK_SOON_MS)
+        if heard.report is not None and heard.report.process != self._pd_process:
+            self._pd_process = heard.report.process
+            self.ask_soon()  # PD can use only a report that echoes one of its own
+
+    def log_changes(self, store: StoreState) -> None:
+        """Log when the local clock is found wrong, or right again."""
+        error_ms = self.clock.own_error_ms
+        if self.clock.is_known and self._is_wrong != bool(error_ms):
+            self._is_wrong = bool(error_ms)
+            if error_ms:
+                store.note("this machine's clock is wrong: the cluster time is used", level="WARNING", by_ms=error_ms)
+            else:
+                store.note("this machine's clock agrees with the cluster again")
+
+    def hold(self, store: StoreState, request: Request) -> None:
+        """Let a request wait for the time. Refuse it if it has waited long enough."""
+        request.deadline_ms = request.deadline_ms or store.now_ms + store.config.read_timeout_ms
+        if store.now_ms + ASK_SOON_MS < request.deadline_ms and not store.is_closing:
+            self._held.append(request)
+            return
+        reason = f"store {store.store_id} cannot tell what has expired until PD or another store confirms its clock"
+        store.answer(request, ServerIsBusy(reason, BUSY_BACKOFF_MS))
+
+    def take_held(self) -> list[Request]:
+        """Remove the waiting requests, to be admitted again."""
+        held, self._held = self._held, []
+        return held
+
+
+def read_depends_on_time(read: object, rows: Reader) -> bool:
+    """True if a read, in a region with expiring rows, may meet one."""
+    if isinstance(read, Get | GetTtl):
+        return rows.get(CF_EXPIRY, read.key) is not None
+    return not isinstance(read, TxnWrite)
+
+
+def depends_on_time(write: object, may_have_expiring: bool) -> bool:
+    """True if the write sets an expiry, or looks at a value that may have one."""
+    if isinstance(write, LongWrite):
+        return write.is_timed
+    assert isinstance(write, Write)
+    return any(
+        (may_have_expiring and operation[0] >= COMPARE_AND_SWAP) or _has_ttl(operation)
+        for operation in write.operations
+    )
+
+
+def prolonged(operations: list[Operation], doubt_ms: int) -> list[Operation]:
+    """The operations with each time to live counted from the latest time that it may be."""
+    return [(*one[:-1], min(one[-1] + doubt_ms, TTL_MS_MAX)) if _has_ttl(one) else one for one in operations]
+
+
+def _has_ttl(operation: Operation) -> bool:
+    return operation[0] in _WITH_TTL and operation[-1] > 0
