@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from flaredb.errors import ConfigError, KeyTooLargeError, RequestRefusedError, ValueTooLargeError
+from flaredb.errors import ConfigError, KeyTooLargeError, RequestRefusedError, ValueTooLargeError, WatchLostError
 from tests.patience import HANG_S
 
 
@@ -245,6 +245,26 @@ class Behaviour:
                 db.watch(**wrong)
         with pytest.raises(TypeError, match="after must be a revision"):
             db.watch(after=b"x")
+
+    def test_a_watch_sees_nothing_of_calls_that_leave_the_value(self, db: Any) -> None:
+        db.put(b"w/k", b"1")
+        watch = db.watch(prefix=b"w/")
+        db.expire(b"w/k", 600)
+        db.persist(b"w/k")
+        db.increment(b"w/k", 0)
+        db.put_if_absent(b"w/k", b"2")
+        db.put(b"w/last", b"")
+        assert watch.next(timeout=HANG_S).key == b"w/last"
+
+    @pytest.mark.thorough
+    def test_a_watch_is_told_when_too_many_keys_are_deleted_at_once(self, db: Any) -> None:
+        db.put_many({b"w/%05d" % number: b"" for number in range(10_001)}, timeout=HANG_S)
+        watch = db.watch(prefix=b"w/")
+        db.delete_range(prefix=b"w/")
+        with pytest.raises(WatchLostError, match="deleted at once"):
+            watch.next(timeout=HANG_S)
+        db.put(b"w/next", b"")
+        assert watch.next(timeout=HANG_S).key == b"w/next"
 
     def test_what_cannot_work_is_refused_at_once(self, db: Any) -> None:
         for call in (

@@ -32,7 +32,7 @@ class TikvStore(MemoryStore):
             return Rejected("Coprocessor plugin is disabled!")
         if operation and operation[0] == SWAP_EXPIRING and self.rivals:
             self.rivals -= 1
-            self._execute(Write([(MODIFY, 0, operation[2], 0, b"1", 0)], 1))
+            self._raw.answer(Write([(MODIFY, 0, operation[2], 0, b"1", 0)], 1))
         return super()._outcome(core, step)
 
 

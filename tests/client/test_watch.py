@@ -100,6 +100,18 @@ def test_a_watch_that_is_too_slow_is_told_where_to_go_on(monkeypatch: pytest.Mon
         assert next(db.watch(after=lost.value.revision)).value == b"5"
 
 
+def test_a_memory_store_refuses_the_revisions_that_servers_refuse() -> None:
+    with MemoryClient() as db, MemoryClient() as empty:
+        watch = db.watch()
+        first = watch.revision
+        db.put(b"k", b"v")
+        next(watch)
+        with pytest.raises(WatchLostError, match="no old values"):
+            db.watch(after=first, old_values=True).next(timeout=1)
+        with pytest.raises(WatchLostError, match="lost writes"):
+            empty.watch(after=watch.revision).next(timeout=1)
+
+
 def test_closing_the_client_ends_a_waiting_watch() -> None:
     db = MemoryClient()
     watch = db.watch()

@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
-from bisect import bisect_left, insort
 from collections.abc import Awaitable, Callable, Generator, Iterator
-from heapq import heappop, heappush
 from types import TracebackType
 from typing import Any
 
@@ -35,60 +33,21 @@ from flaredb.client.sync_client import MappingCalls
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import (
-    CLIENT_CFS,
-    COMPARE_AND_SWAP,
-    DELETE,
-    DELETE_RANGE,
-    MODIFY,
-    PUT,
-    PUT_EXPIRING,
-    SWAP_EXPIRING,
-    BatchGet,
-    CasResult,
-    Checksum,
-    ChecksumResult,
-    Get,
-    GetTtl,
-    KeyTtl,
-    Operation,
-    Scan,
     Write,
 )
 from flaredb.model.errors import TTL_FAMILY
 from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.model.modify import Action, Modified, modify
 from flaredb.model.outcomes import Rejected
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.model.watch import Changes, Watch
+from flaredb.testing.memory_raw import MemoryRaw
 from flaredb.testing.memory_txn import MemoryTransactions
-from flaredb.testing.memory_watch import MemoryHistory
-from flaredb.wire.crc64 import crc64_xz
 
 WATCH_LOOK_MS = 5
 """How often a watch looks for changes."""
 
 _PEER = Peer(PeerId(1), StoreId(1))
 _REGION = Region(RegionId(1), b"", b"", INITIAL_EPOCH, (_PEER,))
-
-
-class _Rows:
-    """One column family: a dict and its keys in order."""
-
-    def __init__(self) -> None:
-        self.values: dict[bytes, bytes] = {}
-        self.keys: list[bytes] = []
-
-    def put(self, key: bytes, value: bytes) -> None:
-        if key not in self.values:
-            insort(self.keys, key)
-        self.values[key] = value
-
-    def delete(self, key: bytes) -> None:
-        if self.values.pop(key, None) is not None:
-            del self.keys[bisect_left(self.keys, key)]
-
-    def slice(self, start: bytes, end: bytes) -> slice:
-        return slice(bisect_left(self.keys, start), bisect_left(self.keys, end) if end else len(self.keys))
 
 
 class _Kept:
@@ -104,14 +63,7 @@ class MemoryStore:
 
     def __init__(self, clock: Callable[[], float] = time.time) -> None:
         """``clock`` returns the seconds by which values and locks expire; a test can pass its own, to let time pass."""
-        self._families = tuple(_Rows() for _ in CLIENT_CFS)
-        self._lock = threading.Lock()
-        self._clock = clock
-        self._expiry_ms: dict[bytes, int] = {}
-        """When keys of the first family expire, for those that do."""
-        self._due: list[tuple[int, bytes]] = []
-        """A heap of (time, key); outdated unless ``_expiry_ms`` says the same."""
-        self._history = MemoryHistory()
+        self._raw = MemoryRaw(_REGION, clock)
         self._txns = MemoryTransactions(clock)
         self._changed = threading.Condition()
         self._kept: list[_Kept] = []
@@ -182,9 +134,7 @@ class MemoryStore:
         if due_ms is not None:
             end_ms = min(end_ms, due_ms)
         while True:
-            with self._lock:
-                self._drop_expired()
-                changes = self._history.read(watch)
+            changes: Changes | None = self._raw.answer(watch)
             if changes is not None:
                 return changes
             if core.now_ms() >= end_ms:
@@ -205,9 +155,7 @@ class MemoryStore:
                 _, cf, *_, ttl_ms = command.operations[0]
                 if cf and ttl_ms:
                     return Rejected(TTL_FAMILY)
-            with self._lock:
-                self._drop_expired()
-                return self._execute(command)
+            return self._raw.answer(command)
         if isinstance(step, AskTimestamp):
             return self._txns.timestamp()
         if isinstance(step, KeepVersions):
@@ -228,112 +176,6 @@ class MemoryStore:
                         self._kept.remove(kept)
             finally:
                 self._keeping.release()
-
-    # ------------------------------------------------------------ commands
-
-    def _now_ms(self) -> int:
-        return int(self._clock() * 1000)
-
-    def _drop_expired(self) -> None:
-        now_ms = self._now_ms()
-        while self._due and self._due[0][0] <= now_ms:
-            due_ms, key = heappop(self._due)
-            if self._expiry_ms.get(key) == due_ms:
-                self._delete(0, key, is_expired=True)
-                self._history.end_entry()
-
-    def _execute(self, command: Any) -> Any:
-        if isinstance(command, Write):
-            results = [self._apply(operation) for operation in command.operations]
-            self._history.end_entry()
-            return results[-1]
-        if isinstance(command, Get):
-            return self._families[command.cf].values.get(command.key)
-        if isinstance(command, GetTtl):
-            expiry_ms = self._expiry_ms.get(command.key, 0)
-            return KeyTtl(command.key in self._families[0].values, expiry_ms and expiry_ms - self._now_ms())
-        if isinstance(command, BatchGet):
-            values = self._families[command.cf].values
-            return [(key, values[key]) for key in command.keys if key in values]
-        if isinstance(command, Scan):
-            return self._scan(command)
-        assert isinstance(command, Checksum)
-        return self._checksum(command)
-
-    def _apply(self, operation: Operation) -> CasResult | Modified | None:
-        kind, cf, key, *rest = operation
-        rows = self._families[cf]
-        if kind in (PUT, PUT_EXPIRING):
-            self._put(cf, key, *rest)
-        elif kind == DELETE:
-            self._delete(cf, key)
-        elif kind == MODIFY:
-            return self._modify(cf, key, *rest)
-        elif kind == DELETE_RANGE:
-            doomed = rows.slice(key, rest[0])
-            for gone in rows.keys[doomed]:
-                value = rows.values.pop(gone)
-                if cf == 0:
-                    self._history.note(gone, value, None)
-                    self._expiry_ms.pop(gone, None)
-            del rows.keys[doomed]
-        else:
-            assert kind in (COMPARE_AND_SWAP, SWAP_EXPIRING)
-            expected, wanted, *ttl_ms = rest
-            previous = rows.values.get(key)
-            if previous != expected:
-                return CasResult(False, previous)
-            if wanted is None:
-                self._delete(cf, key)
-            else:
-                self._put(cf, key, wanted, *ttl_ms)
-            return CasResult(True, previous)
-        return None
-
-    def _modify(self, cf: int, key: bytes, action: int, operand: bytes, ttl_ms: int) -> Modified:
-        before = self._families[cf].values.get(key)
-        result = modify(action, before, operand)
-        is_new = before is None or action in (Action.REPLACE, Action.EXPIRE)
-        if result.value is None:
-            self._delete(cf, key)
-        elif is_new or result.value != before:
-            expiry_ms = 0 if is_new else self._expiry_ms.get(key, 0)
-            self._put(cf, key, result.value, expiry_ms - self._now_ms() if expiry_ms else is_new * ttl_ms)
-        return result
-
-    def _put(self, cf: int, key: bytes, value: bytes, ttl_ms: int = 0) -> None:
-        if cf == 0:
-            self._history.note(key, self._families[0].values.get(key), value)
-        self._families[cf].put(key, value)
-        if cf == 0:
-            self._expiry_ms.pop(key, None)
-            if ttl_ms:
-                self._expiry_ms[key] = due_ms = self._now_ms() + ttl_ms
-                heappush(self._due, (due_ms, key))
-
-    def _delete(self, cf: int, key: bytes, *, is_expired: bool = False) -> None:
-        if cf == 0:
-            self._history.note(key, self._families[0].values.get(key), None, is_expired=is_expired)
-        self._families[cf].delete(key)
-        if cf == 0:
-            self._expiry_ms.pop(key, None)
-
-    def _scan(self, scan: Scan) -> list[tuple[bytes, bytes]]:
-        rows = self._families[scan.cf]
-        keys = rows.keys[rows.slice(scan.start, scan.end)]
-        chosen = keys[: -scan.limit - 1 : -1] if scan.reverse else keys[: scan.limit]
-        return [(key, b"" if scan.keys_only else rows.values[key]) for key in chosen]
-
-    def _checksum(self, command: Checksum) -> ChecksumResult:
-        rows = self._families[0]
-        checksum = count = size_bytes = 0
-        for start, end in command.ranges:
-            for key in rows.keys[rows.slice(start, end)]:
-                value = rows.values[key]
-                checksum ^= crc64_xz(key, value)
-                count += 1
-                size_bytes += len(key) + len(value)
-        return ChecksumResult(checksum, count, size_bytes)
 
 
 class _Ended:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections import deque
+from itertools import islice
 
-from flaredb.model.watch import WAS_DELETED, WAS_EXPIRED, WAS_PUT, Changes, Entry, Item, Watch
+from flaredb.model.watch import Changes, Entry, Item, Position, Watch
+from flaredb.store.watches.changes import Collector, why_lost
+from flaredb.store.watches.history import History
 
 ENTRIES_MAX = 100_000
 """Writes that are kept. A watch that is further behind has lost some, as with servers."""
@@ -17,38 +20,34 @@ class MemoryHistory:
         self._entries: deque[Entry] = deque(maxlen=ENTRIES_MAX)
         self._next = 1
         """Index of the next entry."""
-        self._items: list[Item] = []
+        self._old_since: Position | None = None
         self.is_watched = False
 
-    def note(self, key: bytes, old: bytes | None, value: bytes | None, *, is_expired: bool = False) -> None:
-        """Note a change of the write that is being applied."""
-        if self.is_watched and (value is not None or old is not None):
-            kind = WAS_PUT if value is not None else WAS_EXPIRED if is_expired else WAS_DELETED
-            self._items.append((len(self._items), kind, key, value, old))
+    @property
+    def with_old(self) -> bool:
+        """True once a watch has asked for old values."""
+        return self._old_since is not None
 
-    def end_entry(self) -> None:
-        """Note that a write is applied."""
-        if self._items:
-            self._entries.append((1, self._next, self._items))
+    def add(self, items: list[Item]) -> None:
+        """Keep what one write has changed."""
+        if items:
+            self._entries.append((1, self._next, items))
             self._next += 1
-            self._items = []
 
     def read(self, watch: Watch) -> Changes | None:
         """What a watch gets. None: nothing has changed yet."""
         self.is_watched = True
-        now = (1, self._next, 0)
-        after = watch.after
+        first = self._next - len(self._entries)
+        since, now, after = (1, first, 0), (1, self._next, 0), watch.after
+        if watch.with_old:
+            self._old_since = max(self._old_since or now, since)
         if after is None:
             return Changes([], now)
-        if after < (1, self._next - len(self._entries), 0):
-            return Changes([], now, "the changes since then are not kept any more")
-        found: list[Entry] = []
-        for version, index, items in self._entries:
-            chosen = [item for item in items if (version, index, item[0]) >= after and _is_in(watch, item[2])]
-            if chosen:
-                found.append((version, index, chosen))
-        return Changes(found, now) if found else None
-
-
-def _is_in(watch: Watch, key: bytes) -> bool:
-    return watch.start <= key and (not watch.end or key < watch.end)
+        if lost := why_lost(History(since, self._old_since, now, 0, 0), after, watch.with_old, now):
+            return Changes([], now, lost)
+        collector = Collector(watch)
+        for version, index, items in islice(self._entries, after[1] - first, None):
+            if collector.add(version, index, [item for item in items if (version, index, item[0]) >= after]):
+                return collector.result()
+        collector.reach(now)
+        return collector.result() if collector.entries else None

@@ -8,7 +8,7 @@ from flaredb.model.orders import ChangeKind, TransferLeader
 from flaredb.model.region import Peer, Region
 from flaredb.model.watch import NOT_RECORDED, WAS_DELETED, WAS_EXPIRED, WAS_PUT, Changes, Position, Watch
 from flaredb.store.watches import history
-from flaredb.store.watches.watching import NO_OLD_VALUES, TOO_MANY_DELETED, TOO_OLD
+from flaredb.store.watches.changes import NO_OLD_VALUES, TOO_MANY_DELETED, TOO_OLD
 from tests.store.harness import CONFIG, Cluster, Node, region
 
 WAIT_MS = 400

@@ -16,13 +16,13 @@ from contextlib import suppress
 from flaredb.model.commands import Request
 from flaredb.model.errors import NotLeader, RegionError, RegionNotFound, ServerIsBusy, StoreClosing
 from flaredb.model.ids import RegionId
-from flaredb.model.region import ranges_overlap
-from flaredb.model.watch import NOT_RECORDED, Changes, Entry, Item, Position, Watch, is_after_recovery, position_at
+from flaredb.model.watch import Changes, Entry, Position, Watch, position_at
 from flaredb.store.checks import check
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
+from flaredb.store.watches.changes import Collector, why_lost
 from flaredb.store.watches.history import PARTS, History, drop_outdated, read_entries
 from flaredb.store.watches.queue import RegionWatches
 from flaredb.store.watches.record import OFF, ON, WITH_OLD, propose_record
@@ -33,11 +33,6 @@ position that it has reached."""
 
 DELIVERED_BYTES_MAX = 64 << 20
 """Changes of a region that one step hands to its watches, all together."""
-
-TOO_OLD = "the changes since then are not kept any more"
-NO_OLD_VALUES = "no old values were recorded then, because no watch had asked for them"
-LOG_LOST = "the region has lost writes since: it went on from one replica, or its data were replaced by an older copy"
-TOO_MANY_DELETED = "more keys of the range were deleted at once than a watch can name"
 
 
 # ------------------------------------------------ requests
@@ -59,10 +54,8 @@ def run_watch(store: StoreState, peer: Peer, request: Request) -> None:
     now = position_at(peer.region.epoch, peer.applied_index + 1)
     if watch.after is None:
         store.answer(request, Changes([], now))
-    elif not history.has(watch.after, watch.with_old):
-        store.answer(request, Changes([], now, NO_OLD_VALUES if history.has(watch.after, False) else TOO_OLD))
-    elif watch.after > now or is_after_recovery(watch.after, now):
-        store.answer(request, Changes([], now, LOG_LOST))
+    elif lost := why_lost(history, watch.after, watch.with_old, now):
+        store.answer(request, Changes([], now, lost))
     elif watch.after < history.end and (found := _read(store, peer, watch, watch.after, now)) is not None:
         store.answer(request, found)
     elif store.watches.count >= store.config.raftstore.max_watches:
@@ -101,7 +94,7 @@ def _start_recording(store: StoreState, peer: Peer, request: Request) -> None:
 
 def _read(store: StoreState, peer: Peer, watch: Watch, after: Position, now: Position) -> Changes | None:
     """The changes in the history for a watch, from ``after`` on. None if there are none."""
-    collector = _Collector(watch)
+    collector = Collector(watch)
     looked_bytes = 0
     for version, index, items in read_entries(store.engine, peer.region.id, after):
         if collector.add(version, index, items):
@@ -112,56 +105,6 @@ def _read(store: StoreState, peer: Peer, watch: Watch, after: Position, now: Pos
             return collector.result()
     collector.reach(now)
     return collector.result() if collector.entries else None
-
-
-class _Collector:
-    """Collects the changes in a watch's range, up to its size."""
-
-    __slots__ = ("_end", "_lost", "_next", "_size_bytes_max", "_start", "entries", "size_bytes")
-
-    def __init__(self, watch: Watch) -> None:
-        self._start, self._end = watch.start, watch.end
-        self._size_bytes_max = watch.size_bytes_max
-        self._next: Position = (0, 0, 0)
-        self._lost = ""
-        self.entries: list[Entry] = []
-        self.size_bytes = 0
-
-    def add(self, version: int, index: int, items: Sequence[Item]) -> bool:
-        """Add the changes of an entry. True if the result is complete."""
-        start, end = self._start, self._end
-        found: list[Item] = []
-        is_complete = False
-        for item in items:
-            number, kind, key, value, old = item
-            if kind == NOT_RECORDED:
-                if not ranges_overlap(start, end, key, value or b""):
-                    continue
-                is_complete = True
-                if found or self.entries:
-                    self._next = (version, index, number)  # the next request gets the error
-                else:
-                    self._next, self._lost = (version, index, number + 1), TOO_MANY_DELETED
-                break
-            if key < start or (end and key >= end):
-                continue
-            found.append(item)
-            self.size_bytes += len(key) + len(value or b"") + len(old or b"")
-            if self.size_bytes >= self._size_bytes_max:
-                is_complete = True
-                self._next = (version, index, number + 1)
-                break
-        if found:
-            self.entries.append((version, index, found))
-        return is_complete
-
-    def reach(self, position: Position) -> None:
-        """Note that there is nothing more before ``position``."""
-        self._next = position
-
-    def result(self) -> Changes:
-        """The changes found, and where they end."""
-        return Changes(self.entries, self._next, self._lost)
 
 
 # ------------------------------------------------ what ends the waiting
@@ -190,7 +133,7 @@ def _deliver(store: StoreState, peer: Peer | Hibernated, watches: RegionWatches,
         for waiting in list(watched.waiting):
             size_bytes_max = waiting.watch.size_bytes_max
             if size_bytes_max not in results:
-                collector = _Collector(waiting.watch)
+                collector = Collector(waiting.watch)
                 if not any(collector.add(*entry) for entry in changed):
                     collector.reach(now)
                 results[size_bytes_max] = (collector.result(), collector.size_bytes)
