@@ -29,11 +29,23 @@ WAIT_MS_MAX = 10_000
 class GarbageCollection:
     """The regions to be read, one at a time."""
 
-    __slots__ = ("_command", "_cursor", "_is_held", "_queue", "_safe_point", "_waits_until_ms")
+    __slots__ = (
+        "_command",
+        "_cursor",
+        "_is_held",
+        "_next_look_ms",
+        "_queue",
+        "_queued",
+        "_safe_point",
+        "_waits_until_ms",
+    )
 
     def __init__(self) -> None:
         self._safe_point = 0
         self._queue: deque[RegionId] = deque()
+        self._queued: set[tuple[RegionId, int]] = set()
+        """Regions, with their versions, that were read for this safe point or are about to be."""
+        self._next_look_ms = 0
         self._cursor: bytes | None = None
         """Where to go on in the first region of the queue; None: at its start."""
         self._command: TxnWrite | None = None
@@ -48,11 +60,9 @@ class GarbageCollection:
 
     def run(self, store: StoreState) -> None:
         """Read one slice of the first region. Pre: the step's batch is written."""
-        if store.read_times.safe_point > self._safe_point:
-            self._safe_point = store.read_times.safe_point
-            self._queue = deque(store.peers)
-            self._cursor = None
         if not self._queue:
+            if store.read_times.safe_point > self._safe_point or store.now_ms >= self._next_look_ms:
+                self._look(store)
             return
         peer = store.peers.get(self._queue[0])
         if peer is None or not peer.is_leader or (isinstance(peer, Peer) and peer.install is not None):
@@ -62,6 +72,19 @@ class GarbageCollection:
         self._is_held = is_behind(store, peer) or not (is_decided or store.now_ms >= self._waits_until_ms)
         if not self._is_held:
             self._read(store, peer)
+
+    def _look(self, store: StoreState) -> None:
+        """Queue the regions led here: all for a new safe point, else those that an election, split or merge brought.
+
+        A pass is never begun again before its end, or the last regions of a large store would not get their turn.
+        """
+        self._next_look_ms = store.now_ms + store.config.sweep_interval_ms
+        if store.read_times.safe_point > self._safe_point:
+            self._safe_point, self._queued = store.read_times.safe_point, set()
+        if self._safe_point:
+            led = {(at, peer.region.epoch.version) for at, peer in store.peers.items() if peer.is_leader}
+            self._queue += sorted(at for at, _ in led - self._queued)
+            self._queued = led
 
     def _finish(self) -> None:
         self._queue.popleft()
