@@ -91,7 +91,7 @@ def test_large_requests_take_turns_instead_of_being_refused():
 async def test_grpcio_follows_the_turns():
     async with (
         serve(crowded_bytes=1, stream_window_bytes=128 * KIB) as rig,
-        open_channel(f"127.0.0.1:{rig.port}") as channel,
+        open_channel(rig.port) as channel,
     ):
         calls = [channel.unary_unary("/s/Hold")(bytes(MIB), timeout=HANG_S) for _ in range(20)]
         await until(lambda: len(rig.held) == 20, "all requests")
