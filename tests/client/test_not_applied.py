@@ -12,9 +12,11 @@ from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.driver import Driver
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
-from flaredb.txn.commands import Commit, Prewrite
+from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
+from flaredb.txn.commands import Commit, KvBatchGet, KvGet, Op, Prewrite
 from flaredb.txn.decide import decide
 from flaredb.txn.fate import Fate, evidence_on, fate_of
+from flaredb.txn.reads import read
 from flaredb.txn.rows import encode_key
 from flaredb.txn.view import MemoryRows
 from tests.client.driving import Script, region, route
@@ -60,7 +62,7 @@ class Mishap(Script):
             return NotSent("away") if self.trouble == "no store" else Rejected("no right")
         decision = decide(command, self.rows, safe_point=1_000 if self.trouble in ("too old", "collected") else 0)
         self.rows.apply(decision.operations)
-        if decision.operations:
+        if decision.operations and isinstance(command, Prewrite | Commit):
             found = evidence_on(b"a", command.start_ts, lambda _: self.rows)
             self.committed_at = (found if isinstance(found, Fate) else fate_of(found, lambda _: self.rows)).commit_ts
         if self.trouble or not isinstance(command, self.lost):
@@ -121,3 +123,21 @@ async def test_closing_the_client_does_not_hide_that_a_write_was_sent(outcome, e
     await driver.close()
     sent[0].answered(outcome)
     assert type(answer.exception()) is expected
+
+
+def test_a_batch_that_one_lock_fails_as_a_whole_is_read_again():
+    """TiKV answers so while an async commit is being applied."""
+
+    class Blocked(Mishap):
+        def answer(self, command):
+            if not isinstance(command, KvGet | KvBatchGet):
+                return super().answer(command)
+            if command.resolved_locks:
+                return read(command, self.rows)
+            return PairsAnswer([], error=Locked(LockInfo(b"a", b"a", 5, 0, 1, Op.PUT)))
+
+    world, rows = Blocked((), False, None), {b"a": b"1", b"z": b"2"}
+    txn = TxnOperations(world.txns, False, None)
+    world.run(txn.put_many(rows))
+    world.run(txn.commit())
+    assert world.run(TxnOperations(world.txns, False, None).get_dict(list(rows))) == rows

@@ -74,7 +74,8 @@ def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int
         answer: PairsAnswer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
         pairs, locks = _sorted_out(answer, keys[0])
         found.update(pairs)
-        keys = sorted({lock.key for lock in locks})
+        if answer.error is None:  # otherwise no key was read
+            keys = sorted({lock.key for lock in locks})
         if locks:
             yield from look_past(core, locks, view.ts, view.seen, waits, deadline_ms)
     return found
