@@ -1,8 +1,20 @@
 """The rule that decides a transaction's fate from stored rows."""
 
+from dataclasses import replace
+
 import pytest
 
-from flaredb.txn.commands import BatchRollback, Commit, Mutation, Op, PessimisticLock, Prewrite
+from flaredb.txn.commands import (
+    BatchRollback,
+    CheckSecondaryLocks,
+    Cleanup,
+    Commit,
+    Mutation,
+    Op,
+    PessimisticLock,
+    Prewrite,
+    TxnHeartBeat,
+)
 from flaredb.txn.decide import decide
 from flaredb.txn.fate import Fate, State, ended, fate_of, settle
 from flaredb.txn.rows import encode_key
@@ -63,3 +75,22 @@ def test_a_settled_lock_leaves_its_value_only_if_committed(value, fate):
     rows.apply(settle(encoded, lock_on(rows, encoded), fate, rows))
     assert lock_on(rows, encoded) is None
     assert value_of(rows, encoded, rows.get("txn-latest", encoded)) == (value if fate.commit_ts else None)
+
+
+def test_a_stale_pessimistic_lock_does_not_hide_the_commit_below_it():
+    other = Prewrite([Mutation(Op.PUT, b"s", b"new")], b"s", 30, 3_000, try_one_pc=True)
+    rows = rows_after([early(b"s"), Commit([b"s"], 10, 20), other, replace(pessimistic(b"s"), force_lock=True)])
+    assert lock_on(rows, encode_key(b"s")).is_pessimistic
+    assert decide(CheckSecondaryLocks([b"s"], 10), rows).answer.commit_ts == 20
+    assert decide(Cleanup(b"s", 10), rows).answer.commit_version == 20
+
+
+@pytest.mark.parametrize("command", [TxnHeartBeat(b"p", 10, 9_000, 99), Cleanup(b"p", 10)])
+def test_the_primary_alone_cannot_change_an_async_commit(command):
+    rows = rows_after([early(b"p"), early(b"s"), early(b"t"), command])
+    assert fate_of(lock_on(rows, encode_key(b"s")), lambda _key: rows) == ended(11)
+
+
+def test_a_lock_that_is_taken_again_names_the_new_primary():
+    rows = rows_after([pessimistic(b"s"), replace(pessimistic(b"s"), primary=b"s", for_update_ts=11)])
+    assert lock_on(rows, encode_key(b"s")).primary == b"s"

@@ -193,6 +193,12 @@ class TxnWrite:
     answer: Any = None
     """Set by the store once the command is decided without a write: its answer waits like that of a read."""
 
+    is_guarded: bool = False
+    """The sender's conclusion about a transaction is checked first (txn/doubts.py)."""
+
+    referrals: int = 0
+    """How often the store has handed the command to the referee."""
+
 
 @dataclass(slots=True)
 class TxnDelete:
@@ -201,6 +207,13 @@ class TxnDelete:
     start: bytes
     end: bytes
     """b"": the end of the region."""
+
+    is_guarded: bool = False
+    """What decides the fate of locks outside the range is kept (txn/witnesses.py)."""
+
+    referrals: int = 0
+    witnesses: Any = None
+    """Set by the store for a large range: the flaredb.txn.witnesses.Witnesses that the referee is to complete."""
 
 
 Admin = Split | ChangeMembers

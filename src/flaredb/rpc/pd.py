@@ -128,8 +128,8 @@ class PdClient:
         self._cluster_id = cluster_id
         self.tls = tls
         self.channels = PdChannels(tls, self.times.call_timeout_ms / 1000)
-        addresses = [address_of_url(endpoint) for endpoint in endpoints]
-        self.tracker = PdLeader(addresses, self._get_members, self._on_found, self.times.refresh_ms / 1000)
+        self.endpoints = tuple(address_of_url(endpoint) for endpoint in endpoints)
+        self.tracker = PdLeader(self.endpoints, self._get_members, self._on_found, self.times.refresh_ms / 1000)
         self._heard_s: dict[str, float] = {}
         """Time of the last answer of each member."""
 
@@ -190,6 +190,11 @@ class PdClient:
         """Calls that still wait for a former leader fail now, and so go to this one."""
         self.channels.keep_only(address)
         self._outage.recovered()
+
+    def learn_from(self, other: PdClient) -> None:
+        """Accept only the cluster of ``other``, and look for its leader among the members that ``other`` knows."""
+        self._cluster_id = other.cluster_id
+        self.tracker.members = other.tracker.members
 
     async def _get_members(self, address: str) -> Membership:
         response = await self._attempt(address, "GetMembers", {})

@@ -69,10 +69,10 @@ def violations(transactions: Sequence[Transaction], versions: Versions, collecte
     """Yield what contradicts snapshot isolation, each in a sentence.
 
     ``collected_ts``: versions that only reads below it need may be gone, so nothing is said about such reads, nor about
-    transactions that began before.
+    transactions that began before, except that one which failed has left no version.
     """
     for transaction in transactions:
-        if transaction.start_ts > collected_ts:
+        if transaction.start_ts > collected_ts or transaction.outcome is Outcome.REFUSED:
             yield from _check_atomic(transaction, versions)
         for read in transaction.reads:
             if read.ts >= collected_ts:

@@ -335,7 +335,8 @@ def _all_versions(cluster: SimCluster) -> dict[bytes, list[Version]]:
     found: dict[bytes, list[Version]] = {}
     for _, region, engine in newest.values():
         for encoded, row in engine.scan("txn-latest", region.start_key, region.end_key or None):
-            found[rows.decode_key(encoded)] = versions_of(engine, encoded, row)
+            if encoded.startswith(b"k"):  # other clients check their own keys
+                found[rows.decode_key(encoded)] = versions_of(engine, encoded, row)
     return found
 
 

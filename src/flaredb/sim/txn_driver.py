@@ -35,6 +35,9 @@ NEVER = 1 << 62
 class TxnDriver(Driver):
     """Drives the plans of one client's transactions. The client can die between any two of their steps."""
 
+    follows_rule = True
+    """False: stores take the client for one of TiKV's."""
+
     def __init__(self, cluster: SimCluster, name: str, core: TxnCore) -> None:
         super().__init__(cluster, name, core)
         self.steps_left = NEVER
@@ -46,7 +49,7 @@ class TxnDriver(Driver):
             super()._advance(plan, outcome, finish)
 
     def _encode(self, step: AskStore) -> tuple[RawMethod, bytes, RawCall]:
-        method, data = encode_txn_request(step.command, context_of(step.route))
+        method, data = encode_txn_request(step.command, context_of(step.route), self.follows_rule)
         return method, data, TXN_CALLS[method.name]
 
     def _ask_pd(self, step: AskPd, done: Finish) -> None:

@@ -11,6 +11,9 @@ from enum import IntEnum
 MAX_TS = (1 << 64) - 1
 NO_LOCKS: frozenset[int] = frozenset()
 
+FOLLOWS_RULE = "flaredb-fate"
+"""``request_source`` of a client that ends transactions by the rule of fate.py, so that stores need not check it."""
+
 
 class Op(IntEnum):
     """What a mutation does, and the type of a lock. Numbers as in kvrpcpb.Op."""
@@ -282,6 +285,14 @@ class CollectGarbage:
 
     safe_point: int
     keys: list[bytes] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class DeleteRange:
+    """Delete all versions of [start_key, end_key) in one region. Stores read it as a TxnDelete. Answer: None."""
+
+    start_key: bytes
+    end_key: bytes
 
 
 ReadCommand = KvGet | KvBatchGet | KvScan | ScanLock

@@ -73,34 +73,36 @@ def decide_batch_rollback(command: BatchRollback, view: View) -> Decision:
     """Roll back all keys, or none if one is committed."""
     operations: list[Operation] = []
     for key in command.keys:
-        committed_at = _roll_back_key(view, encode_key(key), command.start_ts, operations)
+        committed_at = roll_back_key(view, encode_key(key), command.start_ts, operations)
         if committed_at:
             text = f"cannot roll back transaction {command.start_ts}: it was committed at {committed_at}"
             return Decision([], RollbackAnswer(Abort(text)))
     return Decision(operations, RollbackAnswer())
 
 
-def _roll_back_key(view: View, encoded: bytes, start_ts: int, operations: list[Operation]) -> int:
+def roll_back_key(view: View, encoded: bytes, start_ts: int, operations: list[Operation]) -> int:
     """Add the operations that roll one key back. Returns the commit_ts if it is committed, otherwise 0."""
     lock = lock_on(view, encoded)
-    if lock is not None and lock.start_ts == start_ts:
-        operations += roll_back(encoded, lock, start_ts)
-        return 0
-    found = outcome(view, encoded, latest_version(view, encoded), start_ts)
+    own = lock if lock is not None and lock.start_ts == start_ts else None
+    found = UNKNOWN
+    if own is None or own.is_pessimistic:  # such a lock may have arrived after the commit
+        found = outcome(view, encoded, latest_version(view, encoded), start_ts)
     if found == UNKNOWN:
-        operations += roll_back(encoded, None, start_ts)
+        operations += roll_back(encoded, own, start_ts)
+    elif own is not None:
+        operations.append(remove_lock(encoded))
     return max(found, 0)
 
 
 def decide_cleanup(command: Cleanup, view: View) -> Decision:
-    """Roll one key back, unless its lock is alive."""
+    """Roll one key back, unless its lock is alive, or is of an async commit, which one key cannot decide."""
     encoded, start_ts = encode_key(command.key), command.start_ts
     lock = lock_on(view, encoded)
-    if lock is not None and lock.start_ts == start_ts and command.current_ts:
-        if not is_expired(start_ts, lock.ttl, command.current_ts):
+    if lock is not None and lock.start_ts == start_ts:
+        if lock.use_async_commit or (command.current_ts and not is_expired(start_ts, lock.ttl, command.current_ts)):
             return Decision([], CleanupAnswer(error=Locked(lock.info(command.key))))
     operations: list[Operation] = []
-    committed_at = _roll_back_key(view, encoded, start_ts, operations)
+    committed_at = roll_back_key(view, encoded, start_ts, operations)
     return Decision(operations, CleanupAnswer(committed_at))
 
 
@@ -111,7 +113,8 @@ def decide_heart_beat(command: TxnHeartBeat, view: View) -> Decision:
     if lock is None or lock.start_ts != command.start_ts:
         return Decision([], HeartBeatAnswer(error=TxnNotFound(command.start_ts, command.primary_key)))
     ttl = max(lock.ttl, command.advise_lock_ttl)
-    min_commit_ts = max(lock.min_commit_ts, command.min_commit_ts)
+    # That of an async commit is part of its outcome.
+    min_commit_ts = lock.min_commit_ts if lock.use_async_commit else max(lock.min_commit_ts, command.min_commit_ts)
     if (ttl, min_commit_ts) == (lock.ttl, lock.min_commit_ts):
         return Decision([], HeartBeatAnswer(ttl))
     return Decision([put_lock(encoded, replace(lock, ttl=ttl, min_commit_ts=min_commit_ts))], HeartBeatAnswer(ttl))
@@ -150,7 +153,7 @@ def _resolve_unlocked(
             if error is not None:
                 return error
         else:
-            committed_at = _roll_back_key(view, encoded, start_ts, operations)
+            committed_at = roll_back_key(view, encoded, start_ts, operations)
             if committed_at:
                 return Abort(f"cannot roll back transaction {start_ts}: it was committed at {committed_at}")
     return None

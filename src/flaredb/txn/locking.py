@@ -99,7 +99,14 @@ def _new_lock(command: PessimisticLock, old: Lock | None, conflict_ts: int) -> L
     if for_update_ts <= old.for_update_ts:
         return None
     ttl, min_commit_ts = max(old.ttl, command.lock_ttl), max(old.min_commit_ts, command.min_commit_ts)
-    return replace(old, ttl=ttl, min_commit_ts=min_commit_ts, for_update_ts=for_update_ts, locked_with_conflict=False)
+    return replace(
+        old,
+        primary=command.primary,
+        ttl=ttl,
+        min_commit_ts=min_commit_ts,
+        for_update_ts=for_update_ts,
+        locked_with_conflict=False,
+    )
 
 
 def _add_result(command: PessimisticLock, answer: PessimisticLockAnswer, value: bytes | None, conflict_ts: int) -> None:

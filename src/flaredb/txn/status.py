@@ -9,6 +9,7 @@ from flaredb.txn.answers import Action, PrimaryMismatch, SecondaryLocksAnswer, T
 from flaredb.txn.commands import MAX_TS, CheckSecondaryLocks, CheckTxnStatus
 from flaredb.txn.decision import Decision
 from flaredb.txn.effects import put_lock, remove_lock, roll_back
+from flaredb.txn.finishing import roll_back_key
 from flaredb.txn.rows import Lock, encode_key
 from flaredb.txn.times import is_expired
 from flaredb.txn.versions import ROLLED_BACK, UNKNOWN, latest_version, lock_on, outcome
@@ -86,12 +87,9 @@ def decide_secondary_locks(
     for key in command.keys:
         encoded = encode_key(key)
         lock = lock_on(view, encoded)
-        if lock is not None and lock.start_ts == start_ts:
-            if lock.is_pessimistic:
-                return Decision(roll_back(encoded, lock, start_ts), SecondaryLocksAnswer())
-            answer.locks.append(lock.info(key))
-            continue
-        found = outcome(view, encoded, latest_version(view, encoded), start_ts)
-        operations = roll_back(encoded, None, start_ts) if found == UNKNOWN else []
-        return Decision(operations, SecondaryLocksAnswer(commit_ts=max(found, 0)))
+        if lock is None or lock.start_ts != start_ts or lock.is_pessimistic:
+            operations: list[Operation] = []
+            commit_ts = roll_back_key(view, encoded, start_ts, operations)
+            return Decision(operations, SecondaryLocksAnswer(commit_ts=commit_ts))
+        answer.locks.append(lock.info(key))
     return Decision([], answer)

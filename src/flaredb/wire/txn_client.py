@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, cast
 
+from flaredb.model.outcomes import Rejected
 from flaredb.txn import answers, commands
 from flaredb.txn.answers import LockInfo, TxnKeyError
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
@@ -170,6 +171,12 @@ _SCAN_LOCK = _method(
     pb.ScanLockResponse,
     lambda found: answers.ScanLockAnswer([lock_from_pb(lock) for lock in found.locks], _error_in(found)),
 )
+_CLEANUP = _method(
+    "KvCleanup", pb.CleanupResponse, lambda found: answers.CleanupAnswer(found.commit_version, _error_in(found))
+)
+_DELETE_RANGE = _method(
+    "KvDeleteRange", pb.DeleteRangeResponse, lambda found: Rejected(found.error) if found.error else None
+)
 _LOCK = _method("KvPessimisticLock", pb.PessimisticLockResponse, _lock_answer)
 _UNLOCK = _method(
     "KVPessimisticRollback",
@@ -181,18 +188,21 @@ _UNLOCK = _method(
 # ---------------------------------------------------------------- requests
 
 
-def encode_txn_request(command: Any, context: bytes) -> tuple[RawMethod, bytes]:
+def encode_txn_request(command: Any, context: bytes, follows_rule: bool = True) -> tuple[RawMethod, bytes]:
     """The call for a command of the transactional protocol, and the encoded request. ``context`` is made by
-    raw_client.encode_context.
+    raw_client.encode_context. Without ``follows_rule`` stores check a rollback as they do for TiKV's clients.
     """
     method, request, more = _ENCODERS[type(command)](command)
-    if more is not None:
+    if more is not None and (follows_rule or more is not _BY_RULE):
         context = extend_context(context, more.SerializeToString())
     return method, context + request.SerializeToString()
 
 
 _Request = tuple[RawMethod, Any, pb.Context | None]
 """The call, the request without its context, and what the context has besides region and replica."""
+
+
+_BY_RULE = pb.Context(request_source=commands.FOLLOWS_RULE)
 
 
 def _seen(command: Any) -> pb.Context | None:
@@ -254,7 +264,16 @@ def _commit(command: commands.Commit) -> _Request:
 
 
 def _rollback(command: commands.BatchRollback) -> _Request:
-    return _ROLLBACK, pb.BatchRollbackRequest(keys=command.keys, start_version=command.start_ts), None
+    return _ROLLBACK, pb.BatchRollbackRequest(keys=command.keys, start_version=command.start_ts), _BY_RULE
+
+
+def _cleanup(command: commands.Cleanup) -> _Request:
+    request = pb.CleanupRequest(key=command.key, start_version=command.start_ts, current_ts=command.current_ts)
+    return _CLEANUP, request, None
+
+
+def _delete_range(command: commands.DeleteRange) -> _Request:
+    return _DELETE_RANGE, pb.DeleteRangeRequest(start_key=command.start_key, end_key=command.end_key), None
 
 
 def _check_status(command: commands.CheckTxnStatus) -> _Request:
@@ -268,7 +287,7 @@ def _check_status(command: commands.CheckTxnStatus) -> _Request:
         resolving_pessimistic_lock=command.resolving_pessimistic_lock,
         verify_is_primary=command.verify_is_primary,
     )
-    return _STATUS, request, None
+    return _STATUS, request, _BY_RULE
 
 
 def _check_secondaries(command: commands.CheckSecondaryLocks) -> _Request:
@@ -278,7 +297,7 @@ def _check_secondaries(command: commands.CheckSecondaryLocks) -> _Request:
 def _resolve(command: commands.ResolveLock) -> _Request:
     ((start_ts, commit_ts),) = command.txns.items()
     request = pb.ResolveLockRequest(start_version=start_ts, commit_version=commit_ts, keys=command.keys)
-    return _RESOLVE, request, None
+    return _RESOLVE, request, _BY_RULE
 
 
 def _heartbeat(command: commands.TxnHeartBeat) -> _Request:
@@ -325,6 +344,8 @@ _ENCODERS: dict[type, Callable[[Any], _Request]] = {
     commands.Prewrite: _prewrite,
     commands.Commit: _commit,
     commands.BatchRollback: _rollback,
+    commands.Cleanup: _cleanup,
+    commands.DeleteRange: _delete_range,
     commands.CheckTxnStatus: _check_status,
     commands.CheckSecondaryLocks: _check_secondaries,
     commands.ResolveLock: _resolve,

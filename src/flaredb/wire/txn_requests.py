@@ -30,6 +30,7 @@ class TxnContext:
     committed_locks: frozenset[int]
     isolation: c.Isolation
     is_retry_request: bool
+    follows_rule: bool
 
 
 CONTEXTS_MAX = 1_024
@@ -49,6 +50,7 @@ def _read_context(encoded: bytes) -> TxnContext:
         frozenset(context.committed_locks),
         _number(c.Isolation, context.isolation_level, "isolation level"),
         context.is_retry_request,
+        context.request_source == c.FOLLOWS_RULE,
     )
 
 
@@ -223,13 +225,15 @@ def read_batch_rollback(request: pb.BatchRollbackRequest, rules: RequestRules) -
     """A BatchRollback."""
     keys = list(request.keys)
     rules.check_keys(keys)
-    return _write(c.BatchRollback(keys, request.start_version), keys) if keys else Immediate(a.RollbackAnswer())
+    if not keys:
+        return Immediate(a.RollbackAnswer())
+    return _ending(request, c.BatchRollback(keys, request.start_version), keys)
 
 
 def read_cleanup(request: pb.CleanupRequest, rules: RequestRules) -> TxnWrite:
     """A Cleanup."""
     rules.check_keys((request.key,))
-    return _write(c.Cleanup(request.key, request.start_version, request.current_ts), [request.key])
+    return _ending(request, c.Cleanup(request.key, request.start_version, request.current_ts), [request.key])
 
 
 def read_check_txn_status(request: pb.CheckTxnStatusRequest, rules: RequestRules) -> TxnWrite:
@@ -245,7 +249,7 @@ def read_check_txn_status(request: pb.CheckTxnStatusRequest, rules: RequestRules
         request.resolving_pessimistic_lock,
         request.verify_is_primary,
     )
-    return _write(command, [request.primary_key])
+    return _ending(request, command, [request.primary_key])
 
 
 def read_check_secondary_locks(request: pb.CheckSecondaryLocksRequest, rules: RequestRules) -> TxnWrite | Immediate:
@@ -266,7 +270,7 @@ def read_resolve_lock(request: pb.ResolveLockRequest, _rules: RequestRules) -> T
     for start_ts, commit_ts in txns.items():
         if not start_ts or 0 < commit_ts <= start_ts:
             raise InvalidRequest(f"ResolveLock: transaction {start_ts} cannot have committed at {commit_ts}")
-    return _write(c.ResolveLock(txns, keys), keys)
+    return _ending(request, c.ResolveLock(txns, keys), keys)
 
 
 def read_delete_range(request: pb.DeleteRangeRequest, _rules: RequestRules) -> TxnDelete | Immediate:
@@ -276,7 +280,14 @@ def read_delete_range(request: pb.DeleteRangeRequest, _rules: RequestRules) -> T
         raise InvalidRequest(f"the range {format_range(start, end)} is empty; its start must be below its end")
     if request.notify_only:
         return Immediate(None)
-    return TxnDelete(encode_memcomparable(start) if start else b"", encode_memcomparable(end) if end else b"")
+    return TxnDelete(
+        encode_memcomparable(start) if start else b"", encode_memcomparable(end) if end else b"", is_guarded=True
+    )
+
+
+def _ending(request: Any, command: c.WriteCommand, keys: Sequence[bytes]) -> TxnWrite:
+    """A command that can roll locks back."""
+    return TxnWrite(command, sum(map(len, keys)), is_guarded=not read_context(request.context).follows_rule)
 
 
 def _write(command: c.WriteCommand, keys: Sequence[bytes]) -> TxnWrite:

@@ -21,6 +21,7 @@ from flaredb.server.kv.context import ServiceContext
 from flaredb.server.kv.long_answers import VALUE_BYTES_UNCOPIED, encode_long, long_rows
 from flaredb.server.kv.not_built import not_built_text
 from flaredb.store.messages import RequestsReceived
+from flaredb.txn.doubts import InDoubt
 from flaredb.wire import lazy_context
 from flaredb.wire.encoded_bounds import ROUNDED_IDS
 from flaredb.wire.pb import tikvpb_pb2 as pb
@@ -165,6 +166,9 @@ class BatchStream:
                     self._entries += (slot[1].call.value_head(len(result)), result)
                     return
             elif isinstance(result, RegionError):
+                if type(result) is InDoubt and self._context.referrals is not None:
+                    self._context.referrals.take(result)
+                    return
                 self._context.counts.region_error(result)
             elif (rows := long_rows(result)) is not None:
                 encode_long(rows, partial(self._answer_long, slot))

@@ -8,6 +8,7 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.server.kv.call_counts import CallCounts
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.long_requests import LongRequests, RefuseWrite, refuse_none
+from flaredb.server.kv.referrals import Referrals
 from flaredb.server.kv.rounded_routes import RegionsIn, RoundedRoutes, no_regions
 from flaredb.server.observe.counters import Counters
 from flaredb.store.messages import Input
@@ -30,8 +31,10 @@ class ServiceContext:
         counters: Counters | None = None,
         refuse_write: RefuseWrite = refuse_none,
         regions_in: RegionsIn = no_regions,
+        referrals: Referrals | None = None,
     ) -> None:
         self.submit = submit
+        self.referrals = referrals
         self.settings = settings
         self.counts = CallCounts(counters or Counters())
         self.rules = RequestRules(settings.key_size_bytes_max)

@@ -18,10 +18,11 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.server.grpc.call import Reply, Route, RouteKind, Status
 from flaredb.server.kv.batch_commands import BatchStream
 from flaredb.server.kv.context import ServiceContext
-from flaredb.server.kv.destroy_range import LedRegions, RangeDestroyer
+from flaredb.server.kv.destroy_range import destroy_range
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.long_requests import RefuseWrite, refuse_none
 from flaredb.server.kv.not_built import not_built_text
+from flaredb.server.kv.referrals import Referrals
 from flaredb.server.kv.rounded_routes import RegionsIn, no_regions
 from flaredb.server.kv.split_calls import RegionCalls
 from flaredb.server.kv.unary import UnaryCalls
@@ -58,18 +59,17 @@ class KvService:
         settings: KvServiceSettings | None = None,
         now_ms: Callable[[], int] = wall_clock_ms,
         counters: Counters | None = None,
-        led_regions: LedRegions = tuple,
+        referrals: Referrals | None = None,
         refuse_write: RefuseWrite = refuse_none,
         regions_in: RegionsIn = no_regions,
     ) -> None:
-        """``led_regions``: the regions that the store leads now. ``refuse_write``: see long_requests.py."""
+        """``referrals``: the way to other regions. ``refuse_write``: see long_requests.py."""
         settings = settings or KvServiceSettings()
         self._context = ServiceContext(
-            submit, cluster_id, store_id, settings, now_ms, counters, refuse_write, regions_in
+            submit, cluster_id, store_id, settings, now_ms, counters, refuse_write, regions_in, referrals
         )
         self._unary = UnaryCalls(self._context)
         self._regions = RegionCalls(self._context, self._unary)
-        self._destroyer = RangeDestroyer(self._context, self._unary, led_regions)
 
     def _route(self, method: Method) -> Route:
         if method.name in DATA_CALLS:
@@ -79,7 +79,7 @@ class KvService:
             "GetStoreSafeTS": self._get_store_safe_ts,
             "CheckLeader": self._check_leader,
             "SplitRegion": self._regions.split_region,
-            "UnsafeDestroyRange": self._destroyer.destroy,
+            "UnsafeDestroyRange": partial(destroy_range, self._context),
         }
         kind: RouteKind = "unary" if method.arity == "unary_unary" else "stream"
         return Route(kind, served.get(method.name), not_built_text(method.name))

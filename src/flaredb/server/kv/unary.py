@@ -19,6 +19,7 @@ from flaredb.server.kv.rounded_routes import real_route
 from flaredb.server.kv.split_scan import ANY_OTHER_VERSION, SplitScan
 from flaredb.server.kv.watches import WatchCalls
 from flaredb.store.messages import RequestsReceived
+from flaredb.txn.doubts import InDoubt
 from flaredb.wire.encoded_bounds import ROUNDED_IDS, USE_KIND_URLS
 from flaredb.wire.raw_calls import RawCall
 from flaredb.wire.requests import Immediate, Route, WriteParts, WrongCluster
@@ -65,6 +66,9 @@ class UnaryCalls:
 
     def answer(self, slot: Slot, result: Any) -> None:
         """Finish the call with the store's result, unless its client no longer waits."""
+        if type(result) is InDoubt and self._context.referrals is not None:
+            self._context.referrals.take(result)
+            return
         finish, reply, arrived_s, size_bytes, self._region_id = slot
         self._waiting -= 1
         self._waiting_bytes -= size_bytes

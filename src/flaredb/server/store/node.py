@@ -38,6 +38,7 @@ from flaredb.server.grpc.limits import Limits
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.health import HealthService
 from flaredb.server.kv.limits import KvServiceSettings
+from flaredb.server.kv.referrals import Referrals
 from flaredb.server.kv.service import KvService
 from flaredb.server.listening import ConnectionLimits
 from flaredb.server.machine import machine_id
@@ -255,13 +256,15 @@ class StoreNode:
             key_size_bytes_max=settings.storage.max_key_size_bytes,
             raw_scan_region_error=settings.server.raw_scan_region_error,
         )
+        referrals = Referrals(self.loop.submit, self._pd_client, self._security.outgoing)
+        self._closers.append(referrals.stop)
         service = KvService(
             self.loop.submit,
             cluster_id,
             self.store_id,
             service_settings,
             counters=self.counters,
-            led_regions=lambda: [peer.region for peer in self.loop.store.peers.values() if peer.is_leader],
+            referrals=referrals,
             refuse_write=partial(refusal_of_write, self.loop.store),
             regions_in=self.loop.store.region_map.overlapping,
         )

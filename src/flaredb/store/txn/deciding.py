@@ -15,10 +15,11 @@ from flaredb.model.commands import (
     TxnDelete,
     TxnWrite,
 )
-from flaredb.model.errors import RaftEntryTooLarge, StaleCommand
+from flaredb.model.errors import RaftEntryTooLarge, ServerIsBusy, StaleCommand
 from flaredb.model.limits import ENTRY_ROOM_BYTES
 from flaredb.raft import ProposalDropped
 from flaredb.store.admission import hold
+from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.messages import AskTimestamp
 from flaredb.store.replicas.peer import Peer, Proposal
 from flaredb.store.state import StoreState
@@ -26,6 +27,7 @@ from flaredb.store.txn.admission import answer_as_read
 from flaredb.store.txn.deadlocks import wait_begins, waits_ended
 from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.read_times import ASK_AGAIN_MS
+from flaredb.store.txn.referring import refers, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES
@@ -121,6 +123,8 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         for request in txns.give_up_locks(command):
             answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
         waits_ended(store, txns)
+    if refers(store, peer.region, txns, pending):
+        return 0
     store.read_times.note(ts_read(command), store.now_ms)
     pending.max_ts = store.read_times.max_ts
     if len(pending.keys) > KEYS_PER_STEP:
@@ -142,12 +146,8 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     size_bytes = _entry_size_bytes(decision.operations)
     size_bytes_max = store.config.raftstore.raft_entry_max_size_bytes
     if size_bytes > size_bytes_max + ENTRY_ROOM_BYTES:
-        txns.drop(pending)
-        if pending.walk is not None:
-            if pending.walk not in txns.walks:
-                return 0  # it was refused meanwhile, because it took too long
-            txns.walks.remove(pending.walk)
-        store.answer(pending.request, RaftEntryTooLarge(peer.region.id, size_bytes, size_bytes_max))
+        if txns.drop_request(pending):
+            store.answer(pending.request, RaftEntryTooLarge(peer.region.id, size_bytes, size_bytes_max))
         return 0
     pending.operations, pending.reads_wait_from = decision.operations, decision.blocks_reads_from
     _set_answer(pending.request, decision.answer)
@@ -200,13 +200,21 @@ def _delete(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
     request = txns.deletions.pop(0)
     command = request.command
     assert isinstance(command, TxnDelete)
+    kept = rows_to_keep(store, txns, request)
+    if kept is None:
+        return
     alone = Pending(request, command, [])
     alone.operations = [(DELETE_RANGE, cf, command.start, command.end) for cf in TXN_CFS]
+    alone.operations += kept
+    size_bytes = _entry_size_bytes(alone.operations)
+    if size_bytes > store.config.raftstore.raft_entry_max_size_bytes + ENTRY_ROOM_BYTES:
+        store.answer(request, ServerIsBusy("too many transactions still use the range", BUSY_BACKOFF_MS))
+        return
     txns.waiting[alone] = None
     txns.is_deleting = True
     for pending in txns.ready:
         pending.under_decision = None  # the range may have the rows that it was decided on
-    _propose(store, peer, txns, [alone], _entry_size_bytes(alone.operations))
+    _propose(store, peer, txns, [alone], size_bytes)
 
 
 def _waits(store: StoreState, txns: RegionTxns, pending: Pending, answer: object) -> bool:

@@ -13,6 +13,7 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.store.txn.latches import Latches, Pending, Walk
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, PessimisticRollback
+from flaredb.txn.witnesses import Witnesses
 
 
 class RegionTxns:
@@ -27,6 +28,7 @@ class RegionTxns:
         "_barriers",
         "_clockless",
         "_latches",
+        "_searches",
         "_term",
         "asked_ms",
         "deletions",
@@ -54,6 +56,8 @@ class RegionTxns:
         """Deletions of ranges. Each runs alone, because its keys have no latches: while one waits or is in the log,
         nothing is decided."""
         self.is_deleting = False
+        self._searches: list[Witnesses] = []
+        """Of deletions that are with the referee. Each has seen every write since it left."""
         self.done: list[Pending] = []
         """Proposed commands whose entry is applied, or never will be. They keep their latches until ``settle``."""
         self.walks: list[Walk] = []
@@ -76,7 +80,7 @@ class RegionTxns:
 
     def is_idle(self) -> bool:
         """True if nothing waits, and nothing is latched."""
-        return not (
+        return not self._searches and not (
             self.waiting or self.walks or self.deletions or self.in_log or self._barred_reads or self.released_reads
         )
 
@@ -112,10 +116,20 @@ class RegionTxns:
         if pending.walk is not None:
             pending.walk.is_under_way = False
 
+    def drop_request(self, pending: Pending) -> bool:
+        """Like drop, and end the walk that the command is a part of. False if the request has its answer already."""
+        self.drop(pending)
+        if pending.walk is not None:
+            if pending.walk not in self.walks:
+                return False  # it was refused meanwhile, because it took too long
+            self.walks.remove(pending.walk)
+        return True
+
     def lead(self, term: int) -> None:
         """Note the term in which commands are decided."""
         if term != self._term:
             self._term, self.knows_reads, self.asked_ms = term, False, 0
+            self._searches = []
 
     def await_timestamp(self, pending: Pending) -> None:
         """Let a ready command wait until PD has given a timestamp."""
@@ -142,6 +156,8 @@ class RegionTxns:
         """Note that the command's operations are in the log. It keeps its latches."""
         del self.waiting[pending]
         self.in_log += 1
+        for search in self._searches:
+            search.note(pending.operations)
         if pending.reads_wait_from:
             self._barriers.update(dict.fromkeys(pending.keys, pending.reads_wait_from))
 
@@ -161,6 +177,23 @@ class RegionTxns:
                 pending.walk.is_under_way = False
         self.released_reads += self._barred_reads
         self._barred_reads = []
+
+    # ------------------------------------------------ deletions of large ranges
+
+    def begin_search(self, search: Witnesses) -> None:
+        """Show ``search`` all writes from now on."""
+        self._searches.append(search)
+
+    def end_search(self, search: Witnesses | None) -> bool:
+        """Stop that. True if it has missed none."""
+        if search is None or search not in self._searches:
+            return False
+        self._searches.remove(search)
+        return True
+
+    def expire_searches(self, now_ms: int) -> None:
+        """Forget the searches whose deletion has not come back."""
+        self._searches = [search for search in self._searches if search.until_ms > now_ms]
 
     # ------------------------------------------------ waits for locks
 

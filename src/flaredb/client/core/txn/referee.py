@@ -1,0 +1,123 @@
+"""What a store does as a client of its own cluster, for requests that concern more than one region (ADR 47)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from flaredb.client.core.batches import REGIONS_ASKED_FOR
+from flaredb.client.core.errors import TimeoutError
+from flaredb.client.core.history import History
+from flaredb.client.core.steps import Plan, Together, Wait
+from flaredb.client.core.txn.locks import LARGE_TXN_KEYS, by_txn
+from flaredb.client.core.txn.old_locks import finish_all, walk_locks
+from flaredb.client.core.txn.regions import TxnCore, ask_region
+from flaredb.model.commands import TxnDelete, TxnWrite
+from flaredb.model.region import Region
+from flaredb.txn.answers import LockInfo
+from flaredb.txn.commands import BatchRollback, DeleteRange, ResolveLock
+from flaredb.txn.doubts import InDoubt
+from flaredb.txn.fate import deciding_keys
+from flaredb.txn.rows import encode_key
+from flaredb.txn.witnesses import Witness
+
+HEARING_MS = 5_000
+"""What it may take to finish the locks of one request, or to list those of one region."""
+
+DESTROY_MS = 15_000
+"""What it may take to delete a range in one region, elections included."""
+
+DESTROYED_AT_ONCE = 64
+LOOK_MS = 5
+
+
+class Referee:
+    """The plans of one store. All of them raise ClientError if a region that they need is unavailable."""
+
+    def __init__(self, core: TxnCore) -> None:
+        self._core = core
+        self._searches = 0
+        self._is_searching = False
+        self._found: tuple[int, set[Witness]] = (0, set())
+        """The number of the last search that succeeded, and its result."""
+
+    def hear(self, doubt: InDoubt) -> Plan:
+        """Do what the store needs before it can decide the request."""
+        core, locks, asked = self._core, doubt.locks, doubt.request.command
+        deadline_ms = core.now_ms() + HEARING_MS
+        command = asked.command if isinstance(asked, TxnWrite) else None
+        if isinstance(command, BatchRollback) and core.outcome_of(command.start_ts) is None:
+            give_up = BatchRollback([locks[0].primary], command.start_ts)
+            answer = yield from ask_region(core, [(locks[0].primary,)], lambda: give_up, deadline_ms)
+            if answer.error is None:
+                core.note_outcome(command.start_ts, 0)
+        elif isinstance(command, ResolveLock) and not command.keys:
+            locks = [replace(alike[0], txn_size=LARGE_TXN_KEYS) for alike in by_txn(locks)]  # the whole region
+        yield from finish_all(core, locks, deadline_ms)
+        if isinstance(asked, TxnDelete) and asked.witnesses is not None:
+            asked.witnesses.add((yield from self._search()))
+
+    def _search(self) -> Plan:
+        """Result: the witnesses that the cluster's locks name. Callers share a search that begins after their calls."""
+        core, wanted = self._core, self._searches + 1
+        while self._is_searching and self._searches <= wanted:
+            yield Wait(LOOK_MS)
+        if self._searches >= wanted:
+            if self._found[0] < wanted:
+                raise TimeoutError("the locks of some region cannot be listed")
+            return self._found[1]
+        found: set[Witness] = set()
+
+        def take(locks: list[LockInfo], _deadline_ms: int) -> None:
+            found.update((encode_key(key), lock.start_ts) for lock in locks for key in deciding_keys(lock))
+
+        self._searches, self._is_searching = wanted, True
+        try:
+            yield from walk_locks(core, (yield from core.timestamp(core.now_ms() + HEARING_MS)), HEARING_MS, take)
+        finally:
+            self._is_searching = False
+        self._found = wanted, found
+        return found
+
+    def destroy(self, start: bytes, end: bytes, is_given_up: Callable[[], bool] = lambda: False) -> Plan:
+        """Delete the users' keys of [start, end) in all regions, wherever their leaders are; empty bounds are open.
+
+        Nothing is sent once ``is_given_up``: the caller may have repeated the call, and written to the range since.
+        """
+        core = self._core
+        plans: list[Plan] = []
+        while True:
+            now_ms = core.now_ms()
+            route = core.cache.find(start, now_ms) or (
+                yield from core.locate(start, now_ms + DESTROY_MS, History(now_ms), count=REGIONS_ASKED_FOR)
+            )
+            bound = _lower(end, route.end_key)
+            plans.append(self._destroy_part(start, bound, is_given_up))
+            if bound == end or len(plans) == DESTROYED_AT_ONCE:
+                for error in filter(None, (yield Together(plans, len(plans)))):
+                    raise error
+                plans = []
+            if bound == end:
+                return
+            start = bound
+
+    def _destroy_part(self, start: bytes, end: bytes, is_given_up: Callable[[], bool]) -> Plan:
+        """Delete a range that was in one region, and may be in several by now."""
+        core, bound = self._core, end
+
+        def make(region: Region) -> DeleteRange:
+            nonlocal bound
+            if is_given_up():
+                raise TimeoutError("the caller waits no more")
+            bound = _lower(end, region.end_key)
+            return DeleteRange(start, bound)
+
+        # Patient, because an attempt that is given up could still delete what is written after the response.
+        yield from core.call_with_retry(start, make, core.now_ms() + DESTROY_MS, patient=True)  # type: ignore[arg-type]
+        if bound != end:
+            yield from self.destroy(bound, end, is_given_up)
+
+
+def _lower(end: bytes, other: bytes) -> bytes:
+    """The lower of two ends; an empty one is no bound."""
+    return min(end, other) if end and other else end or other

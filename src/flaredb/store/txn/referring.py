@@ -1,0 +1,70 @@
+"""Hands requests to the server's referee if they cannot be decided by the rows of one region (ADR 47)."""
+
+from __future__ import annotations
+
+from flaredb.engine.base import TooManyDeleted
+from flaredb.model.commands import Operation, Request, TxnDelete, TxnWrite
+from flaredb.model.errors import StaleCommand
+from flaredb.model.region import Region
+from flaredb.store.reads.slices import DELETED_MAX, Moment
+from flaredb.store.state import StoreState
+from flaredb.store.txn.latches import Pending
+from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.txn.answers import LockInfo
+from flaredb.txn.doubts import InDoubt, doubted_locks
+from flaredb.txn.rows import encode_key
+from flaredb.txn.witnesses import Witnesses, all_evidence, locks_in, restore_evidence
+
+REFERRALS_MAX = 8
+"""How often one request goes to the referee. Then its client must repeat it."""
+
+SEARCH_MS = 30_000
+"""How long a leader notes the writes to a range while the referee searches the cluster's locks."""
+
+
+def refers(store: StoreState, region: Region, txns: RegionTxns, pending: Pending) -> bool:
+    """True if the command, which has its latches, went to the referee instead of being decided."""
+    asked = pending.request.command
+    if not isinstance(asked, TxnWrite) or not asked.is_guarded or pending.under_decision is not None:
+        return False
+    engine = store.engine
+    locks = doubted_locks(pending.command, engine, lambda key: engine if region.contains(encode_key(key)) else None)
+    if locks and txns.drop_request(pending):
+        _refer(store, pending.request, asked, locks)
+    return bool(locks)
+
+
+def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[Operation] | None:
+    """The operations that follow the deletion of a range; None: it went to the referee first.
+
+    Pre: no command of the region is in the log.
+    """
+    command = request.command
+    assert isinstance(command, TxnDelete)
+    if not command.is_guarded:
+        return []
+    witnesses, command.witnesses = command.witnesses, None
+    if txns.end_search(witnesses):
+        return restore_evidence(witnesses.evidence(store.engine), store.read_times.safe_point)
+    try:
+        evidence = all_evidence(Moment(store.engine, DELETED_MAX), command.start, command.end)
+    except TooManyDeleted:
+        evidence = None
+    # Locks that come later stay, without their values: waiting for a moment without any could take for ever.
+    locks = [] if command.referrals else locks_in(store.engine, command.start, command.end)
+    if evidence is None:
+        command.witnesses = Witnesses(command.start, command.end, until_ms=store.now_ms + SEARCH_MS)
+        txns.begin_search(command.witnesses)
+    elif not locks:
+        return restore_evidence(evidence, store.read_times.safe_point)
+    _refer(store, request, command, locks)
+    return None
+
+
+def _refer(store: StoreState, request: Request, command: TxnWrite | TxnDelete, locks: list[LockInfo]) -> None:
+    command.referrals += 1
+    request.deadline_ms = 0
+    if command.referrals > REFERRALS_MAX:
+        store.answer(request, StaleCommand("other transactions are still being finished; repeat the command"))
+    else:
+        store.answer(request, InDoubt(request, locks))

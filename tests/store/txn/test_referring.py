@@ -1,0 +1,68 @@
+"""The deletion of a range keeps what decides transactions, also while they go on."""
+
+import pytest
+
+from flaredb.model.commands import TxnDelete
+from flaredb.store.txn import referring
+from flaredb.txn import witnesses
+from flaredb.txn.commands import BatchRollback, CheckTxnStatus, CollectGarbage
+from flaredb.txn.doubts import InDoubt
+from flaredb.txn.rows import encode_key
+from tests.store.txn.rig import KEY, OTHER, Rig, commit, prewrite, write
+
+
+def deletion():
+    return TxnDelete(encode_key(b"a"), encode_key(b"l"), is_guarded=True)
+
+
+@pytest.fixture
+def large(monkeypatch):
+    """A rig, and the deletion of a large range that is with the referee."""
+    monkeypatch.setattr(witnesses, "SMALL_ROWS_MAX", 1)
+    rig, command = Rig(), deletion()
+    rig.put(b"b", b"c")
+    assert isinstance(rig.do(command), InDoubt)
+    return rig, command
+
+
+def test_records_outlive_their_values_until_garbage_collection():
+    rig = Rig()
+    failed, ts = rig.take_ts(), rig.take_ts()
+    rig.do(write(BatchRollback([b"b"], failed)))
+    rig.do(prewrite(ts, KEY, value=b"secret" * 100))
+    commit_ts = rig.do(commit(ts, rig.take_ts(), KEY)).commit_version
+    for _ in range(2):
+        assert rig.do(deletion()) is None
+    assert rig.read() is None
+    assert "secret" not in str(rig.rows(1, "txn-history"))
+    assert rig.do(write(CheckTxnStatus(KEY, ts, 0, 0))).commit_version == commit_ts
+    assert rig.do(prewrite(failed, b"b")).errors
+    rig.do(write(CollectGarbage(rig.take_ts(), [b"b", KEY])))
+    rig.run_until(lambda: not rig.rows(1, "txn-history") and not rig.rows(1, "txn-latest"))
+
+
+def test_a_commit_during_the_search_keeps_its_record(large):
+    rig, command = large
+    ts = rig.take_ts()
+    rig.do(prewrite(ts, KEY, OTHER))
+    commit_ts = rig.do(commit(ts, rig.take_ts(), KEY)).commit_version
+    assert rig.do(command) is None
+    assert rig.do(write(CheckTxnStatus(KEY, ts, 0, 0))).commit_version == commit_ts
+    assert (rig.read(), rig.read(b"b")) == (None, None)
+
+
+def test_a_lock_from_during_the_search_can_commit_without_its_value(large):
+    rig, command = large
+    ts = rig.take_ts()
+    rig.do(prewrite(ts, KEY, OTHER))
+    assert rig.do(command) is None
+    assert rig.do(commit(ts, rig.take_ts(), KEY, OTHER)).error is None
+    assert (rig.read(), rig.read(OTHER)) == (None, b"v")
+
+
+def test_a_search_that_took_too_long_is_repeated(large):
+    rig, command = large
+    store = rig.leader.store
+    store.peers[1].txns.expire_searches(store.now_ms + referring.SEARCH_MS)
+    assert isinstance(rig.do(command), InDoubt)
+    assert rig.read(b"b") == b"v"
