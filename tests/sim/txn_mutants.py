@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 from msgspec.structs import replace as with_fields
 
+from flaredb.sim import meetings
 from flaredb.sim.options import SimOptions, Workload
+from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Cleanup, ResolveLock
 
 from .mutants import Mutant, Patches
 from .shapes import Shape, with_faults
@@ -27,6 +30,8 @@ CALM = _few_accounts(with_faults())
 READERS = _few_accounts(with_faults(), transactional=24, think_ms=5)
 DEATHS = _few_accounts(with_faults(crash_ms=4_000, partition_ms=4_000), client_deaths=0.15)
 ELECTIONS = _few_accounts(with_faults(order_ms=200, admin_ms=300, partition_ms=1_500, crash_ms=2_000))
+MEETINGS = _few_accounts(with_faults(), transactional=0, think_ms=200, meetings=6)
+MOVING_MEETINGS = _few_accounts(with_faults(order_ms=100, crash_ms=3_000), transactional=0, think_ms=200, meetings=6)
 
 
 def _no_conflicts() -> Patches:
@@ -118,7 +123,97 @@ def _newer_commits_locked_over() -> Patches:
     return [(locking, "decode_version", lambda row: true(row)._replace(newest_ts=0))]
 
 
+def _unchecked(kind: type) -> Patches:
+    from flaredb.store.txn import referring
+
+    true = referring.doubted_locks
+    return [(referring, "doubted_locks", lambda asked, *rows: [] if isinstance(asked, kind) else true(asked, *rows))]
+
+
+def _cleanup_ignores_async_commit() -> Patches:
+    from flaredb.txn import finishing
+
+    true = finishing.lock_on
+
+    def lock_on(view: Any, encoded: bytes) -> Any:
+        lock = true(view, encoded)
+        return lock and with_fields(lock, use_async_commit=False)
+
+    return [*_unchecked(Cleanup), (finishing, "lock_on", lock_on)]
+
+
+def _judged_by_first_lock() -> Patches:
+    from flaredb.client.core.txn import locks, old_locks
+
+    def finish_all(core: Any, held: Any, deadline_ms: int) -> Any:
+        for alike in locks.by_txn(held):
+            status = yield from locks.status_of(core, replace(held[0], ttl=0), 0, deadline_ms)
+            yield from locks.finish(core, alike, status.commit_ts, deadline_ms)
+
+    return [(old_locks, "finish_all", finish_all)]
+
+
+def _lost_answer_forgotten_after_split() -> Patches:
+    from flaredb.client.core.txn import commit
+
+    true = commit._prewrite
+
+    def prewrite(core: Any, job: Any, items: Any) -> Any:
+        try:
+            yield from true(core, job, items)
+        except commit.Moved:
+            job.is_unknown = False
+            job.prewritten.difference_update(item[0] for item in items)
+            raise
+
+    return [(commit, "_prewrite", prewrite)]
+
+
+def _witnesses_deleted() -> Patches:
+    from flaredb.store.txn import deciding
+
+    return [(deciding, "rows_to_keep", lambda *_: [])]
+
+
+def _destroyed_by_leaders_only() -> Patches:
+    from flaredb.client.core.txn.referee import Referee
+    from flaredb.model.outcomes import Cause
+
+    true = Referee._destroy_part
+
+    def destroy_part(*arguments: Any) -> Any:
+        plan, outcome = true(*arguments), None
+        with suppress(StopIteration):
+            while getattr(outcome, "cause", None) not in (Cause.NOT_LEADER, Cause.STORE_UNREACHABLE):
+                outcome = yield plan.send(outcome)
+
+    return [(Referee, "_destroy_part", destroy_part)]
+
+
+def _met(name: str, patches: Any, who: str, told: str = "met by", shape: Shape = MEETINGS) -> Mutant:
+    """A bug that shows when ``who`` meets a transaction. Nobody else does in its runs, which finds it sooner."""
+    return Mutant(name, lambda: [*patches(), (meetings, "WHO", (who,))], 8, told, shape, seconds=15)
+
+
+MEETING_MUTANTS = (
+    _met("KvCleanup rolls back an async commit", _cleanup_ignores_async_commit, "cleanup"),
+    _met("an abandoned async commit blocks readers", lambda: _unchecked(CheckTxnStatus), "status", "stays blocked"),
+    _met("ResolveLock is believed", lambda: _unchecked(ResolveLock), "status"),
+    _met("a rollback after the primary's commit", lambda: _unchecked(BatchRollback), "rollback"),
+    _met("GC judges all locks by the first", _judged_by_first_lock, "gc"),
+    _met("a split makes a commit forget its lost answer", _lost_answer_forgotten_after_split, "reader", "as failed"),
+    _met("a range delete takes a primary's record along", _witnesses_deleted, "destroy"),
+    _met(
+        "a range without a leader counts as destroyed",
+        _destroyed_by_leaders_only,
+        "destroy",
+        "as destroyed",
+        MOVING_MEETINGS,
+    ),
+)
+
 TXN_MUTANTS = (
+    *MEETING_MUTANTS,
     Mutant("a prewrite over a newer commit", _no_conflicts, 3, "", CALM, seconds=10),
     Mutant("a read that does not see locks", _locks_not_seen, 3, "", CALM, seconds=10),
     Mutant("a rollback without a record", _no_rollback_records, 40, "", DEATHS, seconds=10, is_slow=True),

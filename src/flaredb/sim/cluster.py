@@ -16,12 +16,14 @@ from flaredb.sim.expiring import ExpiringClient, ExpiryHistory
 from flaredb.sim.gc_worker import SimGcWorker
 from flaredb.sim.history import History
 from flaredb.sim.invariants import Invariants
+from flaredb.sim.meetings import Meetings
 from flaredb.sim.mover import Mover
 from flaredb.sim.network import Network
 from flaredb.sim.options import SimOptions
 from flaredb.sim.pd_clients import PdClients
 from flaredb.sim.pd_group import PdGroup
 from flaredb.sim.pd_node import PdNode
+from flaredb.sim.referees import Referees
 from flaredb.sim.snapshot_isolation import Transaction
 from flaredb.sim.snapshots import SnapshotCarrier
 from flaredb.sim.store_node import StoreNode, summary
@@ -31,6 +33,7 @@ from flaredb.sim.workload import ClientKind, SimClient, cold_key, key
 from flaredb.sim.world import MS, Violation, World
 from flaredb.store.messages import Fatal, RaftReceived, RequestsReceived, StoreReached, StoreUnreached
 from flaredb.store.store import Store
+from flaredb.txn.doubts import InDoubt
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import decode_envelopes, encode_envelopes
 
@@ -52,6 +55,7 @@ class SimCluster:
         self.pd = PdGroup(self)
         self.pd_clients = PdClients(self)
         self.gc = SimGcWorker(self)
+        self.referees = Referees(self)
         self.snapshots = SnapshotCarrier(self)
         self.mover = Mover(self)
         self.admin = Admin(self)
@@ -121,6 +125,8 @@ class SimCluster:
         self.clients += [ExpiringClient(self, f"e{number}") for number in range(workload.expiring)]
         for client in self.clients:
             client.start()
+        for number in range(workload.meetings):
+            Meetings(self, f"m{number}").start()
         if workload.collects_garbage:
             self.gc.start()
         self.watchers += [SimWatcher(self, f"w{number}") for number in range(workload.watchers)]
@@ -161,6 +167,7 @@ class SimCluster:
     def on_death(self, node: StoreNode) -> None:
         """Break the connections of a store that has ended, and restart it later."""
         self.invariants.after_death(node)
+        self.referees.after_death(node)
         for answer in self._open_calls.pop(node, {}):
             answer(NO_ANSWER)
 
@@ -256,6 +263,9 @@ class SimCluster:
         """Return the answers of one step to their clients."""
         calls = self._open_calls.get(node, {})
         for token, result in answers:
+            if isinstance(result, InDoubt):
+                self.referees.take(node, result)
+                continue
             request = calls.pop(token, None)
             if request is not None:
                 self.invariants.after_answer(node, request, result)

@@ -147,6 +147,9 @@ class Workload:
     batches_at_once: int = 16
     """Options of the client core (client/core/limits.py)."""
 
+    meetings: int = 0
+    """Clients that abandon commits for TiKV's clients, GC and range deletes to meet (meetings.py)."""
+
 
 @dataclass(slots=True)
 class SimOptions:
@@ -319,6 +322,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.transactional = rng.choice((3, 6, 12))
         workload.accounts = rng.choice((3, 8, 20))
         workload.client_deaths = rng.choice((0.0, 0.02, 0.1))
+        workload.meetings = 1
 
 
 def _collect_garbage(rng: Random, options: SimOptions) -> None:
