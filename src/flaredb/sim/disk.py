@@ -44,6 +44,9 @@ class Disk:
         self._incarnation = 0
         self._wanted = 0
         self._is_busy = False
+        self._hangs_until_us = 0
+        self._hanging: Callable[[], None] | None = None
+        """Finishes the sync that hangs."""
 
     def open(self) -> MemoryEngine:
         """The engine for a process that starts."""
@@ -56,6 +59,16 @@ class Disk:
         self.is_full = True
         self.engine.fail_next_write()
 
+    def hang(self, duration_us: int) -> None:
+        """Let no sync end for this long, also after a restart. A duration of 0 ends that."""
+        self._hangs_until_us = self._world.now_us + duration_us
+        self._world.at(self._hangs_until_us, self._go_on)
+
+    def _go_on(self) -> None:
+        finish, self._hanging = self._hanging, None
+        if finish is not None:
+            finish()
+
     def make_room(self) -> None:
         """Let writes succeed again after the next restart."""
         self.is_full = False
@@ -67,6 +80,7 @@ class Disk:
     def mend(self) -> None:
         """Repair the disk: remove all faults that have not occurred yet."""
         self.make_room()
+        self.hang(0)
         self.next_sync_fails = False
         self.speed = DiskSpeed()
         self.set_backlog(Pressure())
@@ -109,6 +123,9 @@ class Disk:
 
         def finish() -> None:
             if incarnation != self._incarnation:
+                return
+            if self._world.now_us < self._hangs_until_us:
+                self._hanging = finish
                 return
             self._is_busy = False
             if self.next_sync_fails:
