@@ -77,6 +77,34 @@ groups:
         annotations:
           summary: "Syncs on {{ $labels.instance }} take {{ $value | humanizeDuration }}, and writes wait for them."
 
+      - alert: FlareDBDiskStalled
+        expr: flaredb_disk_stalled == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.job }} on {{ $labels.instance }} hangs or is very slow. Check the disk and the load of that machine."
+
+      - alert: FlareDBRegionsStuck
+        expr: flaredb_stuck_replicas > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} cannot commit or find no leader: flaredb status says why. If a majority is lost for good: flaredb ctl unsafe remove-failed-stores."
+
+      - alert: FlareDBMoveStalled
+        expr: max_over_time(flaredb_stalled_moves[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} moves make no progress: flaredb status names the step that they wait for."
+
+      - alert: FlareDBReplicaStranded
+        expr: flaredb_stranded_replicas > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} removed replicas are still on their stores and block moves there: flaredb status names them."
+
       - alert: FlareDBStoreSaturated
         expr: rate(tikv_thread_cpu_seconds_total{name="main",job="tikv"}[5m]) > 0.9
         for: 10m

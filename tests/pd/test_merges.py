@@ -13,6 +13,7 @@ from flaredb.model.orders import MergeInto, TransferLeader
 from flaredb.pd.cluster.messages import PdError
 from flaredb.pd.cluster.schedule_messages import MergeRegionOp, OperatorStatus
 from flaredb.pd.schedule import admin
+from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers import check_region
 from flaredb.pd.schedule.merges import merge_operator
 from flaredb.pd.schedule.operator import Operator, Priority
@@ -154,3 +155,11 @@ def test_the_leader_need_not_be_moved_by_pd() -> None:
     source, target = report(made, 1, leader=1), report(made, 2, leader=3)
     operator = merge_operator(made.view, source, target, Priority.BALANCE)
     assert not any(isinstance(step.order(), TransferLeader) for step in operator.steps)
+
+
+def test_no_merge_begins_while_a_store_of_the_regions_is_silent():
+    made = rig()
+    source, target = report(made, 1), report(made, 2)
+    made.stores.get(StoreId(3)).heard_at_ms = NOW_MS - 30_000
+    with pytest.raises(BuildError, match="store 3, which does not answer"):
+        merge_operator(made.view, source, target, Priority.ADMIN)

@@ -164,7 +164,7 @@ class PdGroup:
         A call may have its effect more than once, as with real clients that retry.
         """
         is_done = False
-        attempts = 0
+        attempts = asked = 0
 
         def finish(answer: Any) -> None:
             nonlocal is_done
@@ -173,12 +173,13 @@ class PdGroup:
                 done(answer)
 
         def attempt() -> None:
-            nonlocal attempts
+            nonlocal attempts, asked
             if is_done:
                 return
             attempts += 1
             number = attempts
-            node = self.nodes[self._asked.get(source, 0) % len(self.nodes)]
+            asked = self._asked.get(source, 0)
+            node = self.nodes[asked % len(self.nodes)]
 
             def answered(answer: Any) -> None:
                 if answer is NOT_LEADING:
@@ -198,7 +199,7 @@ class PdGroup:
 
         def go_on(number: int) -> None:
             if number == attempts and not is_done:
-                self._asked[source] = self._asked.get(source, 0) + 1
+                self._asked[source] = asked + 1
                 self.world.after(RETRY_MS * MS, attempt)
 
         self.world.after(timeout_ms * MS, lambda: finish(TIMED_OUT))

@@ -49,6 +49,11 @@ class StoreFacts:
     host: str = ""
     """Its label ``host``: the machine that it shares with others."""
 
+    is_slow: bool = False
+    stuck_regions: frozenset[int] = frozenset()
+    unheard_stores: frozenset[int] = frozenset()
+    """Its own report: model.cluster.StoreHealth."""
+
 
 @dataclass(frozen=True, slots=True)
 class RegionFacts:
@@ -87,6 +92,8 @@ class Move:
     """The current step in words."""
 
     kind: str = ""
+    stalled_s: int = 0
+    """For how long it has made no progress; 0 unless that is too long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +103,8 @@ class PdMemberFacts:
     name: str
     is_well: bool = True
     """PD's leader has heard of it lately."""
+
+    is_slow: bool = False
 
 
 @dataclass(frozen=True, slots=True)

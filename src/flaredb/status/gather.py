@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from flaredb.model.address import Address
 from flaredb.model.keys import format_key
 from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
-from flaredb.status.operator_line import ended_at_s, parse_operator
+from flaredb.status.operator_line import ended_at_s, parse_operator, stalled_s
 from flaredb.status.pd_answers import (
     Region,
     Store,
@@ -116,7 +116,7 @@ def facts_of(
         ended_s_ago=tuple(ended_ages(ended, now_s)),
         replicas_wanted=pd.replicas_wanted(),
         replace_after_s=schedule.replace_after_s,
-        pd_members=tuple(PdMemberFacts(item.name or str(item.id), item.is_well) for item in pd.health()),
+        pd_members=tuple(PdMemberFacts(item.name or str(item.id), item.is_well, item.is_slow) for item in pd.health()),
         of_first_release=_of_first_release(pd, [store for store in listed if store.id in held]),
         backups=_backups(pd, now_s, clocks.time_s),
         wrong_clocks=clocks.wrong,
@@ -173,6 +173,9 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
         is_busy=store.is_busy,
         was_heard=bool(store.heard_at_s),
         refused_copy=store.refused_copy,
+        is_slow=store.is_slow,
+        stuck_regions=store.stuck_regions,
+        unheard_stores=store.unheard_stores,
         host=store.labels.get("host", ""),
     )
 
@@ -200,7 +203,16 @@ def move_of(line: str) -> Move | None:
     found = parse_operator(line)
     if found is None:
         return None
-    return Move(int(found.region_id), found.name, found.brief, found.step, len(found.steps), found.now, found.kind)
+    return Move(
+        int(found.region_id),
+        found.name,
+        found.brief,
+        found.step,
+        len(found.steps),
+        found.now,
+        found.kind,
+        stalled_s(line),
+    )
 
 
 def ended_ages(lines: Iterable[str], now_s: float) -> Iterable[float]:

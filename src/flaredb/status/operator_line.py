@@ -14,6 +14,7 @@ _LINE = re.compile(
 _STEP = re.compile(r"\d+:\{(.*?)\}(?=, \d+:\{|$)")
 _STATUS = re.compile(r"status: (?P<status>\w+), operator: (?P<line>.*?)(?:, reason: (?P<reason>.*))?", re.DOTALL)
 _TIME = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d)\S* ([+-]\d{4})")
+_STALLED = re.compile(r"\(stalled:(\d+)s\)$")
 _ENDED = re.compile(r"\(finishAt:(?P<at>[^,]*), duration:(?P<took>[^,)]*)(?:, (?P<outcome>.*))?\)$")
 
 
@@ -48,6 +49,12 @@ def parse_operator(text: str) -> OperatorLine | None:
     steps = tuple(_STEP.findall(found["steps"]))
     name, brief, kind = found["name"], found["brief"], found["kind"]
     return OperatorLine(found["region"], name, brief, kind, int(found["step"]), steps, found["created"])
+
+
+def stalled_s(text: str) -> int:
+    """For how long a running operator has made no progress, if PD says so; otherwise 0."""
+    found = _STALLED.search(text)
+    return int(found[1]) if found else 0
 
 
 def status_of(text: str) -> tuple[str, str, str]:

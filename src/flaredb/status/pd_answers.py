@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from flaredb.model.cluster import SLOW_SCORE_MIN
 from flaredb.model.units import parse_duration_ms, parse_size_bytes
 from flaredb.status.facts import WrongClock
 
@@ -56,6 +57,9 @@ class Store(NamedTuple):
     receiving_snapshots: int
     is_busy: bool
     refused_copy: str
+    is_slow: bool
+    stuck_regions: frozenset[int]
+    unheard_stores: frozenset[int]
     raw: Json
 
     @property
@@ -101,6 +105,9 @@ def decode_store(raw: Json) -> Store:
         receiving_snapshots=status.get("receiving_snap_count", 0),
         is_busy=bool(status.get("is_busy")),
         refused_copy=status.get("refused_copy", ""),
+        is_slow=status.get("slow_score", 0) >= SLOW_SCORE_MIN,
+        stuck_regions=frozenset(status.get("stuck_regions") or ()),
+        unheard_stores=frozenset(status.get("unheard_stores") or ()),
         raw=raw,
     )
 
@@ -198,7 +205,8 @@ class Member(NamedTuple):
     client_urls: tuple[str, ...]
     version: str
     is_well: bool
-    """Known only in the answer to /health."""
+    is_slow: bool
+    """Both known only in the answer to /health."""
 
     raw: Json
 
@@ -211,6 +219,7 @@ def decode_member(raw: Json) -> Member:
         client_urls=tuple(raw.get("client_urls") or ()),
         version=raw.get("binary_version", ""),
         is_well=bool(raw.get("health")),
+        is_slow=bool(raw.get("is_slow")),
         raw=raw,
     )
 

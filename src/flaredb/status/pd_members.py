@@ -9,13 +9,13 @@ from flaredb.status.words import count
 
 
 def missing(members: Sequence[PdMemberFacts]) -> list[str]:
-    """Names of the members that do not answer."""
-    return [member.name for member in members if not member.is_well]
+    """Names of the members that do not answer, unless it is known that they wait for their disks."""
+    return [member.name for member in members if not member.is_well and not member.is_slow]
 
 
 def pd_survives(members: Sequence[PdMemberFacts]) -> int:
     """Number of further members that may fail while PD keeps serving."""
-    well = len(members) - len(missing(members))
+    well = sum(member.is_well and not member.is_slow for member in members)
     return max(well - (len(members) // 2 + 1), 0)
 
 
@@ -29,6 +29,8 @@ def pd_sentence(members: Sequence[PdMemberFacts]) -> str:
         who = f"PD's {'member' if len(gone) == 1 else 'members'} {', '.join(gone)} {'does' if len(gone) == 1 else 'do'}"
         more = f"only the failure of {count(left, 'other')}" if left else "no other failure"
         return f"{who} not answer. PD survives {more}: {needed}."
+    if not left and any(member.is_slow for member in members):
+        return f"PD survives no failure without waiting for a slow disk: {needed}."
     if not left:
         return f"PD survives no failure: {needed}; 3 members would survive one."
     return f"PD survives the failure of any {count(left, 'member')}: {needed}."

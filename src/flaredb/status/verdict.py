@@ -11,7 +11,8 @@ from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.pd_members import missing, pd_sentence, restart_pd
-from flaredb.status.words import about, ago, count, named
+from flaredb.status.stalls import blocked_regions, last_resort, stall_notes, stalls, unheard_stores, with_weak_replicas
+from flaredb.status.words import about, ago, count, named, some_regions
 
 SILENT_S_MAX = 20.0
 """A draining store that is silent for longer counts as gone. For other stores PD reports it."""
@@ -80,13 +81,13 @@ class Verdict:
 
 def judge(facts: ClusterFacts) -> Verdict:
     """Judge a cluster whose PD answers."""
-    gone = frozenset(store.id for store in facts.stores if not is_alive(store))
+    gone = frozenset(store.id for store in facts.stores if not is_alive(store)) | unheard_stores(facts)
     counts = count_regions(facts, gone)
     remaining_s = remaining(facts)
     level, sentence = _level(facts, counts, gone)
     if level == Level.HEALTHY and facts.of_first_release:
         level, sentence = Level.DEGRADED, f"Degraded: {first_release_trouble(facts)}."
-    survives, why = survived(facts, gone)
+    survives, why = survived(with_weak_replicas(facts, gone), gone)
     return Verdict(
         level,
         sentence,
@@ -112,7 +113,9 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
             return "find out which PD those processes belong to, and keep their data directories"
         return "start the stores that are missing, with this PD in their --pd-endpoints"
     if verdict.counts.without_majority and verdict.gone:
-        return restart_advice(verdict.gone)
+        return f"{restart_advice(verdict.gone)}; {last_resort(verdict.gone)}"
+    if stalled := stalls(facts, verdict.gone):
+        return stalled[0].advice
     if not verdict.gone and (absent := missing(facts.pd_members)):
         return restart_pd(absent)
     if facts.wrong_clocks and not verdict.gone:
@@ -204,9 +207,7 @@ def _weakness(facts: ClusterFacts, weakest: list[RegionFacts], gone: Collection[
 
 
 def _some(regions: list[RegionFacts]) -> str:
-    if len(regions) == 1:
-        return f"region {regions[0].id}"
-    return f"{len(regions):,} regions (such as {min(region.id for region in regions)})"
+    return some_regions([region.id for region in regions])
 
 
 # ---------------------------------------------------------------- the sentence
@@ -229,6 +230,10 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
         if cause:
             cause = f"{cause}, and with that the majority of their replicas"
         return Level.UNAVAILABLE, f"Unavailable for {share}: {cause or 'the majority of their replicas is not heard'}."
+    stalled = [stall.what for stall in stalls(facts, gone)]
+    if blocked := blocked_regions(facts, gone):
+        share = f"{len(blocked):,} of {count(counts.all, 'region')}"
+        return Level.UNAVAILABLE, f"Unavailable for {share}: {', and '.join(filter(None, (cause, *stalled)))}."
     if facts.unowned:
         return Level.UNAVAILABLE, f"Unavailable in part: no region holds the keys {facts.unowned}."
     unheard = sum(not store.was_heard for store in facts.stores)
@@ -236,7 +241,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
         heard = f"{len(facts.stores) - unheard} of {count(len(facts.stores), 'store')}"
         led = f"the leaders of {counts.all - counts.without_leader:,} of {count(counts.all, 'region')}"
         return Level.DEGRADED, f"Not known yet: PD has just started, and has heard from {heard} and {led}."
-    troubles = [cause] if cause else []
+    troubles = [cause, *stalled] if cause else stalled
     if counts.without_leader:
         is_are = "has" if counts.without_leader == 1 else "have"
         troubles.append(f"{count(counts.without_leader, 'region')} {is_are} no leader that PD knows")
@@ -286,6 +291,8 @@ def store_state(store: StoreFacts, verdict: Verdict) -> str:
     """The store's state in a word or two. A direct check overrides PD, which may not have noticed a failure yet."""
     if store.id in verdict.gone and store.state == "Up":
         return "no answer"
+    if store.is_slow and store.state == "Up":
+        return "slow disk"
     return {"Offline": "draining"}.get(store.state, store.state)
 
 
@@ -414,6 +421,9 @@ def _dependent(facts: ClusterFacts) -> dict[str, list[RegionFacts]]:
 def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     if facts.wrong_clocks:
         yield clock_note(facts.wrong_clocks)
+    yield from stall_notes(facts, gone)
+    if gone and any(spare(region, gone) < 0 for region in facts.regions):
+        yield f"Bring the missing stores back; {last_resort(gone)}."
     can_drain = _staying(facts, gone) > facts.replicas_wanted
     for store in facts.stores:
         if store.capacity_bytes and store.available_bytes < LOW_SPACE * store.capacity_bytes:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 NAMED_MAX = 3
 
@@ -49,3 +49,8 @@ def ago(seconds: float) -> str:
     if seconds < 48 * 3600:
         return f"{int(seconds / 3600)} h"
     return f"{int(seconds / 86_400)} days"
+
+
+def some_regions(ids: Collection[int]) -> str:
+    """As in "region 4" or "7 regions (such as 4)"."""
+    return f"region {min(ids)}" if len(ids) == 1 else f"{len(ids):,} regions (such as {min(ids)})"

@@ -77,13 +77,14 @@ class PdApi:
 
     def health(self) -> list[dict[str, Any]]:
         """Health of every member: whether the leader has heard from it lately."""
-        alive = self.loop.member.alive_ids()
+        alive, slow = self.loop.member.alive_ids(), self.loop.member.slow_ids()
         return [
             {
                 "name": record.name,
                 "member_id": record.id,
                 "client_urls": list(record.client_urls),
                 "health": record.id in alive,
+                **({"is_slow": True} if record.id in slow else {}),
             }
             for record in self.loop.member.members()
         ]
@@ -141,7 +142,8 @@ class PdApi:
 
     def metrics(self) -> str:
         """Prometheus text."""
-        metrics = [*member_metrics(self.loop.serves, self.connections_refused), *process_metrics(self._tls)]
+        is_slow = self.loop.member.store.speed.own.is_slow
+        metrics = [*member_metrics(self.loop.serves, self.connections_refused, is_slow), *process_metrics(self._tls)]
         if self.loop.serves:
             health = {member["name"]: int(member["health"]) for member in self.health()}
             orders = {"sent": self._orders.sent, "dropped": self._orders.dropped}

@@ -8,16 +8,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flaredb.pd.core import PdCore
-from flaredb.server.observe.prometheus import Metric, Sample, counter, gauge, plain
+from flaredb.server.observe.prometheus import Metric, Sample, counter, disk_stalled, gauge, plain
 
 
-def member_metrics(is_leader: bool, connections_refused: int) -> list[Metric]:
+def member_metrics(is_leader: bool, connections_refused: int, is_slow: bool) -> list[Metric]:
     """What every member knows."""
     leads = float(is_leader)
     return [
         gauge("service_member_role", "1: this member leads PD", {"PD": leads}, label="service"),
         plain("etcd_server_is_leader", "gauge", "The same, for rules that ask for it", leads),
         plain("flaredb_connections_refused_total", "counter", "Above the limit", connections_refused),
+        disk_stalled(is_slow),
     ]
 
 
@@ -48,6 +49,13 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
             "1: the newest backup that PD has begun by itself failed",
             int(bool(core.backups.newest.error)),
         ),
+        plain(
+            "flaredb_stalled_moves",
+            "gauge",
+            "Operators that make no progress",
+            sum(bool(operator.stalled_s(now_ms)) for operator in core.scheduling.controller),
+        ),
+        plain("flaredb_stranded_replicas", "gauge", "Replicas that belong to no region any more", _stranded(core)),
         plain("flaredb_pd_held_calls", "gauge", "Calls that wait for an answer", core.held_calls),
     ]
 
@@ -84,6 +92,15 @@ def _regions(core: PdCore) -> dict[str, float]:
         "down-peer-region-count": sum(bool(record.down_peers) for record in core.regions),
         "pending-peer-region-count": sum(bool(record.pending_peers) for record in core.regions),
     }
+
+
+def _stranded(core: PdCore) -> int:
+    return sum(
+        (record := core.regions.by_id(region_id)) is None or record.region.peer_on(store.meta.id) is None
+        for store in core.stores
+        if store.stats is not None and core.scheduling.view.is_live(store.meta.id)
+        for region_id in store.stats.health.stuck_regions
+    )
 
 
 def _stores(core: PdCore) -> Iterator[Sample]:

@@ -1,0 +1,149 @@
+"""Judges what runs but gets nowhere: slow disks, frozen stores, stuck regions and moves, stranded replicas. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+from typing import NamedTuple
+
+from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
+from flaredb.status.words import ago, named, some_regions
+
+
+class Stall(NamedTuple):
+    """A clause for the verdict, and the next step."""
+
+    what: str
+    advice: str
+
+
+def unheard_stores(facts: ClusterFacts) -> frozenset[int]:
+    """Stores that have not reported to PD since another store found them silent, and do not answer here either."""
+    return frozenset(
+        store.id
+        for store in facts.stores
+        if store.reach != Reach.ANSWERS and any(_misses(other, store) for other in facts.stores)
+    )
+
+
+def _misses(witness: StoreFacts, store: StoreFacts) -> bool:
+    """If each misses the other, both run and the network between them is at fault."""
+    return (
+        store.id in witness.unheard_stores
+        and witness.id not in store.unheard_stores
+        and witness.silent_s < store.silent_s
+    )
+
+
+def blocked_regions(facts: ClusterFacts, gone: Collection[int]) -> list[RegionFacts]:
+    """Regions whose leader says that it is stuck, or so many replicas that the others are no majority."""
+    stuck = _stuck_stores(facts, gone)
+    return [
+        region
+        for region in facts.regions
+        if region.id in stuck
+        and (region.leader in stuck[region.id] or not _has_majority_without(region, {*gone, *stuck[region.id]}))
+    ]
+
+
+def with_weak_replicas(facts: ClusterFacts, gone: Collection[int]) -> ClusterFacts:
+    """The facts, with slow and stuck replicas counted as lagging: they cannot stand in for one that fails."""
+    slow, stuck = {store.id for store in facts.stores if store.is_slow}, _stuck_stores(facts, gone)
+    if not slow and not stuck:
+        return facts
+    regions = (replace(each, pending=each.pending.union(slow, stuck.get(each.id, ()))) for each in facts.regions)
+    return replace(facts, regions=tuple(regions))
+
+
+def stalls(facts: ClusterFacts, gone: Collection[int]) -> list[Stall]:
+    """Everything that stalls, causes first."""
+    return [*_slow_disks(facts, gone), *_stuck_replicas(facts, gone), *_stalled_moves(facts)]
+
+
+def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
+    """Each stall with its next step, as a sentence."""
+    for what, advice in stalls(facts, gone):
+        yield f"{what[0].upper()}{what[1:]}: {advice}."
+    if silent := unheard_stores(facts) - {store.id for store in facts.stores if store.reach == Reach.GONE}:
+        yield (
+            f"Other stores hear nothing from {named('store', silent)}: check whether the process is frozen, its disk "
+            "hangs, or its machine is cut off."
+        )
+
+
+def last_resort(lost: Collection[int]) -> str:
+    """What is left if a majority cannot be brought back."""
+    return (
+        "only if the data is lost for good, see what the remaining replicas can save: flaredb ctl unsafe "
+        f"remove-failed-stores {' '.join(map(str, sorted(lost)))} --dry-run"
+    )
+
+
+def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
+    check = "check disk and load on the machine"
+    slow = [store.id for store in facts.stores if store.is_slow and store.id not in gone]
+    if slow:
+        can_leave = len(slow) == 1 and facts.replicas_wanted > 2 and not gone
+        replace_it = f"; if the disk is failing, add a store and run flaredb ctl store delete {slow[0]}"
+        yield Stall(_is_slow(named("store", slow), len(slow)), check + (replace_it if can_leave else ""))
+    for member in facts.pd_members:
+        if member.is_slow:
+            yield Stall(_is_slow(f"PD's member {member.name}", 1), check)
+
+
+def _is_slow(who: str, disks: int) -> str:
+    return f"the disk of {who} is slow or hangs" if disks == 1 else f"the disks of {who} are slow or hang"
+
+
+def _stuck_replicas(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
+    blocked = blocked_regions(facts, gone)
+    # Where too many stores are gone, the verdict says so already.
+    if unexplained := [region for region in blocked if _has_majority_without(region, gone)]:
+        yield Stall(
+            f"{some_regions([region.id for region in unexplained])} cannot commit",
+            f"check the disks and the peer connections of {named('store', unexplained[0].voters)}",
+        )
+    regions, blocked_ids = {region.id: region for region in facts.regions}, {region.id for region in blocked}
+    for store in facts.stores:
+        stuck = store.stuck_regions - blocked_ids if store.id not in gone else frozenset()
+        members = {each for each in stuck if each in regions and _is_member(store.id, regions[each])}
+        if members:
+            yield Stall(
+                f"store {store.id} hears no leader of {some_regions(members)}",
+                "check that it and the other stores reach each other's peer addresses",
+            )
+        if stuck - members:
+            yield Stall(
+                f"store {store.id} keeps a stranded replica of {some_regions(stuck - members)}",
+                "start all stores, so that one can confirm its removal; if it stays, replace the store: flaredb ctl "
+                f"store delete {store.id}",
+            )
+
+
+def _stalled_moves(facts: ClusterFacts) -> Iterator[Stall]:
+    stalled = [move for move in facts.moves if move.stalled_s]
+    if stalled:
+        first = min(stalled, key=lambda move: move.region_id)
+        yield Stall(
+            f"the move of {some_regions([move.region_id for move in stalled])} makes no progress",
+            f'it has waited {ago(first.stalled_s)} for "{first.now}"; see the '
+            f"log of that store, or cancel it with flaredb ctl operator remove {first.region_id}",
+        )
+
+
+def _stuck_stores(facts: ClusterFacts, gone: Collection[int]) -> dict[int, set[int]]:
+    """By region. The last report of a store that is gone is out of date."""
+    found: dict[int, set[int]] = {}
+    for store in facts.stores:
+        for region_id in store.stuck_regions if store.id not in gone else ():
+            found.setdefault(region_id, set()).add(store.id)
+    return found
+
+
+def _has_majority_without(region: RegionFacts, stores: Collection[int]) -> bool:
+    halves = filter(None, (region.voters, region.voters_before))
+    return all(2 * sum(store not in stores for store in voters) > len(voters) for voters in halves)
+
+
+def _is_member(store_id: int, region: RegionFacts) -> bool:
+    return store_id in (*region.voters, *region.voters_before, *region.learners)

@@ -1,0 +1,26 @@
+"""A store comes back with a replica whose region has gone elsewhere."""
+
+import pytest
+
+from flaredb.model.orders import TransferLeader
+from flaredb.model.region import Peer
+from tests.store.harness import Cluster, region
+from tests.store.ranges.test_merge import merge
+
+
+@pytest.mark.parametrize("is_heard", [True, False])
+def test_a_replica_whose_region_moved_away_and_merged_ends_or_is_reported(is_heard):
+    source = region(1, b"", b"m")
+    cluster = Cluster([source, region(2, b"m", b"", (4, 5, 6))], stores=6)
+    cluster.put(source, b"a", b"v")
+    cluster.crash(3)
+    cluster.move(1, Peer(14, 4), source.peer_on(2))
+    cluster.order(1, TransferLeader((Peer(14, 4),)))
+    cluster.run_until(lambda: cluster.leader_of(1) is cluster.nodes[4])
+    cluster.move(1, Peer(15, 5), source.peer_on(1))
+    cluster.move(1, Peer(16, 6), source.peer_on(3))
+    merge(cluster, 1, 2)
+    cluster.drop = lambda envelope: envelope.from_store == 3 and not is_heard
+    store = cluster.restart(3).store
+    cluster.run_for(5_000)
+    assert (cluster.rows(3), store.stuck.region_ids) == (([], ()) if is_heard else ([(b"a", b"v")], (1,)))
