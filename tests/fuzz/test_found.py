@@ -90,17 +90,17 @@ REFUSED: list[tuple[str, MessageType, dict[str, Any]]] = [
 @pytest.mark.parametrize(("fields"), REFUSED, ids=[name for name, _, _ in REFUSED])
 def test_a_message_that_is_dropped_and_counted(target: PeerTarget, fields: tuple[str, MessageType, Any]) -> None:
     _, kind, values = fields
-    before = target.store.messages_refused
+    before = target.store.dropped.refused
     target.step([RaftReceived([envelope(target, kind, **values)])])
     target.step([])
-    assert target.store.messages_refused == before + 1
+    assert target.store.dropped.refused == before + 1
     assert target.store.peers[RegionId(1)].applied_index == 5
 
 
 def test_a_sound_append_is_taken(target: PeerTarget) -> None:
     target.step([RaftReceived([envelope(target, K.MsgAppend, entries=[entry(6, 5)], commit=6)])])
     target.step([])
-    assert target.store.messages_refused == 0
+    assert target.store.dropped.refused == 0
     assert target.store.peers[RegionId(1)].node.raft.raft_log.tail_index == 6
 
 

@@ -38,7 +38,7 @@ def sync_all(made: Cluster) -> None:
     for node in made.nodes.values():
         node.sync_at_once = True
         node.engine.sync()
-        node.store.must_sync = True
+        node.store.syncs.want()
 
 
 # ------------------------------------------------ a client's answer

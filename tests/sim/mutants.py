@@ -219,7 +219,7 @@ def _epoch_not_checked_at_apply() -> Patches:
 
 
 def _delayed_writes_pass_no_gate() -> Patches:
-    from flaredb.store.state import WriteDelay
+    from flaredb.store.writes.delays import WriteDelay
 
     return [(WriteDelay, "passed_for", lambda *_: True)]
 
@@ -405,7 +405,7 @@ def _conf_change_applied_twice() -> Patches:
         if applied is None or request is None:
             return applied
         epoch = replace(applied.after.epoch, conf_ver=applied.after.epoch.conf_ver + 1)
-        peer.region = peer.storage.region = replace(applied.after, epoch=epoch)
+        peer.set_region(replace(applied.after, epoch=epoch))
         write_region(peer.region, batch)
         return replace(applied, after=peer.region)
 

@@ -121,9 +121,9 @@ def _has_room_for_write(store: StoreState, request: Request, size_bytes: int) ->
             f"exceed raftstore.max-waiting-writes-size = {config.raftstore.max_waiting_writes_size_bytes}"
         )
         _refuse_busy(store, request, "writes", reason)
-    elif store.unsynced_bytes > config.raftstore.max_unsynced_size_bytes:
+    elif store.syncs.unsynced_bytes > config.raftstore.max_unsynced_size_bytes:
         reason = (
-            f"{store.unsynced_bytes} bytes wait for the disk of store {store.store_id}, which is more than "
+            f"{store.syncs.unsynced_bytes} bytes wait for the disk of store {store.store_id}, which is more than "
             f"raftstore.max-unsynced-size = {config.raftstore.max_unsynced_size_bytes}"
         )
         _refuse_busy(store, request, "disk", reason)

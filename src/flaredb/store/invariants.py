@@ -17,23 +17,23 @@ def check_store(store: StoreState) -> None:
         assert not left.overlaps(right), f"regions {left.id} and {right.id} overlap on store {store.store_id}"
     known = {peer.region.id: peer.region for peer in store.peers.values() if peer.is_initialised}
     assert {region.id: region for region in regions} == known, "region map and peers disagree"
-    assert not store.arrived_early, "messages for new peers were not delivered"
-    assert not store.reserved, "a range is reserved beyond its step"
+    assert not store.early.released, "messages for new peers were not delivered"
+    assert not store.replicas.reserved, "a range is reserved beyond its step"
     assert store.waiting_requests >= 0, "more answers than requests"
     assert store.waiting_write_bytes >= 0, "more write bytes answered than taken"
     awake = {region_id: peer for region_id, peer in store.peers.items() if isinstance(peer, Peer)}
     assert awake == store.awake, "replicas that do not hibernate and those that are ticked differ"
-    assert store.unsaved_changes.keys() <= awake.keys(), (
+    assert store.syncs.unsaved_changes.keys() <= awake.keys(), (
         "a change waits for the disk of a region that sleeps, or is none"
     )
     assert store.touched.isdisjoint(store.peers.keys() - awake.keys()), "a region works in its sleep"
-    for region_id in store.delayed_writes:
+    for region_id in store.delays.delayed:
         assert awake[region_id].writes, f"region {region_id} delays writes and has none"
     for replica in store.peers.values():
         if isinstance(replica, Hibernated):
             check_hibernated(replica)
             continue
-        kept = replica.region.id in store.touched or replica.region.id in store.delayed_writes
+        kept = replica.region.id in store.touched or replica.region.id in store.delays.delayed
         assert not replica.writes or kept, f"region {replica.region.id}: writes left over"
         check_peer(replica)
         check_members(replica)

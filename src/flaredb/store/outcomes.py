@@ -12,7 +12,7 @@ from flaredb.store.replicas.lifecycle import finish_destruction
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.replication.conf_change import ChangeApplied, on_change_applied
 from flaredb.store.snapshots.install import InstallBegun, wipe_unfinished
-from flaredb.store.state import ExpectedMerge, StoreState
+from flaredb.store.state import StoreState
 from flaredb.wire.records import StateCorrupted
 
 SNAPSHOT_LOST = "received snapshot is damaged, the replica asks for another"
@@ -52,15 +52,13 @@ def _admit_again(store: StoreState, peer: Peer) -> None:
 
 def _finish_change(store: StoreState, applied: ChangeApplied, sequence: int) -> None:
     peer, after = applied.peer, applied.after
-    store.liveness.is_stale = True
     if applied.request is not None:
         store.answer(applied.request, after)
     if after.peer(peer.meta.id) is None:
         finish_destruction(store, peer, applied.before, "it was removed from its region")
         return
-    store.region_map.replace(applied.before, after)
-    store.unsaved_changes[after.id] = sequence
-    store.must_sync = True
+    store.replicas.change_region(applied.before, after)
+    store.syncs.await_change(after.id, sequence)
     on_change_applied(applied, store.now_ms)
     if peer.is_leader:
         peer.has_pending = True
@@ -72,8 +70,7 @@ def _finish_change(store: StoreState, applied: ChangeApplied, sequence: int) -> 
 
 def report_synced_changes(store: StoreState, synced: int) -> None:
     """Report the membership changes to PD that sync ``synced`` has made durable."""
-    for region_id in [each for each, sequence in store.unsaved_changes.items() if sequence <= synced]:
-        del store.unsaved_changes[region_id]
+    for region_id in store.syncs.take_saved_changes(synced):
         peer = store.peers[region_id]
         if peer.is_leader:
             store.report(peer)
@@ -87,14 +84,10 @@ def _finish_install(store: StoreState, begun: InstallBegun) -> None:
     assert peer.received_snapshot is not None, "begin_install needs its rows"
     for merged in begun.replaced:
         finish_destruction(store, merged, merged.region, "its region was merged, and a snapshot has its range")
-    if begun.before.peers:
-        store.region_map.remove(begun.before)
-    store.region_map.insert(after)
-    if after.merge is not None:
-        store.merging[after.id] = ExpectedMerge(store.now_ms)
+    store.replicas.change_region(begun.before, after)
+    store.merges.expect(after, store.now_ms)
     peer.meta = meta
     peer.store_of = {other.id: other.store_id for other in after.peers}
-    store.liveness.is_stale = True
     store.answer_undetermined(peer, peer.take_proposed(up_to_index=peer.applied_index))
     store.installer.start(peer, peer.received_snapshot)
     peer.received_snapshot = None
@@ -110,14 +103,14 @@ def continue_installs(store: StoreState) -> None:
         peer = store.installer.run_slice()
     except StateCorrupted as error:
         peer = store.installer.give_up()
-        store.must_sync = True
+        store.syncs.want()
         store.note(SNAPSHOT_LOST, "ERROR", region_id=peer.region.id, error=str(error))
         return
     if peer is None:
         return
     peer.node.advance_apply_to(peer.applied_index)
     confirm_again(peer)
-    store.must_sync = True
+    store.syncs.want()
     store.touched.add(peer.region.id)
     store.note("snapshot is installed", region_id=peer.region.id, keys=peer.stats.keys)
 

@@ -5,7 +5,7 @@ Operations are functions that take a StoreState, in files of their own. store.py
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections.abc import Mapping
 from dataclasses import dataclass
 from random import Random
 from typing import Any
@@ -22,30 +22,31 @@ from flaredb.store.expiry.timekeeping import Timekeeping
 from flaredb.store.health.speed import StoreSpeed
 from flaredb.store.health.stuck import StuckReplicas
 from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.hibernation.schedule import HibernationSchedule
 from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.messages import Effect, Note, Reply, ReportRegion, SnapshotFiles
 from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.routes import RouteCache
+from flaredb.store.ranges.expected import ExpectedMerges
 from flaredb.store.ranges.split_check import SplitChecks
 from flaredb.store.reads.queue import ReadCounts, RoundNames
 from flaredb.store.replicas.bootstrap import is_bootstrapped
 from flaredb.store.replicas.peer import Peer, PeerParts
-from flaredb.store.replicas.region_map import RegionMap
 from flaredb.store.replicas.region_views import RegionViews
 from flaredb.store.replicas.stats import Traffic
+from flaredb.store.replicas.table import ReplicaTable
+from flaredb.store.replication.dropped import DroppedMessages
 from flaredb.store.replication.early_messages import EarlyMessages
 from flaredb.store.replication.outbox import Outbox
+from flaredb.store.replication.syncs import Syncs
 from flaredb.store.snapshots.install import SnapshotInstaller
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.wait_graph import WaitGraph
 from flaredb.store.watches.history import load_history
 from flaredb.store.watches.queue import Watches
+from flaredb.store.writes.delays import WriteDelays
 from flaredb.store.writes.flow import FlowControl
-from flaredb.wire.envelopes import RaftEnvelope
-
-CONTRADICTION_SHOWN_MS = 30_000
-"""How long a replica does not count as sound after a message has contradicted what is stored of it."""
 
 LEAVING_PRIORITY = -1
 """Election priority of a store that is about to stop: others refuse to elect it while their logs are as long."""
@@ -59,30 +60,6 @@ class Clients:
 
 
 NO_CLIENTS = Clients()
-
-
-@dataclass(frozen=True, slots=True)
-class WriteDelay:
-    """How long the writes of a region are delayed, and what they were checked against."""
-
-    until_ms: int
-    term: int
-    version: int
-    """Version of the region's epoch when the first of the writes was checked."""
-
-    def passed_for(self, term: int, version: int) -> bool:
-        """True if the writes were checked for this leadership and this range."""
-        return self.term == term and self.version == version
-
-
-@dataclass(slots=True)
-class ExpectedMerge:
-    """A merge whose target has a replica here (merging.py)."""
-
-    since_ms: int
-    in_source: tuple[int, int] = (0, 0)
-    in_target: tuple[int, int] = (0, 0)
-    """(index, term) of the last step that this store proposed in each region."""
 
 
 def undetermined(request: Request, region_id: RegionId, waited_ms: int | None = None) -> RegionError:
@@ -127,25 +104,12 @@ class StoreState:
         self.lease_suspensions = 0
         """How often another store's clock was found to run faster than leases allow."""
         self.read_counts = ReadCounts()
-        self.peers: dict[RegionId, Peer | Hibernated] = {}
-        """Every replica of this store."""
-        self.awake: dict[RegionId, Peer] = {}
-        """The replicas that do not hibernate (hibernation/sleep.py)."""
         start_id = rng.getrandbits(62) + 1
         self.time = Timekeeping(start_id)
         self.liveness = StoreLiveness(config.raftstore.election_timeout_ticks_min, start_id, now_ms)
-        self.to_wake: OrderedDict[RegionId, None] = OrderedDict()
-        """Hibernating replicas that wake in the next steps, in this order."""
-        self.rare_reports: list[tuple[int, RegionId]] = []
-        """A heap of (earliest time of the next report to PD, region) for hibernating leaders."""
-        self.to_check: list[RegionId] = []
-        """Hibernating replicas that PD is still to be asked about in this round, from the end of the list."""
-        self.check_interval_ms = 0
-        self.next_check_ms = now_ms + config.raftstore.abnormal_leader_missing_duration_ms
         election_ticks = config.raftstore.election_timeout_ticks_min
         self.speed = StoreSpeed(config.raftstore.raft_base_tick_interval_ms, election_ticks, now_ms)
         self.stuck = StuckReplicas(election_ticks)
-        self.region_map = RegionMap()
         self.routes = RouteCache()
         self.early = EarlyMessages()
         self.outgoing_snapshots = OutgoingSnapshots(config, engine)
@@ -153,21 +117,24 @@ class StoreState:
         self.split_checks = SplitChecks(config, engine)
         self.region_views = RegionViews(engine)
         self.outbox = Outbox(self.outgoing_snapshots)
-        self.reserved: dict[RegionId, Region] = {}
-        """Regions whose snapshots Raft has accepted in this step. From the next step on they are in the region map."""
-        self.contradicted: dict[RegionId, int] = {}
-        """When a message last contradicted what is stored of a region here. It does if this disk is an old copy."""
         self.damaged: set[RegionId] = set()
         """Regions whose rows here could not be read in the background (server/store/replica_checks.py)."""
-        self.messages_refused = 0
-        """Number of messages that no working store sends, or that contradict what is stored here."""
+        self.syncs = Syncs(files)
+        self.delays = WriteDelays()
+        self.merges = ExpectedMerges()
+        self.dropped = DroppedMessages()
+        self.hibernation = HibernationSchedule(config, now_ms)
+        self.replicas = ReplicaTable(
+            (self.syncs, self.delays, self.merges, self.dropped, self.outgoing_snapshots, self.region_views)
+        )
+        self.peers: Mapping[RegionId, Peer | Hibernated] = self.replicas.peers
+        """Every replica of this store. This and the next two are parts of ``replicas``, for reading."""
+        self.awake: Mapping[RegionId, Peer] = self.replicas.awake
+        """The replicas that do not hibernate."""
+        self.region_map = self.replicas.region_map
         self.flow = FlowControl(config.flow_control, engine, now_ms)
-        self.unsynced_bytes = 0
-        """Bytes written to the engine and not yet known to be durable."""
         self.busy_counts: dict[str, int] = {}
         """Number of requests refused with ServerIsBusy, by the limit that was reached."""
-        self.appends_dropped = 0
-        """Number of append messages dropped because too much waits for the disk."""
         self.reported_traffic = Traffic()
         """Traffic of the regions led here that was reported to PD since the start."""
         self.watches = Watches()
@@ -180,26 +147,9 @@ class StoreState:
         """Requests that arrived before this store knew its regions."""
         self.touched: set[RegionId] = set()
         """Regions with something to handle in this step, or left over for the next."""
-        self.delayed_writes: dict[RegionId, WriteDelay] = {}
-        """Regions whose writes are delayed (proposing.py), in the order in which the delays end."""
-        self.writes_held_until_ms = 0
-        """All writes of the store are delayed until then (writes/hold.py)."""
-        self.held_txns: set[RegionId] = set()
-        """Regions whose transactional commands wait for that."""
-        self.awaiting_sync: set[RegionId] = set()
-        self.must_sync = False
-        """Something was written outside of Raft's Readys and needs a sync soon."""
-        self.merging: dict[RegionId, ExpectedMerge] = {}
-        """Regions here that expect to take the range of another one."""
-        self.unsaved_changes: dict[RegionId, int] = {}
-        """Regions whose last membership change is written but not durable, with the sync that makes it so. It is not
-        reported before that: PD would have the removed replica deleted, but if a crash undoes the change, the region
-        needs that replica's vote again."""
         self.is_closing = False
         self.is_leaving = False
         """True once the process is about to stop: leaderships are transferred to other stores."""
-        self.arrived_early: list[RaftEnvelope] = []
-        """Messages that arrived before their replica was created; they are delivered in this step."""
         self.is_started = is_bootstrapped(engine)
         """False until this store has received its first regions."""
         self.parts = PeerParts(
@@ -222,19 +172,18 @@ class StoreState:
         return (
             self.waiting_requests * 4 > config.raftstore.max_waiting_requests * 3
             or self.waiting_write_bytes * 4 > config.raftstore.max_waiting_writes_size_bytes * 3
-            or self.unsynced_bytes > config.raftstore.max_unsynced_size_bytes
+            or self.syncs.unsynced_bytes > config.raftstore.max_unsynced_size_bytes
             or self.flow.share < 1.0
         )
 
     def sound_region_ids(self) -> list[RegionId]:
         """Regions whose replica here has all its rows and agrees with its leader, in ascending order."""
-        since_ms = self.now_ms - CONTRADICTION_SHOWN_MS
         return sorted(
             region_id
             for region_id, peer in self.peers.items()
             if (isinstance(peer, Hibernated) or peer.install is None)
             and region_id not in self.damaged
-            and self.contradicted.get(region_id, since_ms) <= since_ms
+            and not self.dropped.is_contradicted(region_id, self.now_ms)
         )
 
     def emit(self, effect: Effect) -> None:
@@ -248,7 +197,7 @@ class StoreState:
     def report(self, peer: Peer | Hibernated) -> None:
         """Report a region led here to PD. If its last membership change is not durable yet, the report follows
         later."""
-        if peer.region.id in self.unsaved_changes:
+        if peer.region.id in self.syncs.unsaved_changes:
             return
         sent = make_report(self.config, peer, self.now_ms)
         self.reported_traffic.add(sent.bytes_written, sent.keys_written, sent.bytes_read, sent.keys_read)
@@ -295,19 +244,15 @@ class StoreState:
         peer.history = load_history(self.engine, region.id, self.now_ms)
         peer.next_report_ms = peer.asked_pd_ms = self.now_ms
         peer.stats.traffic.since_s = max(self.now_ms - self.config.raftstore.pd_heartbeat_tick_interval_ms, 0) // 1000
-        if peer.is_initialised:
-            self.region_map.insert(region)
-            if region.merge is not None:
-                self.merging[region.id] = ExpectedMerge(self.now_ms)
-        self.peers[region.id] = self.awake[region.id] = peer
-        self.liveness.is_stale = True
+        self.replicas.add(peer)
+        self.merges.expect(region, self.now_ms)
         peer.eager = eager
         if len(region.peers) == 1 or peer.eager:
             peer.node.campaign()
         if self.is_leaving:
             peer.node.set_priority(LEAVING_PRIORITY)
         self.touched.add(region.id)
-        self.arrived_early += self.early.take(region.id)
+        self.early.release(region.id)
         return peer
 
     def has_effects(self) -> bool:

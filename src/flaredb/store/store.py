@@ -7,7 +7,6 @@ batch for all regions, reads that became consistent, answers.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterable, Sequence
 from random import Random
 from typing import Any
@@ -59,7 +58,6 @@ from flaredb.store.messages import (
     SplitRequested,
     StoreReached,
     StoreUnreached,
-    Sync,
     SyncDone,
     TimestampGranted,
 )
@@ -123,21 +121,16 @@ class Store(StoreState):
         self._next_tick_ms = now_ms + config.raftstore.raft_base_tick_interval_ms
         self._next_gc_ms = now_ms + config.raftstore.raft_log_gc_tick_interval_ms
         self._next_split_check_ms = now_ms + config.raftstore.split_region_check_tick_interval_ms
-        self._ticks_to_beat = self._sequence = 0
+        self._ticks_to_beat = 0
         self._lost_ms = 0
         """How far the monotonic clock has gone back in all. Added to it, so that the time of the store never does."""
-        self._unsynced: deque[tuple[int, int]] = deque()
-        """(sequence, bytes) of the batches that are not durable yet; ``unsynced_bytes`` is the sum."""
         self._handled: list[RegionId] = []
-        self._discards: list[tuple[int, str]] = []
-        """(sequence, name) of snapshot files to delete once that sync is done."""
         self._next_expiry_ms = now_ms
         heartbeat_ms = config.raftstore.raft_heartbeat_ticks * config.raftstore.raft_base_tick_interval_ms
         self._round_patience_ms = min(2 * heartbeat_ms, config.read_timeout_ms // 4)
         self._leader_missing_ticks = max(
             config.raftstore.abnormal_leader_missing_duration_ms // config.raftstore.raft_base_tick_interval_ms, 1
         )
-        self._synced: int | None = None
         self._executor = ReadExecutor(engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes)
         self._upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
         self._slow_disks = SlowDisks()
@@ -169,9 +162,9 @@ class Store(StoreState):
         try:
             for item in inputs:
                 self._take(item)
-                if self.arrived_early:
+                if self.early.released:
                     self._deliver_early()
-            if self.to_wake or self.liveness.has_changes:
+            if self.hibernation.to_wake or self.liveness.has_changes:
                 wake_affected(self)
             self._tick_if_due()
             self._expire_if_due()
@@ -181,7 +174,7 @@ class Store(StoreState):
                 self._executor.empty_ranges.clear()
                 continue_installs(self)
             self._handle_readys()
-            if self.delayed_writes:
+            if self.delays.delayed:
                 release_delayed_writes(self)
             run_reads(self, self._executor, self._handled)
             self._upkeep.run(self)
@@ -197,7 +190,7 @@ class Store(StoreState):
 
         It saves other stores the wait for the next step if this one has nothing else to do.
         """
-        for region_id in sorted(self.awaiting_sync):
+        for region_id in sorted(self.syncs.waiting_regions):
             peer = self.awake[region_id]
             for waiting in peer.unsynced:
                 if waiting.sequence > sequence:
@@ -217,15 +210,15 @@ class Store(StoreState):
             due_ms = min(due_ms, look_ms)
         if self.waiting_requests:
             due_ms = min(due_ms, self._next_expiry_ms)
-            if self.delayed_writes:  # the first delay ends first
-                due_ms = min(due_ms, next(iter(self.delayed_writes.values())).until_ms)
+            if self.delays.delayed:  # the first delay ends first
+                due_ms = min(due_ms, next(iter(self.delays.delayed.values())).until_ms)
         return due_ms - self._lost_ms
 
     def has_work(self) -> bool:
         """True if ``step`` should be called again at once."""
         return (
-            bool(self.touched or self.to_wake)
-            or self.must_sync
+            bool(self.touched or self.hibernation.to_wake)
+            or self.syncs.is_wanted
             or self._executor.has_work()
             or self.split_checks.has_work()
             or self._upkeep.has_work()
@@ -236,6 +229,11 @@ class Store(StoreState):
     def handled(self) -> Sequence[RegionId]:
         """Regions that the last step has handled. Of all others only the waiting requests can have changed."""
         return self._handled
+
+    @property
+    def unsynced_bytes(self) -> int:
+        """Bytes written to the engine and not yet known to be durable."""
+        return self.syncs.unsynced_bytes
 
     @property
     def led_count(self) -> int:
@@ -252,7 +250,7 @@ class Store(StoreState):
         """Names of the received snapshot files that are still needed."""
         files = (peer.install.file for peer in self.awake.values() if peer.install is not None)
         filling = {file.name for file in files if file is not None}
-        return filling | {name for _, name in self._discards} | set(self.installer.finished)
+        return filling | self.syncs.kept_files | set(self.installer.finished)
 
     def snapshot_refusal(self, envelope: RaftEnvelope) -> str | None:
         """Why a snapshot would be refused now, or None. The receiver asks before the rows are transferred."""
@@ -282,7 +280,7 @@ class Store(StoreState):
             for request in item.requests:
                 take_request(self, request)
         elif isinstance(item, SyncDone):
-            self._synced = max(item.sequence, self._synced or 0)
+            self.syncs.note_done(item.sequence)
         elif isinstance(item, StoreUnreached):
             self._on_unreached(item.store_id)
         elif isinstance(item, StoreReached):
@@ -292,9 +290,8 @@ class Store(StoreState):
 
     def _deliver_early(self) -> None:
         """Handle the messages that arrived before their replica was created."""
-        while self.arrived_early:
-            arrived, self.arrived_early = self.arrived_early, []
-            for envelope in arrived:
+        while self.early.released:
+            for envelope in self.early.take_released():
                 take_envelope(self, envelope)
 
     def _take_rare(self, item: Input) -> None:
@@ -440,7 +437,7 @@ class Store(StoreState):
         update_lease_trust(self)
         self.time.log_changes(self)
         wake_affected(self)
-        self._slow_disks.tick(self, self._unsynced[0][0] if self._unsynced else 0, self._sequence)
+        self._slow_disks.tick(self, self.syncs.oldest_running, self.syncs.sequence)
         for effect in self.stuck.tick(self.awake.values()):
             self.emit(effect)
         self._ticks_to_beat -= 1
@@ -512,7 +509,7 @@ class Store(StoreState):
     # ------------------------------------------------ raft
 
     def _handle_readys(self) -> None:
-        if not self.touched and self._synced is None and not self.must_sync:
+        if not self.touched and self.syncs.done is None and not self.syncs.is_wanted:
             self._handled = []  # nothing but heartbeats, which do not go through a Ready
             self._send()
             return
@@ -523,15 +520,14 @@ class Store(StoreState):
             self.engine,
             batch,
             self.outbox,
-            self._sequence + 1,
+            self.syncs.sequence + 1,
             self.answer,
             self._on_soft_state,
             lambda region: decide_creation(self, region),
             lambda peer, merge, index: take_source(self, peer, merge, index),
         )
-        if self._synced is not None:
-            self._take_synced(step, touched, self._synced)
-            self._synced = None
+        if self.syncs.done is not None:
+            self._take_synced(step, touched, self.syncs.done)
         self._handled = sorted(touched & self.awake.keys())
         handled = [self.awake[region_id] for region_id in self._handled]
         for peer in handled:
@@ -540,12 +536,13 @@ class Store(StoreState):
             if step.handle(peer):
                 self.touched.add(peer.region.id)
             if peer.unsynced:
-                self.awaiting_sync.add(peer.region.id)
+                self.syncs.await_readys(peer.region.id)
         size_bytes = batch.size_bytes
         step.write()
         if self._executor.empty_ranges:
             self._executor.empty_ranges.written(step.applier.rows.written)
-        self.reserved.clear()
+        if self.replicas.reserved:
+            self.replicas.end_reservations()
         for peer in handled:
             if peer.txns is not None and settle(self, peer):
                 self.touched.add(peer.region.id)
@@ -557,26 +554,16 @@ class Store(StoreState):
         if self.watches.regions:
             notify_watches(self, self._handled, step.applier.changes)
         self._send()
-        if step.must_sync or self.must_sync:
-            self.must_sync = False
-            self._sequence = step.sequence
-            self._unsynced.append((step.sequence, size_bytes))
-            self.unsynced_bytes += size_bytes
-            self._discards += [(step.sequence, name) for name in self.installer.finished]
-            self.installer.finished.clear()
-            self.emit(Sync(step.sequence))
+        if step.must_sync or self.syncs.is_wanted:
+            self.emit(self.syncs.begin(size_bytes, self.installer.take_finished()))
 
     def _take_synced(self, step: ReadyStep, touched: set[RegionId], synced: int) -> None:
-        for region_id in sorted(self.awaiting_sync):
+        waited = self.syncs.finish(synced)
+        for region_id in waited:
             step.on_synced(self.awake[region_id], synced)
-        touched |= self.awaiting_sync
-        self.awaiting_sync.clear()
-        if self.unsaved_changes:
+        touched.update(waited)
+        if self.syncs.unsaved_changes:
             report_synced_changes(self, synced)
-        while self._unsynced and self._unsynced[0][0] <= synced:
-            self.unsynced_bytes -= self._unsynced.popleft()[1]
-        while self._discards and self._discards[0][0] <= synced:
-            self.files.discard(self._discards.pop(0)[1])
 
     def _send(self) -> None:
         outbox = self.outbox

@@ -156,7 +156,7 @@ def test_a_read_waits_until_what_is_committed_is_applied() -> None:
     assert answers(ask(cluster, leader)) == [], "a follower may have told of the write already"
     leader.sync_at_once = True
     leader.engine.sync()
-    effects = leader.store.step(cluster.now_ms, [SyncDone(leader.store._sequence)])
+    effects = leader.store.step(cluster.now_ms, [SyncDone(leader.store.syncs.sequence)])
     assert b"2" in answers(effects)
 
 

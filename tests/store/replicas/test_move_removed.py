@@ -9,7 +9,7 @@ from flaredb.model.orders import ChangePeers, PeerChange, TransferLeader
 from flaredb.model.region import Peer, PeerRole, RegionEpoch
 from flaredb.raft import Message, MessageType
 from flaredb.store.messages import RaftReceived, RegionChecked
-from flaredb.store.state import CONTRADICTION_SHOWN_MS
+from flaredb.store.replication.dropped import CONTRADICTION_SHOWN_MS
 from flaredb.wire.envelopes import RaftEnvelope
 from tests.store.harness import Cluster, region
 from tests.store.move_rig import (

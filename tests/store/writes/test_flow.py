@@ -184,13 +184,13 @@ def test_a_disk_that_never_syncs_bounds_what_a_follower_takes() -> None:
     for number in range(60):
         assert cluster.put(REGION, b"k%d" % number, VALUE) is None, "the other two go on"
     assert slow.store.unsynced_bytes < 10_000 + 2 * len(VALUE) + 1_000
-    assert slow.store.appends_dropped > 0
+    assert slow.store.dropped.appends > 0
     waits = slow.store.peers[RegionId(1)].unsynced
     cluster.run_for(3_000)
     assert len(waits) < 30, "heartbeats make no further ones"
     slow.sync_at_once = True
     slow.engine.sync()
-    slow.inbox.append(SyncDone(slow.store._sequence))
+    slow.inbox.append(SyncDone(slow.store.syncs.sequence))
     cluster.run_until(
         lambda: slow.store.peers[RegionId(1)].applied_index == leader.store.peers[RegionId(1)].applied_index
     )

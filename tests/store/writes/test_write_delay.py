@@ -80,14 +80,14 @@ def test_writes_wait_for_the_entry_before_them_and_share_the_next() -> None:
     cluster.run_until(lambda: all(token in leader.answers for token in tokens))
     assert [leader.answers[token] for token in tokens] == [None, None, None]
     assert leader.store.peers[RegionId(1)].applied_index == last + 1, "one entry holds all three"
-    assert not leader.store.delayed_writes
+    assert not leader.store.delays.delayed
 
 
 def test_a_step_follows_at_once_when_the_entry_before_them_is_committed() -> None:
     """By the leader's own sync here, which comes last: no message brings the next step."""
     cluster, leader, tokens = kept_back_for_a_sync(put(b"first", b"1"), (b"a",))
     assert not leader.store.has_work()
-    cluster.step_node(leader, [SyncDone(leader.store._sequence)])
+    cluster.step_node(leader, [SyncDone(leader.store.syncs.sequence)])
     assert (kept_back(leader), entries_under_way(leader)) == (1, 0)
     assert leader.store.has_work()
     cluster.step_node(leader, [])
@@ -107,7 +107,7 @@ def test_they_wait_no_longer_than_the_time_set() -> None:
         assert (kept_back(leader), entries_under_way(leader)) == (1, 1)
     cluster.round(advance_ms=1)
     assert (kept_back(leader), entries_under_way(leader)) == (0, 2)
-    assert not leader.store.delayed_writes
+    assert not leader.store.delays.delayed
 
 
 @pytest.mark.parametrize(
@@ -125,13 +125,13 @@ def test_nobody_waits_where(why: str, change: dict[str, int], writes: int) -> No
         cluster.send(leader, WHOLE, put(b"%d" % number, b"2"))
     cluster.round()
     assert (kept_back(leader), entries_under_way(leader)) == (0, 2), why
-    assert not leader.store.delayed_writes
+    assert not leader.store.delays.delayed
 
 
 def test_a_write_kept_back_over_a_split_goes_through_the_gate_again() -> None:
     """It was let in for the whole region. In the smaller one's log it would change a key of somebody else."""
     cluster, leader, tokens = kept_back_for_a_sync(Split((b"m",), 1), (b"a", b"z"))
-    cluster.step_node(leader, [SyncDone(leader.store._sequence)])
+    cluster.step_node(leader, [SyncDone(leader.store.syncs.sequence)])
     assert kept_back(leader) == 2
     assert leader.store.peers[RegionId(1)].region.epoch.version > WHOLE.epoch.version, "this step has split it"
     cluster.run_until(lambda: all(token in leader.answers for token in tokens), limit_ms=50)
@@ -155,7 +155,7 @@ def test_a_write_kept_back_by_a_leader_that_is_none_any_more_goes_to_its_success
     assert isinstance(answer, NotLeader)
     cluster.run_for(200)
     assert all(node.engine.get("default", b"a") is None for node in cluster.nodes.values())
-    assert not old.store.delayed_writes
+    assert not old.store.delays.delayed
 
 
 def test_a_write_kept_back_by_a_replica_that_is_removed_has_had_no_effect() -> None:
@@ -166,4 +166,4 @@ def test_a_write_kept_back_by_a_replica_that_is_removed_has_had_no_effect() -> N
     destroy(leader.store, leader.store.awake[WHOLE.id], "it was removed")
     cluster.run_until(lambda: token in leader.answers)
     assert isinstance(leader.answers[token], RegionNotFound)
-    assert not leader.store.delayed_writes
+    assert not leader.store.delays.delayed

@@ -39,7 +39,7 @@ def test_a_hold_ends_by_itself_and_is_then_known_as_broken() -> None:
     made.run_until(lambda: token in leader.answers, limit_ms=1_500)
     assert ask(made, leader, ReleaseWrites()) is False
     assert ask(made, leader, HoldWrites(60_000)) is True
-    assert leader.store.writes_held_until_ms <= made.now_ms + HOLD_MS_MAX
+    assert leader.store.delays.held_until_ms <= made.now_ms + HOLD_MS_MAX
 
 
 def test_only_one_call_holds_the_writes() -> None:

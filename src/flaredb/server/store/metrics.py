@@ -82,7 +82,7 @@ def store_metrics(
             len(store.stuck.region_ids),
         ),
         plain("flaredb_admitted_share", "gauge", "Share of writes that flow control admits", store.flow.share),
-        plain("flaredb_appends_dropped_total", "counter", "Raft entries dropped on overload", store.appends_dropped),
+        plain("flaredb_appends_dropped_total", "counter", "Raft entries dropped on overload", store.dropped.appends),
         counter(
             "flaredb_reads_total",
             "Consistent reads, by lease or read index",
@@ -97,7 +97,7 @@ def store_metrics(
         ),
         plain("flaredb_lease_suspensions_total", "counter", "Suspensions of leases", store.lease_suspensions),
         plain("flaredb_idle_poll_seconds_total", "counter", "Time spent in idle polling", loop.idle_poll.polled_s),
-        plain("flaredb_raft_messages_refused_total", "counter", "Raft messages refused", store.messages_refused),
+        plain("flaredb_raft_messages_refused_total", "counter", "Raft messages refused", store.dropped.refused),
         gauge(
             "tikv_raftstore_snapshot_traffic_total",
             "Snapshots in progress",

@@ -56,7 +56,7 @@ class SlowDisks:
         if speed.take_probe():
             _probe(store)
         if speed.waiting_ms:
-            for region_id in sorted(store.awaiting_sync):
+            for region_id in sorted(store.syncs.waiting_regions):
                 _respond_during_sync(store, store.awake[region_id], self._searched)
             self._searched = last
         is_delaying = speed.own.is_slow or speed.is_any_lagging
@@ -87,7 +87,7 @@ class SlowDisks:
             self._next_wake_ms = store.now_ms + store.speed.election_ms
             for region_id, replica in store.peers.items():
                 if replica.is_leader and region_id not in store.awake and _successors(store, replica.region):
-                    store.to_wake[region_id] = None
+                    store.hibernation.wake_soon(region_id)
 
 
 def steps_aside(store: StoreState, region: Region) -> bool:
@@ -177,4 +177,4 @@ def _probe(store: StoreState) -> None:
     batch = store.engine.batch()
     batch.put(CF_META, PROBE_KEY, b"\x01")
     store.engine.write(batch)
-    store.must_sync = True
+    store.syncs.want()

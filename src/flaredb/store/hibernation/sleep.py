@@ -24,8 +24,6 @@ it was removed right afterwards, nobody would ever write to it again.
 
 from __future__ import annotations
 
-from heapq import heappop, heappush
-
 from flaredb.model.ids import PeerId, StoreId
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import CheckRegion
@@ -35,15 +33,6 @@ from flaredb.store.replication.compact_log import is_compactable
 from flaredb.store.state import StoreState
 from flaredb.store.watches.watching import is_unwatched
 from flaredb.wire.envelopes import Beat
-
-REPORTS_PER_TICK_MIN = 16
-
-CHECK_INTERVAL_MS_MIN = 1_000
-"""Between two questions to PD about members."""
-
-WAKES_PER_STEP_MAX = 256
-"""Takes about 20 ms."""
-
 
 # ------------------------------------------------ begin
 
@@ -107,24 +96,22 @@ def _can_hibernate(store: StoreState, peer: Peer) -> bool:
         and peer.reads.is_idle()
         and (peer.txns is None or peer.txns.is_idle())
         and region_id not in store.touched
-        and region_id not in store.awaiting_sync
-        and region_id not in store.unsaved_changes
+        and region_id not in store.syncs.waiting_regions
+        and region_id not in store.syncs.unsaved_changes
         and peer.node.is_settled()
         and not (peer.is_leader and (is_compactable(store.config, peer) or outgrown(store.config, peer)))
     )
 
 
 def _hibernate(store: StoreState, peer: Peer) -> None:
-    region_id = peer.region.id
     peer.mark_active()
     keeps_node = peer.is_leader and len(_alive_members(store, peer)) + 1 < len(peer.region.peers)
     if keeps_node:
         peer.storage.forget()
-    store.peers[region_id] = hibernated = Hibernated(peer, keeps_node)
-    del store.awake[region_id]
-    if hibernated.is_leader and not hibernated.is_report_queued:
-        hibernated.is_report_queued = True
-        heappush(store.rare_reports, (hibernated.next_report_ms, region_id))
+    hibernated = Hibernated(peer, keeps_node)
+    store.replicas.hibernate(hibernated)
+    if hibernated.is_leader:
+        store.hibernation.queue_report(hibernated)
 
 
 # ------------------------------------------------ wake
@@ -137,7 +124,7 @@ def wake(store: StoreState, replica: Peer | Hibernated, from_peer: int = 0) -> P
     if isinstance(replica, Peer):
         return replica
     peer = replica.make_peer(store.parts)
-    store.peers[peer.region.id] = store.awake[peer.region.id] = peer
+    store.replicas.wake(peer)
     liveness = store.liveness
     if peer.is_leader:
         count_as_heard(store, peer)
@@ -197,10 +184,10 @@ def wake_affected(store: StoreState) -> None:
     """
     changed = set(store.liveness.take_changes())
     if changed and len(store.awake) < len(store.peers):
-        affected = [region_id for region_id, each in store.peers.items() if _depends_on(each, changed)]
-        store.to_wake.update(dict.fromkeys(affected))
-    for _ in range(min(len(store.to_wake), WAKES_PER_STEP_MAX)):
-        region_id, _ = store.to_wake.popitem(last=False)
+        for region_id, replica in store.peers.items():
+            if _depends_on(replica, changed):
+                store.hibernation.wake_soon(region_id)
+    for region_id in store.hibernation.take_wakes():
         if region_id in store.peers:
             wake(store, store.peers[region_id])
 
@@ -225,8 +212,8 @@ def tick_liveness(store: StoreState) -> None:
 
 def update_partners(store: StoreState) -> None:
     """Find the stores that share a region with this one, if members have changed."""
-    if store.liveness.is_stale:
-        partners = {meta.store_id for replica in store.peers.values() for meta in replica.region.peers}
+    partners = store.replicas.take_member_stores()
+    if partners is not None:
         store.liveness.set_partners(partners - {store.store_id})
         store.time.clock.expect("peer", partners - {store.store_id})
 
@@ -255,43 +242,17 @@ def _report(store: StoreState, replica: Peer | Hibernated) -> None:
 
 
 def report_hibernated(store: StoreState) -> None:
-    """Report the hibernating regions that are due to PD, a share of them per tick, so that they spread over time."""
-    queue, now_ms, config = store.rare_reports, store.now_ms, store.config.raftstore
-    share = 2 * len(queue) * config.raft_base_tick_interval_ms // config.pd_heartbeat_tick_interval_ms
-    for _ in range(max(share, REPORTS_PER_TICK_MIN)):
-        if not queue or queue[0][0] > now_ms:
-            return
-        _, region_id = heappop(queue)
-        replica = store.peers.get(region_id)
-        if replica is None or not replica.is_report_queued:
-            continue
-        replica.is_report_queued = False
-        if isinstance(replica, Peer) or not replica.is_leader:
-            continue
-        if replica.next_report_ms <= now_ms:
+    """Report the hibernating regions that are due to PD."""
+    for replica in store.hibernation.take_reports(store.peers, store.now_ms):
+        if replica.next_report_ms <= store.now_ms:
             _report(store, replica)
         if is_unwatched(store, replica):
-            store.to_wake[region_id] = None  # to end the recording
-        replica.is_report_queued = True
-        heappush(queue, (replica.next_report_ms, region_id))
+            store.hibernation.wake_soon(replica.region.id)  # to end the recording
+        store.hibernation.queue_report(replica)
 
 
 def check_membership(store: StoreState) -> None:
-    """Ask PD about one hibernating replica after the other whether it still is a member (removal.py). Each has its turn
-    every ``abnormal-leader-missing-duration``; if there are many, one every CHECK_INTERVAL_MS_MIN.
-    """
-    if store.now_ms < store.next_check_ms:
-        return
-    if not store.to_check:
-        store.to_check = [region_id for region_id, replica in store.peers.items() if _could_be_removed(replica)]
-        pause_ms = store.config.raftstore.abnormal_leader_missing_duration_ms // max(len(store.to_check), 1)
-        store.check_interval_ms = max(pause_ms, CHECK_INTERVAL_MS_MIN)
-    store.next_check_ms = store.now_ms + store.check_interval_ms
-    if store.to_check:
-        region_id = store.to_check.pop()
-        if isinstance(store.peers.get(region_id), Hibernated):
-            store.emit(CheckRegion(region_id, store.peers[region_id].region.start_key))
-
-
-def _could_be_removed(replica: Peer | Hibernated) -> bool:
-    return isinstance(replica, Hibernated) and len(replica.region.peers) > 1
+    """Ask PD about one hibernating replica after the other whether it still is a member (removal.py)."""
+    region = store.hibernation.take_check(store.peers, store.now_ms)
+    if region is not None:
+        store.emit(CheckRegion(region.id, region.start_key))

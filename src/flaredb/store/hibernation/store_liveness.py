@@ -53,7 +53,7 @@ class StoreLiveness:
     Invariant: ``_known`` holds exactly the partners of the last ``set_partners``.
     """
 
-    __slots__ = ("_changes", "_known", "_patience_ticks", "_start_id", "_started_ms", "_strangers", "is_stale")
+    __slots__ = ("_changes", "_known", "_patience_ticks", "_start_id", "_started_ms", "_strangers")
 
     def __init__(self, patience_ticks: int, start_id: int, now_ms: int) -> None:
         """``patience_ticks``: a store is silent after so many without a message. ``start_id``: random, above 0."""
@@ -64,14 +64,11 @@ class StoreLiveness:
         self._strangers: dict[StoreId, int] = {}
         """Other stores that sent a heartbeat, and for how many more ticks they are answered."""
         self._changes: list[StoreId] = []
-        self.is_stale = True
-        """Members of regions here have changed since ``set_partners``."""
 
     def set_partners(self, store_ids: Iterable[StoreId]) -> None:
         """Set the stores that share a region with this one."""
         known = self._known
         self._known = {store_id: known.get(store_id) or _Partner() for store_id in sorted(store_ids)}
-        self.is_stale = False
 
     def heard(self, store_id: StoreId) -> None:
         """Note that a message came from a store."""

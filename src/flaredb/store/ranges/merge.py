@@ -110,7 +110,7 @@ def apply_merge(
     if after is None:
         return None
     write_region(after, batch)
-    peer.region = peer.storage.region = after
+    peer.set_region(after)
     return MergeMarked(peer, before, after)
 
 
@@ -163,6 +163,6 @@ def _commit(peer: Peer, entry: MergeEntry, batch: WriteBatch, take_source: TakeS
     after = replace(before, start_key=bounds[0], end_key=bounds[1], epoch=epoch, merge=None)
     stage_merged(source, after, batch)
     write_region(after, batch)
-    peer.region = peer.storage.region = after
+    peer.set_region(after)
     peer.stats.merge(source.stats)
     return MergeApplied(peer, before, after, source)

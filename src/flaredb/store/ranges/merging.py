@@ -19,6 +19,7 @@ from flaredb.model.region import Merge, MergeRole, Region
 from flaredb.raft import ProposalDropped
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import wake
+from flaredb.store.ranges.expected import ExpectedMerge
 from flaredb.store.ranges.merge import (
     MergeApplied,
     MergeMarked,
@@ -29,7 +30,7 @@ from flaredb.store.ranges.merge import (
 from flaredb.store.replicas.lifecycle import forget_replica, merged_into, read_tombstone
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.replication.transfer_leader import transfer_leader, transfer_to_anyone
-from flaredb.store.state import ExpectedMerge, StoreState
+from flaredb.store.state import StoreState
 from flaredb.wire.entries import MergeEntry, MergeStep, encode_merge
 from flaredb.wire.states import encode_region
 
@@ -72,7 +73,7 @@ def _refusal(store: StoreState, source: Peer, target: Peer | Hibernated | None, 
         return "the target has changed, or is not here"
     if source.history is not None or target.history is not None:
         return WATCHED
-    if store.now_ms < store.writes_held_until_ms:
+    if store.now_ms < store.delays.held_until_ms:
         return "a backup is being made"
     return merge_refusal(target.region, source.region)
 
@@ -92,11 +93,11 @@ def _propose(store: StoreState, peer: Peer, entry: MergeEntry) -> tuple[int, int
 
 def continue_merges(store: StoreState) -> None:
     """Propose the next steps of the merges whose target has a replica here."""
-    for target_id, expected in list(store.merging.items()):
+    for target_id, expected in list(store.merges.by_target.items()):
         target = store.peers.get(target_id)
         merge = target.region.merge if target is not None else None
         if target is None or merge is None or merge.role is not MergeRole.TARGET:
-            del store.merging[target_id]
+            store.merges.forget(target_id)
             continue
         source = store.peers.get(merge.region_id)
         if source is not None and source.is_leader and source.region.epoch == merge.epoch:
@@ -118,7 +119,7 @@ def _close_or_refuse(
 ) -> None:
     if _is_under_way(source, expected.in_source):
         return
-    if store.now_ms >= store.writes_held_until_ms and _can_close(store, source):
+    if store.now_ms >= store.delays.held_until_ms and _can_close(store, source):
         step = MergeStep.CLOSE
     elif store.now_ms - expected.since_ms >= PATIENCE_MS:
         step = MergeStep.REFUSE
@@ -137,7 +138,7 @@ def _can_close(store: StoreState, source: Peer) -> bool:
         and not raft.has_pending_conf()
         and source.region.merge is None
         and source.history is None
-        and source.region.id not in store.unsaved_changes
+        and source.region.id not in store.syncs.unsaved_changes
         and all(
             meta.id in progress and progress[meta.id].matched >= last and not progress[meta.id].pending_request_snapshot
             for meta in source.region.peers
@@ -209,9 +210,9 @@ def take_source(store: StoreState, target: Peer, merge: Merge, index: int) -> Pe
 def finish_mark(store: StoreState, marked: MergeMarked) -> None:
     """Update the state in memory after a step that changed nothing but a region's record."""
     peer, after = marked.peer, marked.after
-    store.region_map.replace(marked.before, after)
+    store.replicas.change_region(marked.before, after)
     if after.merge is not None and after.merge != marked.before.merge and after.merge.role is MergeRole.TARGET:
-        store.merging[after.id] = ExpectedMerge(store.now_ms)
+        store.merges.expect(after, store.now_ms)
     if peer.is_leader:
         peer.node.ping()  # the other stores go on by what they have applied
     store.touched.add(after.id)
@@ -225,9 +226,8 @@ def finish_merge(store: StoreState, applied: MergeApplied) -> None:
     for request in source.take_waiting():
         store.answer(request, EpochNotMatch(source.region.id, request.version, (after,)))
     forget_replica(store, source, source.region)
-    store.region_map.remove(before)
-    store.region_map.insert(after)
-    store.merging.pop(after.id, None)
+    store.replicas.change_region(before, after)
+    store.merges.forget(after.id)
     peer.merges += 1
     peer.node.raft.void_lease()
     store.touched.add(after.id)

@@ -230,7 +230,7 @@ def apply_split(
             wipe_range(region.start_key, region.end_key, batch)
     not_created = {region_id: how for region_id, how in creations.items() if how is not Creation.BY_SPLIT}
     write_region(results[-1], batch)
-    peer.region = peer.storage.region = results[-1]
+    peer.set_region(results[-1])
     return SplitApplied(peer, before, results, not_created, request)
 
 
@@ -244,8 +244,7 @@ def finish_split(store: StoreState, applied: SplitApplied) -> None:
     """
     parent, results = applied.parent, applied.results
     shares = parent.stats.shares(len(results), parent.split.pieces if parent.split is not None else ())
-    store.region_map.remove(applied.before)
-    store.region_map.insert(results[-1])
+    store.replicas.change_region(applied.before, results[-1])
     parent.split = None
     for region, share in zip(results, shares, strict=True):
         if region.id in applied.not_created:

@@ -82,7 +82,7 @@ def _drop_rows(store: StoreState, peer: Peer) -> None:
     wipe_range(region.start_key, region.end_key, batch)
     batch.put(CF_META, install_key(region.id), encode_install("rebuilt"))
     store.engine.write(batch)
-    store.must_sync = True
+    store.syncs.want()
     peer.install = Install(None)
 
 

@@ -162,20 +162,10 @@ def finish_destruction(store: StoreState, peer: Peer, before: Region, reason: st
 def forget_replica(store: StoreState, peer: Peer, before: Region) -> None:
     """Forget a replica in memory, and answer its requests. What is on disk stays as it is."""
     region_id = peer.region.id
-    del store.peers[region_id]
-    store.awake.pop(region_id, None)
-    store.liveness.is_stale = True
-    if before.peers:
-        store.region_map.remove(before)
+    store.replicas.remove(before)
     store.touched.discard(region_id)
-    store.awaiting_sync.discard(region_id)
-    store.unsaved_changes.pop(region_id, None)
-    store.delayed_writes.pop(region_id, None)
-    store.contradicted.pop(region_id, None)
     store.installer.drop(peer)
-    store.outgoing_snapshots.forget(region_id)
-    store.region_views.drop(region_id)
-    store.must_sync = True
+    store.syncs.want()
     for request in peer.take_waiting():
         store.answer(request, RegionNotFound(region_id, store.store_id))
     store.answer_undetermined(peer, peer.take_proposed())

@@ -147,7 +147,7 @@ class Replica:
         """When PD was last asked whether this replica is still a member, or when the replica was loaded."""
         self.next_report_ms = 0
         self.is_report_queued = False
-        """True while StoreState.rare_reports has an entry for this replica."""
+        """True while HibernationSchedule has an entry for this replica."""
         self.has_pending = False
         """True if the last report to PD named replicas that lag, or members have changed since."""
         self.reported_pending: tuple[PeerMeta, ...] = ()
@@ -327,6 +327,10 @@ class Peer(Replica):
         """The leader that this peer believes in."""
         leader_id = self.node.raft.leader_id
         return self.region.peer(PeerId(leader_id)) if leader_id else None
+
+    def set_region(self, region: Region) -> None:
+        """Take the region as it is staged. Post: ``ReplicaTable.change_region`` follows once the batch is written."""
+        self.region = self.storage.region = region
 
     def hears_leader(self) -> bool:
         """False if the leader is unknown, or probably dead: two of its heartbeats in a row are missing."""

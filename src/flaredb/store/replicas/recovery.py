@@ -154,6 +154,6 @@ def create_region(store: StoreState, region: Region) -> Peer:
     write_region(region, batch)
     write_initial_state(region, batch)
     store.engine.write(batch)
-    store.must_sync = True
+    store.syncs.want()
     store.note("an empty region was created in the place of a lost one", "WARNING", region_id=region.id)
     return store.add_peer(region, first_start=True)

@@ -31,9 +31,9 @@ class RegionViews:
 
     def open(self, region: Region, index: int) -> None:
         """Open a view of the engine as it is now. Pre: the entry's batch is written, and no later one."""
-        self.drop(region.id)
+        self.forget(region.id)
         while len(self._waiting) >= self.KEPT_MAX:
-            self.drop(next(iter(self._waiting)))
+            self.forget(next(iter(self._waiting)))
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
         self._waiting[region.id] = RegionView(region, index, reader)
 
@@ -45,7 +45,7 @@ class RegionViews:
         """The view that has waited longest, if there is one."""
         return self._waiting.pop(next(iter(self._waiting))) if self._waiting else None
 
-    def drop(self, region_id: RegionId) -> None:
+    def forget(self, region_id: RegionId) -> None:
         """Close the view of a region, if it waits."""
         view = self._waiting.pop(region_id, None)
         if view is not None:
@@ -54,4 +54,4 @@ class RegionViews:
     def close(self) -> None:
         """Close all views."""
         for region_id in list(self._waiting):
-            self.drop(region_id)
+            self.forget(region_id)

@@ -64,7 +64,7 @@ def on_member_says_removed(store: StoreState, replica: Peer | Hibernated, from_s
     """Note that a member says so, and ask PD to confirm it."""
     peer = wake(store, replica)
     if _hears_leader(store, peer):
-        store.messages_refused += 1
+        store.dropped.count_refused()
         reason = "the replica leads, or hears its leader"
         store.note("removal not believed", region_id=peer.region.id, store_id=from_store, reason=reason)
         return

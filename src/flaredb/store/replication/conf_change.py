@@ -226,7 +226,7 @@ def apply_change(peer: Peer, entry: Entry, batch: WriteBatch, request: Request |
     conf_state = peer.node.apply_conf_change(change)
     assert conf_state.equivalent(conf_state_of(after)), f"region {after.id}: members and Raft's configuration differ"
     write_region(after, batch)
-    peer.region = peer.storage.region = after
+    peer.set_region(after)
     return ChangeApplied(peer, before, after, request)
 
 

@@ -34,12 +34,14 @@ class EarlyMessages:
     and kind, the newest; the oldest make room; every slot of ``_slots_of`` is in ``_kept`` and the other way round.
     """
 
-    __slots__ = ("_kept", "_size_bytes", "_slots_of")
+    __slots__ = ("_kept", "_size_bytes", "_slots_of", "released")
 
     def __init__(self) -> None:
         self._kept: OrderedDict[_Slot, RaftEnvelope] = OrderedDict()
         self._slots_of: dict[RegionId, dict[_Slot, None]] = {}
         self._size_bytes = 0
+        self.released: list[RaftEnvelope] = []
+        """Messages whose replica exists now; they are delivered in this step."""
 
     def __len__(self) -> int:
         return len(self._kept)
@@ -62,6 +64,15 @@ class EarlyMessages:
     def take(self, region_id: RegionId) -> list[RaftEnvelope]:
         """Remove and return the messages for a region, oldest first."""
         return [self._forget(slot) for slot in list(self._slots_of.get(region_id, ()))]
+
+    def release(self, region_id: RegionId) -> None:
+        """Have the messages for a new replica delivered."""
+        self.released += self.take(region_id)
+
+    def take_released(self) -> list[RaftEnvelope]:
+        """Remove and return the messages to deliver."""
+        released, self.released = self.released, []
+        return released
 
     def _forget(self, slot: _Slot) -> RaftEnvelope:
         envelope = self._kept.pop(slot)

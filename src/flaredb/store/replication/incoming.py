@@ -68,7 +68,7 @@ def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
 
 
 def _refuse(store: StoreState, envelope: RaftEnvelope, reason: str) -> None:
-    store.messages_refused += 1
+    store.dropped.count_refused()
     store.note("raft message refused", level="DEBUG", region_id=envelope.region_id, error=reason)
 
 
@@ -77,8 +77,7 @@ def _contradict(store: StoreState, envelope: RaftEnvelope, reason: str, lost: in
 
     ``lost`` is the number of entries that are missing here.
     """
-    store.messages_refused += 1
-    store.contradicted[envelope.region_id] = store.now_ms
+    store.dropped.count_contradiction(envelope.region_id, store.now_ms)
     fields = {"region_id": envelope.region_id, "store_id": envelope.from_store, "reason": reason, LOST_ENTRIES: lost}
     store.note(CONTRADICTION, level="ERROR", **fields)
 
@@ -133,9 +132,9 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
     if reason is not None:
         _contradict(store, envelope, reason, lost_entries(node.raft, message))
         return
-    if store.unsynced_bytes > store.config.raftstore.max_unsynced_size_bytes and _brings_entries(message):
+    if store.syncs.unsynced_bytes > store.config.raftstore.max_unsynced_size_bytes and _brings_entries(message):
         # As if the network had lost it: its leader sends it again, one at a time, until the disk has caught up.
-        store.appends_dropped += 1
+        store.dropped.count_append()
         return
     if message.msg_type is _TIMEOUT_NOW and (peer.install is not None or steps_aside(store, peer.region)):
         return  # it could not serve as leader, so the transfer fails
@@ -165,7 +164,7 @@ def _receiver(store: StoreState, envelope: RaftEnvelope) -> Peer | None:
         return None if envelope.region_id in store.peers else _create_replica(store, envelope)
     region = peer.region
     if region.peers and envelope.conf_ver < region.epoch.conf_ver and region.peer(envelope.from_peer) is None:
-        if region.id not in store.unsaved_changes:
+        if region.id not in store.syncs.unsaved_changes:
             send_tombstone_notice(store, envelope, peer.meta.id, region)
         return None
     return wake(store, peer, envelope.from_peer) if envelope.to_peer == peer.meta.id else None
@@ -226,7 +225,7 @@ def snapshot_refusal(store: StoreState, envelope: RaftEnvelope) -> str | None:
         return f"region {region.id} has the later peer {peer.meta.id} on store {store.store_id}"
     here = store.region_map.overlapping(region.start_key, region.end_key)
     others = [other for other in here if other.id != region.id and not is_replaced_by(store, other, region)]
-    others += [other for other in store.reserved.values() if other.id != region.id and other.overlaps(region)]
+    others += [other for other in store.replicas.reserved.values() if other.id != region.id and other.overlaps(region)]
     if others:
         return f"region {others[0].id} of store {store.store_id} holds keys of it"
     return None
@@ -249,7 +248,7 @@ def on_snapshot_received(store: StoreState, received: SnapshotReceived) -> None:
             peer.received_snapshot = received.file
             assert envelope.message.snapshot is not None, "checked by snapshot_refusal"
             region = decode_region(envelope.message.snapshot.data)
-            store.reserved[region.id] = region
+            store.replicas.reserve(region)
             overlapped = store.region_map.overlapping(region.start_key, region.end_key)
             merged = (other for other in overlapped if other.id != region.id and is_replaced_by(store, other, region))
             peer.replaced = tuple(store.awake[other.id] for other in merged)

@@ -67,7 +67,7 @@ def begin_install(peer: Peer, snapshot: Snapshot, batch: WriteBatch) -> InstallB
     wipe_range(after.start_key, after.end_key, batch)
     write_region(after, batch)
     batch.put(CF_META, install_key(after.id), encode_install(file.name))
-    peer.region = peer.storage.region = after
+    peer.set_region(after)
     peer.applied_index = snapshot.metadata.index
     peer.blocked_until = 0
     peer.long_write = None
@@ -114,6 +114,11 @@ class SnapshotInstaller:
         self._queue.remove(peer)
         self.finished.append(peer.install.file.name)
         peer.install = None
+
+    def take_finished(self) -> list[str]:
+        """Remove and return the names of the files that are not needed after the next sync."""
+        finished, self.finished = self.finished, []
+        return finished
 
     def give_up(self) -> Peer:
         """Give up the current installation, because its file is damaged. The replica needs another snapshot.

@@ -60,7 +60,7 @@ def on_waits(store: StoreState, envelope: RaftEnvelope) -> None:
     try:
         news = _decode(envelope.message.context)
     except msgspec.MsgspecError:
-        store.messages_refused += 1
+        store.dropped.count_refused()
         return
     _take(store, envelope.from_store, news)
 

@@ -64,14 +64,13 @@ class HoldState:
 
 def carry_out_hold(store: StoreState, command: HoldCommand) -> bool | HoldState:
     """Carry out a command about the hold."""
-    is_held = store.now_ms < store.writes_held_until_ms
+    is_held = store.now_ms < store.delays.held_until_ms
     if isinstance(command, HoldWrites):
         if not is_held:
-            store.writes_held_until_ms = store.now_ms + min(command.duration_ms, HOLD_MS_MAX)
+            store.delays.hold(store.now_ms + min(command.duration_ms, HOLD_MS_MAX))
         return not is_held
     if isinstance(command, ReleaseWrites):
-        store.writes_held_until_ms = 0
-        store.touched.update(store.delayed_writes)
+        store.touched.update(store.delays.release())
         return is_held
     return _look(store, is_held)
 

@@ -18,7 +18,7 @@ from flaredb.store.expiry.timekeeping import depends_on_time
 from flaredb.store.ranges.merging import continue_merges
 from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
-from flaredb.store.state import StoreState, WriteDelay
+from flaredb.store.state import StoreState
 from flaredb.store.txn.deciding import decide_txns
 from flaredb.store.writes.write import may_have_expiring, propose_writes
 
@@ -28,15 +28,12 @@ def propose(store: StoreState) -> None:
 
     The steps of merges come first: a region must not get a write right before it is closed.
     """
-    if store.merging:
+    if store.merges.by_target:
         continue_merges(store)
-    delayed, touched = store.delayed_writes, store.touched
-    if delayed:
-        touched.update([region_id for region_id, held in delayed.items() if held.until_ms <= store.now_ms])
-    is_held = store.now_ms < store.writes_held_until_ms
-    if store.held_txns and not is_held:
-        touched.update(store.held_txns)
-        store.held_txns.clear()
+    delays, touched = store.delays, store.touched
+    if delays.delayed or delays.held_txns:
+        delays.mark_due(store.now_ms, touched)
+    is_held = store.now_ms < delays.held_until_ms
     for region_id in touched:
         peer = store.awake.get(region_id)
         if peer is None:
@@ -45,7 +42,7 @@ def propose(store: StoreState) -> None:
             _propose_writes(store, peer)
         if peer.txns is not None and peer.txns.has_work():
             if is_held:
-                store.held_txns.add(region_id)
+                delays.hold_txns(region_id)
             else:
                 decide_txns(store, peer)
         if peer.reads.waiting:
@@ -55,17 +52,17 @@ def propose(store: StoreState) -> None:
 
 def release_delayed_writes(store: StoreState) -> None:
     """Let the next step propose the writes that waited for an entry which this step has committed."""
-    if store.now_ms < store.writes_held_until_ms:
+    if store.now_ms < store.delays.held_until_ms:
         return
-    for region_id in store.delayed_writes:
+    for region_id in store.delays.delayed:
         if not _is_entry_under_way(store.awake[region_id]):
             store.touched.add(region_id)
 
 
 def _is_delayed(store: StoreState, peer: Peer) -> bool:
     """True if the region's writes should wait for more of them, or if all writes of the store are held."""
-    if store.now_ms < store.writes_held_until_ms:
-        _delay_until_released(store, peer)
+    if store.now_ms < store.delays.held_until_ms:
+        store.delays.hold_writes(peer)
         return True
     config = store.config
     if (
@@ -76,18 +73,7 @@ def _is_delayed(store: StoreState, peer: Peer) -> bool:
         or not _is_entry_under_way(peer)
     ):
         return False
-    held = store.delayed_writes.get(peer.region.id)
-    if held is None:
-        held = WriteDelay(store.now_ms + config.coalesce_ms, peer.term, peer.region.epoch.version)
-        store.delayed_writes[peer.region.id] = held
-    return store.now_ms < held.until_ms
-
-
-def _delay_until_released(store: StoreState, peer: Peer) -> None:
-    """Delay writes as long as the hold of all writes lasts."""
-    held = store.delayed_writes.pop(peer.region.id, None)
-    checked_for = (held.term, held.version) if held is not None else (peer.term, peer.region.epoch.version)
-    store.delayed_writes[peer.region.id] = WriteDelay(store.writes_held_until_ms, *checked_for)
+    return store.now_ms < store.delays.delay(peer, store.now_ms + config.coalesce_ms)
 
 
 def _is_entry_under_way(peer: Peer) -> bool:
@@ -96,8 +82,7 @@ def _is_entry_under_way(peer: Peer) -> bool:
 
 
 def _propose_writes(store: StoreState, peer: Peer) -> None:
-    held = store.delayed_writes.pop(peer.region.id, None)
-    if held is not None and not (peer.is_leader and held.passed_for(peer.term, peer.region.epoch.version)):
+    if store.delays.delayed and store.delays.end(peer):
         for request in peer.take_writes():
             admit(store, request)
     if any(request.only_in_term and request.term != peer.term for request in peer.writes):
