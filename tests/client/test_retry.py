@@ -233,7 +233,7 @@ def test_who_reaches_nobody_is_told_so() -> None:
 
 
 def test_an_address_where_nobody_listens_is_told_at_once_unless_pd_was_there_before() -> None:
-    def tries(script: Script) -> int:
+    def tries(script: Script, timeout_ms: int = 60_000) -> int:
         step = read(script, deadline_ms=60_000)
         count = 0
 
@@ -249,9 +249,11 @@ def test_an_address_where_nobody_listens_is_told_at_once_unless_pd_was_there_bef
 
     script = Script()
     script.core = Core(ClientOptions(), lambda: script.now_ms, random.Random(1))
-    assert tries(script) == FIRST_CONTACT_TRIES
+    assert tries(script, 5_000) == FIRST_CONTACT_TRIES
     assert script.now_ms < 2_000
+    assert tries(script) > 50, "a longer timeout than the default waits for a cluster that is starting"
     script.core.learn([])
+    assert tries(script, 5_000) > 10
     assert tries(script) > 50
 
 
@@ -273,3 +275,33 @@ def test_a_store_in_doubt_is_resolved_again() -> None:
     read(script)
     script.say(refusal(Cause.STORE_NOT_MATCH))
     assert script.dropped == [1]
+
+
+def test_the_call_after_an_undetermined_write_goes_to_another_store() -> None:
+    script = Script(route(R7))
+    write(script)
+    with pytest.raises(UndeterminedError):
+        script.say(ResponseLost("no answer"))
+    assert store_of(write(script)) == 2
+
+
+def until_pd_is_asked(script: Script) -> None:
+    step = read(script)
+    while not isinstance(step, AskPd):
+        step = script.skip_waits(script.say(NotSent("refused")))
+
+
+def test_pd_is_asked_when_all_known_replicas_are_gone_but_is_not_needed() -> None:
+    script = Script(route(R7))
+    until_pd_is_asked(script)
+    assert store_of(script.skip_waits(script.say(NotSent("away", Cause.PD_ABSENT))))
+
+
+@pytest.mark.parametrize("cause", [Cause.OTHER_CLUSTER, Cause.PD_DENIES])
+@pytest.mark.parametrize("known", [(), (route(R7),)])
+def test_a_permanent_failure_at_pd_ends_the_call_at_once(cause: Cause, known: Any) -> None:
+    script = Script(*known)
+    until_pd_is_asked(script)
+    with pytest.raises(ConnectionError, match="PD's words") as raised:
+        script.say(NotSent("PD's words", cause))
+    assert not raised.value.retryable

@@ -17,12 +17,13 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AnyOf, AskPd, AskStore, Group, Plan, Together, Wait
 from flaredb.client.lookups import Lookups
 from flaredb.client.options import tls_of
+from flaredb.client.rescue import Rescue, RoutedCall
 from flaredb.model.commands import Write
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import StoreId
-from flaredb.model.outcomes import Cause, NotSent
-from flaredb.rpc.kv import KvCall, KvLinks
+from flaredb.rpc.kv import KvLinks
 from flaredb.rpc.pd import PdClient, PdClientTimes, PdUnavailable
+from flaredb.rpc.pd_errors import not_sent
 from flaredb.wire.raw_client import context_of, encode_request
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ TIKV_FAMILIES = (
     "write to the default one; only FlareDB takes raw values in all three"
 )
 
-PD_TIMES = PdClientTimes(call_timeout_ms=1_500, retry_window_ms=0, connect_window_ms=0)
+PD_TIMES = PdClientTimes(call_timeout_ms=1_500, retry_window_ms=0, connect_window_ms=0, refresh_ms=3_000)
 """One attempt per request: the plans decide whether to retry."""
 
 
@@ -56,7 +57,7 @@ class Answer(Protocol):
         """Take the error that the plan raised."""
 
 
-class PlanRun(KvCall):
+class PlanRun(RoutedCall):
     """One plan that is running."""
 
     __slots__ = ("_answer", "_driver", "_plan")
@@ -123,9 +124,9 @@ class PlanRun(KvCall):
                 if route.store_id not in driver.flaredb_stores:
                     driver.check_store(route.store_id, step, self)
                     return
-            context = route.context or context_of(route)
+            context = route.context or context_of(route, driver.pd.cluster_id)
             self.method, self.request = encode_request(step.command, context, driver.core.options.atomic)
-            self.due_ms = step.due_ms
+            self.step, self.due_ms = step, step.due_ms
             driver.links.send(route.store_id, self)
         elif type(step) is AskPd:
             driver.lookups.ask(step, self.answered)
@@ -224,6 +225,8 @@ class Driver:
         """Kept when a connection fails, for use while PD is away."""
 
         self.links = KvLinks(self._address_of, now_ms, tls=tls)
+        self._rescue = Rescue(core, self.links, self.pd, self.begin)
+        self.links.on_sweep = self._rescue.look
         self.lookups = Lookups(self.pd, core, now_ms)
         self.flaredb_stores: set[int] = set()
         """Ids of stores that are known to be FlareDB's rather than TiKV's."""
@@ -294,6 +297,7 @@ class Driver:
         for check in list(self._checks):
             check.cancel()
         await self.links.close()
+        await self._rescue.close()
         self.lookups.close()
         await self.pd.close()
 
@@ -307,7 +311,7 @@ class Driver:
         try:
             store = await self.pd.get_store(StoreId(store_id))
         except FlareDBError as error:
-            run.answered(NotSent(str(error), Cause.PD_UNREACHABLE))
+            run.answered(not_sent(error))
         except asyncio.CancelledError:
             run.end(closed_error())
             raise

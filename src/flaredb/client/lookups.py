@@ -12,7 +12,8 @@ from flaredb.client.core.steps import AskPd
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.errors import FlareDBError
 from flaredb.model.outcomes import Cause, NotSent
-from flaredb.rpc.pd import PdAbsent, PdClient, PdNotBootstrapped
+from flaredb.rpc.pd import PdClient
+from flaredb.rpc.pd_errors import not_sent
 
 LOOKUPS_MAX = 4
 """Lookups that may run at a time. Others wait for their turn, or for an answer that covers their key."""
@@ -92,7 +93,7 @@ class Lookups:
         try:
             routes = await self._find_routes(lookup.step)
         except FlareDBError as error:
-            failure = self._failure = NotSent(str(error), _cause(error))
+            failure = self._failure = not_sent(error)
             lookup.finish(failure)
             # The waiting lookups would fail at the same PD.
             self._finish_all(failure)
@@ -126,9 +127,3 @@ class Lookups:
         waiting, self._waiting = self._waiting, deque()
         for lookup in waiting:
             lookup.finish(outcome)
-
-
-def _cause(error: FlareDBError) -> Cause:
-    if isinstance(error, PdNotBootstrapped):
-        return Cause.REGION_UNKNOWN  # PD answers: there is no region yet
-    return Cause.PD_ABSENT if isinstance(error, PdAbsent) else Cause.PD_UNREACHABLE

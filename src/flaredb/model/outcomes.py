@@ -49,6 +49,9 @@ class Cause(StrEnum):
     """All addresses of PD refuse connections, or their host names are unknown."""
 
     REGION_UNKNOWN = "region unknown to PD"
+    PD_DENIES = "PD denies access"
+    OTHER_CLUSTER = "another cluster"
+    """PD's addresses lead to another cluster than the one that the client has used."""
 
 
 @dataclass(slots=True)

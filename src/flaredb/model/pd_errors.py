@@ -50,6 +50,10 @@ class PdRefused(PdError):
     """PD refused the call; the text is PD's."""
 
 
+class PdDenied(PdRefused):
+    """The caller's certificate does not give it the right to this call."""
+
+
 class PdRegionNotFound(PdRefused):
     """PD knows no such region, or nothing about it."""
 

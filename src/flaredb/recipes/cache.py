@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import logging
 import typing
 from collections.abc import Callable
 from hashlib import sha256
@@ -17,6 +18,8 @@ from flaredb.recipes.arguments import check_at_least, check_client
 
 P = ParamSpec("P")
 R = TypeVar("R")
+
+log = logging.getLogger(__name__)
 
 
 class Cache:
@@ -59,6 +62,7 @@ class Cached(typing.Generic[P, R]):
         self._constants = _constants_of(function)
         self._ttl = ttl
         self._timeout = timeout
+        self._failure: type[ClientError] | None = None
         self._encode = msgspec.msgpack.Encoder().encode
         self._encode_arguments = msgspec.msgpack.Encoder(order="deterministic").encode
         self._decode = msgspec.msgpack.Decoder(typing.get_type_hints(function).get("return", Any)).decode
@@ -77,8 +81,13 @@ class Cached(typing.Generic[P, R]):
             result = self._decode(data)  # so that the first caller gets what the others get
         except (TypeError, msgspec.ValidationError) as error:
             raise TypeError(f"the result of {self._name} cannot be cached: {error}") from error
-        with contextlib.suppress(ClientError):
+        try:
             self._db.put(key, data, ttl=self._ttl, idempotent=True, timeout=self._timeout)
+            self._failure = None
+        except ClientError as error:
+            if type(error) is not self._failure:
+                log.warning("the results of %s are not being cached: %s", self._name, error)
+            self._failure = type(error)
         return result
 
     def __get__(self, instance: object, owner: type) -> Cached[P, R]:

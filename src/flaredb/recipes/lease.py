@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import secrets
 import threading
 import time
@@ -10,10 +11,12 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from flaredb.client.sync_calls import SyncCalls
-from flaredb.errors import ClientError
+from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
 from flaredb.recipes.arguments import check_at_least, check_client
 
 T = TypeVar("T")
+
+log = logging.getLogger(__name__)
 
 RETRY_S = 0.1
 """Pause after a renewal that failed."""
@@ -87,8 +90,11 @@ class Lease:
             try:
                 is_held = left_s > 0 and self.renew(timeout=min(left_s, self._ttl / 3))
                 pause_s = self._ttl / 3
-            except ClientError:
-                is_held, pause_s = True, RETRY_S
+            except ClientError as error:
+                if pause_s != RETRY_S:
+                    log.warning("the lease %r could not be renewed: %s", self._key, error)
+                # Any other failure leaves the lease valid until it expires.
+                is_held, pause_s = not isinstance(error, ClusterChangedError), RETRY_S
             if not is_held:
                 self.lost.set()
                 return
@@ -100,7 +106,10 @@ class Lease:
             self._thread.join()
         if self._may_be_ours:
             with contextlib.suppress(ClientError):
-                self._db.compare_and_swap(self._key, self._value, None)
+                try:
+                    self._db.compare_and_swap(self._key, self._value, None)
+                except UndeterminedError:  # safe to repeat: no other holder has this value
+                    self._db.compare_and_swap(self._key, self._value, None)
 
 
 def wait_for(attempt: Callable[[], T | None], timeout: float | None) -> T | None:
@@ -111,13 +120,16 @@ def wait_for(attempt: Callable[[], T | None], timeout: float | None) -> T | None
     due_s = None if timeout is None else time.monotonic() + timeout
     pause_s = LOOK_S_MIN
     never = threading.Event()
+    is_logged = False
     while True:
         try:
             found = attempt()
         except ClientError as error:
             if not (error.retryable or error.undetermined):
                 raise
-            found = None
+            if not is_logged:
+                log.warning("waiting for a lease, but the cluster does not answer: %s", error)
+            found, is_logged = None, True
         if found is not None:
             return found
         if due_s is not None and time.monotonic() + pause_s > due_s:

@@ -8,8 +8,9 @@ link. Each link has one reader and one writer task, because a task or future for
 from __future__ import annotations
 
 import asyncio
+import os
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Set
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -19,14 +20,18 @@ import grpc
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause, NotSent, Rejected, ResponseLost
 from flaredb.rpc.channels import open_channel
+from flaredb.rpc.pulse import Pulse
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.client_frames import entry, frame, read_frame
+from flaredb.wire.link_metadata import link_metadata
 from flaredb.wire.raw_client import RawMethod
 from flaredb.wire.services import TIKV_METHODS
 
 _BATCH_COMMANDS = TIKV_METHODS["BatchCommands"].path
 _STATUS_WAIT_S = 1.0
 _END_WAIT_S = 0.3
+_SWEEPS_COUNTED_MAX = 4
+"""A late sweep counts for at most this many: while the event loop is blocked, no response can be heard."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,17 +61,29 @@ class KvLinkSettings:
     sweep_ms: int = 50
     """How often deadlines are checked: calls may end later than their deadline by this much."""
 
+    quiet_ms: int = 500
+    """See Pulse."""
+
+    bypassed_ms: int = 1_500
+    """A silent connection is replaced this long after the store has responded on a new one."""
+
+    upload_bytes_per_ms: int = 256
+    """It also gets the time that its requests take at this speed, because a health check waits behind them."""
+
 
 class KvCall:
     """One request to one store. The sender subclasses it; ``answered`` is called exactly once per send."""
 
-    __slots__ = ("due_ms", "method", "request")
+    __slots__ = ("cuts", "due_ms", "method", "request")
 
     method: RawMethod
     request: bytes
     """Encoded by wire/raw_client.py."""
 
     due_ms: int
+
+    cuts: int
+    """How often a silent connection was replaced under this call; unset before the first time."""
 
     def answered(self, outcome: Any) -> None:
         """Take the outcome: the method's result, or a Failure."""
@@ -94,21 +111,36 @@ class KvLinks:
         self.tls = tls
         self._links: dict[int, KvLink] = {}
         self._sweeper: asyncio.TimerHandle | None = None
-        self._closing: set[asyncio.Task[None]] = set()
+        self._swept_ms = 0
+        self._token = os.urandom(16)
+        self._made = 0
+        self._silent: set[int] = set()
+        """Stores whose last link was silent when it ended."""
+
+        self.on_sweep: Callable[[int], None] = lambda _elapsed_ms: None
+        """Called regularly while calls wait."""
+
+    def all(self) -> list[KvLink]:
+        """The links that have not ended."""
+        return list(self._links.values())
 
     def send(self, store_id: int, call: KvCall) -> None:
         """Send ``call`` to the store. It gets an outcome by about its deadline. Pre: on the event loop."""
         link = self._links.get(store_id)
         if link is None:
-            link = self._links[store_id] = KvLink(self, store_id)
+            self._made += 1
+            metadata = link_metadata(self._token, self._made)
+            link = self._links[store_id] = KvLink(self, store_id, metadata, is_silent=store_id in self._silent)
         link.send(call)
         if self._sweeper is None:
+            self._swept_ms = self.now_ms()
             self._sweeper = asyncio.get_running_loop().call_later(self.settings.sweep_ms / 1000, self._sweep)
 
     def forget(self, link: KvLink) -> None:
         """Remove a link that has ended."""
         if self._links.get(link.store_id) is link:
             del self._links[link.store_id]
+            (self._silent.add if link.pulse.is_silent else self._silent.discard)(link.store_id)
 
     async def close(self) -> None:
         """End all links; unfinished calls get their outcome."""
@@ -122,10 +154,12 @@ class KvLinks:
         # Schedule the next sweep first: after an error in one call's ``answered``, all others keep their deadlines.
         self._sweeper = asyncio.get_running_loop().call_later(self.settings.sweep_ms / 1000, self._sweep)
         now_ms = self.now_ms()
-        is_busy = False
-        for link in list(self._links.values()):
-            is_busy |= link.sweep(now_ms)
-        if not is_busy:
+        elapsed_ms = min(now_ms - self._swept_ms, _SWEEPS_COUNTED_MAX * self.settings.sweep_ms)
+        self._swept_ms = now_ms
+        for link in self.all():
+            link.sweep(now_ms, elapsed_ms)
+        self.on_sweep(elapsed_ms)
+        if not any(link.is_busy for link in self._links.values()):
             self._sweeper.cancel()
             self._sweeper = None
 
@@ -136,8 +170,11 @@ class KvLink:
     Invariants: every call sent is answered once; ``_sent`` has at most ``unanswered_max`` entries.
     """
 
-    def __init__(self, links: KvLinks, store_id: int) -> None:
+    def __init__(
+        self, links: KvLinks, store_id: int, metadata: tuple[tuple[str, str], ...], *, is_silent: bool
+    ) -> None:
         self.store_id = store_id
+        self._metadata = metadata
         self._links = links
         self._settings = links.settings
         self._pending: deque[KvCall] = deque()
@@ -152,6 +189,8 @@ class KvLink:
         """The next frame has waited for more requests, and leaves now."""
         self._has_stream = True
         self._wake_writer = asyncio.Event()
+        self.pulse = Pulse(self._settings.quiet_ms, self._wake_writer.set, is_silent=is_silent)
+        """While it is silent nothing is sent, so new writes can still go to another store."""
         self._unary: dict[asyncio.Task[Any], KvCall] = {}
         self._watches = 0
         """How many of ``_unary`` are watches."""
@@ -170,16 +209,56 @@ class KvLink:
             self._pending_unary.append(call)
         self._wake_writer.set()
 
-    def sweep(self, now_ms: int) -> bool:
-        """Answer the calls whose deadline has passed. Returns True if any call is unfinished."""
-        late = {number: call for number, call in self._sent.items() if call is not None and call.due_ms <= now_ms}
-        self._sent.update(dict.fromkeys(late))
-        unsent = [late for queue in self._queues() for late in _take_late(queue, now_ms)]
-        for call in late.values():
-            call.answered(ResponseLost(f"no answer from {self._name()} in time"))
+    @property
+    def is_busy(self) -> bool:
+        """True if any call or health check is unfinished."""
+        return bool(self._sent or self._unary or any(self._queues()) or self.pulse.is_checking)
+
+    def sent(self) -> list[KvCall]:
+        """The calls that wait for their response."""
+        return [*filter(None, self._sent.values()), *self._unary.values()]
+
+    def unsent(self) -> list[KvCall]:
+        """The calls that wait to be sent."""
+        return [call for queue in self._queues() for call in queue]
+
+    def sweep(self, now_ms: int, elapsed_ms: int) -> None:
+        """Answer the calls whose deadline has passed, and end the link if its connection is dead."""
+        if not self.is_busy:
+            return
+        waiting = (*filter(None, self._sent.values()), *self.unsent())  # gRPC keeps the deadlines of unary calls
+        self.abandon({call for call in waiting if call.due_ms <= now_ms})
+        self.pulse.advance(elapsed_ms, only_watches=not self._sent and 0 < self._watches == len(self._unary))
+        if self.pulse.bypassed_ms:
+            self._end_if_dead()
+
+    def abandon(self, calls: Set[KvCall], why: str = "") -> None:
+        """Stop waiting for these calls. Those that were sent get ResponseLost, the others NotSent."""
+        if not calls:
+            return
+        in_frames = {number: call for number, call in self._sent.items() if call is not None and call in calls}
+        self._sent.update(dict.fromkeys(in_frames))
+        unary = [self._take_unary(task) for task, call in list(self._unary.items()) if call in calls]
+        unsent = [call for queue in self._queues() for call in _take(queue, calls)]
+        tail = f", and {why}" if why else ""
+        for call in (*in_frames.values(), *unary):
+            call.answered(ResponseLost(f"no answer from {self._name()} in time{tail}"))
         for call in unsent:
-            call.answered(NotSent(f"{self._name()} did not take the request in time", Cause.STORE_SLOW))
-        return bool(self._sent or self._unary or any(self._queues()))
+            call.answered(NotSent(f"{self._name()} did not take the request in time{tail}", Cause.STORE_SLOW))
+
+    def _end_if_dead(self) -> None:
+        """A long response on a slow network looks the same, so the wait doubles for a call that meets this again."""
+        sent, settings = self.sent(), self._settings
+        calls = {*sent, *self.unsent()}
+        cuts = max((getattr(call, "cuts", 0) for call in calls), default=0)
+        size_bytes = max([sum(len(call.request) for call in sent), *(len(call.request) for call in calls)])
+        if self.pulse.bypassed_ms < (settings.bypassed_ms << cuts) + size_bytes // settings.upload_bytes_per_ms:
+            return
+        for call in calls:
+            call.cuts = cuts + 1
+        self._links.forget(self)
+        self._task.cancel()
+        self.abandon(calls, "the connection has gone silent")
 
     def _queues(self) -> tuple[deque[KvCall], ...]:
         return self._pending, self._pending_unary, self._pending_watches
@@ -190,7 +269,7 @@ class KvLink:
         gRPC delivers the last events of a cancelled stream later, and prints a traceback if the event loop is closed by
         then.
         """
-        if self._stream is not None and not self._sent:
+        if self._stream is not None and not self._sent and not self.pulse.is_silent:
             with suppress(grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
                 await self._stream.done_writing()
                 await asyncio.wait((self._task,), timeout=_END_WAIT_S)
@@ -212,6 +291,7 @@ class KvLink:
             self._address = await self._links.resolve(self.store_id)
             channel = open_channel(self._address, self._links.tls)
             await self._connect(channel)
+            self.pulse.connected(channel, self._address, self._links.tls)
             why = await self._carry(channel)
         except asyncio.CancelledError:
             raise
@@ -220,7 +300,7 @@ class KvLink:
         finally:
             self._end(why)
             if channel is not None:
-                await channel.close()
+                await asyncio.gather(self.pulse.stop(), channel.close())
 
     async def _connect(self, channel: grpc.aio.Channel) -> None:
         """Wait until the connection is established. Errors: ConnectionError."""
@@ -241,7 +321,8 @@ class KvLink:
         """Send calls until the connection ends. Returns why it ended."""
         loop = asyncio.get_running_loop()
         while True:
-            stream = self._stream = channel.stream_stream(_BATCH_COMMANDS)() if self._has_stream else None
+            begin = channel.stream_stream(_BATCH_COMMANDS)
+            stream = self._stream = begin(metadata=self._metadata) if self._has_stream else None
             reader = loop.create_task(self._read_all(stream, channel))
             writer = loop.create_task(self._write_all(stream, channel))
             try:
@@ -258,6 +339,9 @@ class KvLink:
             if stream is not None and stream.done() and await self._lacks_stream(stream, channel):
                 self._without_stream()
                 continue
+            if _is_other_cluster(why):
+                self._pending.extend(filter(None, self._sent.values()))  # such a store has carried out none of them
+                self._sent.clear()
             if stream is not None:
                 stream.cancel()
             return f"{self._name()}: {_text_of(why)}"
@@ -290,7 +374,7 @@ class KvLink:
         for task in self._unary:
             task.cancel()
         sent = [call for call in self._sent.values() if call is not None]
-        unsent = [call for queue in self._queues() for call in queue]
+        unsent = self.unsent()
         self._sent.clear()
         for queue in self._queues():
             queue.clear()
@@ -304,6 +388,9 @@ class KvLink:
     async def _write_all(self, stream: Any, channel: grpc.aio.Channel) -> None:
         unanswered_max = self._settings.unanswered_max
         while True:
+            while self.pulse.is_silent:
+                self._wake_writer.clear()
+                await self._wake_writer.wait()
             if self._pending_unary or self._pending_watches:
                 plain = len(self._unary) - self._watches
                 self._start_unary(channel, self._pending_unary, self._settings.unary_max - plain)
@@ -370,6 +457,7 @@ class KvLink:
             self._take(data)
 
     def _take(self, data: bytes) -> None:
+        self.pulse.heard()
         pop = self._sent.pop
         for response, number in zip(*read_frame(data), strict=True):
             call = pop(number, None)
@@ -391,15 +479,22 @@ class KvLink:
             self._watches += call.method.waits
             task.add_done_callback(self._unary_done)
 
-    def _unary_done(self, task: asyncio.Task[Any]) -> None:
-        # Not in the task itself, because a task that is cancelled before it begins never runs.
+    def _take_unary(self, task: asyncio.Task[Any]) -> KvCall:
         call = self._unary.pop(task)
         self._watches -= call.method.waits
+        task.cancel()
+        self._wake_writer.set()
+        return call
+
+    def _unary_done(self, task: asyncio.Task[Any]) -> None:
+        # Not in the task itself, because a task that is cancelled before it begins never runs.
+        if task not in self._unary:
+            return
+        call = self._take_unary(task)
         if task.cancelled():
             call.answered(ResponseLost(f"the connection to {self._name()} was closed before the answer came"))
         else:
             call.answered(task.result())
-        self._wake_writer.set()
 
     async def _call_unary(self, channel: grpc.aio.Channel, call: KvCall) -> Any:
         timeout_s = max(0.001, (call.due_ms - self._links.now_ms()) / 1000)
@@ -409,17 +504,27 @@ class KvLink:
             return _outcome_of_status(error, call.method.name, self._name())
         except Exception as error:
             return ResponseLost(f"{self._name()}: {_text_of(error)}")
+        self.pulse.heard()
         return _decoded(call.method.decode, data)
 
 
-def _take_late(queue: deque[KvCall], now_ms: int) -> list[KvCall]:
-    """Remove and return the overdue calls of a queue."""
-    late = [call for call in queue if call.due_ms <= now_ms]
-    if late:
-        kept = [call for call in queue if call.due_ms > now_ms]
+def _take(queue: deque[KvCall], calls: Set[KvCall]) -> list[KvCall]:
+    """Remove and return those of ``calls`` that are in the queue."""
+    taken = [call for call in queue if call in calls]
+    if taken:
+        kept = [call for call in queue if call not in calls]
         queue.clear()
         queue.extend(kept)
-    return late
+    return taken
+
+
+def _is_other_cluster(error: object) -> bool:
+    """True for the status by which a store refuses the requests of another cluster's client."""
+    return (
+        isinstance(error, grpc.aio.AioRpcError)
+        and error.code() is grpc.StatusCode.INVALID_ARGUMENT
+        and "this store belongs to cluster" in (error.details() or "")
+    )
 
 
 def _decoded(decode: Callable[[bytes], Any], data: bytes) -> Any:
@@ -430,8 +535,10 @@ def _decoded(decode: Callable[[bytes], Any], data: bytes) -> Any:
         return ResponseLost(f"the answer cannot be read: {error}")
 
 
-def _outcome_of_status(error: grpc.aio.AioRpcError, name: str, store: str) -> Rejected | ResponseLost:
+def _outcome_of_status(error: grpc.aio.AioRpcError, name: str, store: str) -> NotSent | Rejected | ResponseLost:
     text = f"{store} answered {name} with {error.code().name}: {error.details() or 'no reason given'}"
+    if _is_other_cluster(error):
+        return NotSent(text)
     if error.code() is grpc.StatusCode.UNIMPLEMENTED:
         return Rejected(f"UNIMPLEMENTED: {text}")
     if error.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED):

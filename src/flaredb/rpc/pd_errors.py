@@ -4,7 +4,17 @@ from __future__ import annotations
 
 import grpc
 
-from flaredb.model.pd_errors import REFUSALS, PdAbsent, PdClusterMismatch, PdError, PdRefused, PdUnavailable
+from flaredb.model.outcomes import Cause, NotSent
+from flaredb.model.pd_errors import (
+    REFUSALS,
+    PdAbsent,
+    PdClusterMismatch,
+    PdDenied,
+    PdError,
+    PdNotBootstrapped,
+    PdRefused,
+    PdUnavailable,
+)
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 
 _BY_TYPE: dict[int, type[PdError]] = {pdpb.ErrorType.Value(name): kind for name, kind in REFUSALS.items()}
@@ -47,4 +57,18 @@ def error_of_status(what: str, address: str, error: grpc.aio.AioRpcError) -> PdE
         return PdUnavailable(text)
     if error.code() is grpc.StatusCode.FAILED_PRECONDITION and "mismatch cluster id" in (error.details() or ""):
         return PdClusterMismatch(f"{text}; check the PD endpoints and the data directory")
-    return PdRefused(f"{text} ({error.code().name})")
+    kind = PdDenied if error.code() is grpc.StatusCode.PERMISSION_DENIED else PdRefused
+    return kind(f"{text} ({error.code().name})")
+
+
+_CAUSES: dict[type[Exception], Cause] = {
+    PdAbsent: Cause.PD_ABSENT,
+    PdClusterMismatch: Cause.OTHER_CLUSTER,
+    PdDenied: Cause.PD_DENIES,
+    PdNotBootstrapped: Cause.REGION_UNKNOWN,
+}
+
+
+def not_sent(error: Exception) -> NotSent:
+    """The outcome of a client's step whose call to PD failed."""
+    return NotSent(str(error) or type(error).__name__, _CAUSES.get(type(error), Cause.PD_UNREACHABLE))

@@ -9,11 +9,10 @@ from typing import Any
 
 import grpc
 
-from flaredb.model.errors import FlareDBError
 from flaredb.model.outcomes import Cause, NotSent
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.rpc.pd import PdAbsent, PdClient, PdUnavailable
-from flaredb.rpc.pd_errors import error_of_header, error_of_status
+from flaredb.rpc.pd import PdClient, PdUnavailable
+from flaredb.rpc.pd_errors import error_of_header, error_of_status, not_sent
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from flaredb.wire.services import PD_METHODS
@@ -80,20 +79,21 @@ class Timestamps:
     async def _run(self) -> None:
         """Serve callers until the stream fails. The next call opens another."""
         address = ""
-        failure = NotSent("", Cause.PD_UNREACHABLE)
+        failure = NotSent("PD gave no timestamp in time", Cause.PD_UNREACHABLE)
         try:
             address = await self._pd.leader()
             stream = PD_METHODS["Tso"].on(self._pd.channel(address))(metadata=((BOUNDS_KEY, PLAIN),))
             with self._pd.channels.using(address, stream):
                 while True:
                     await self._serve(stream)
-        except TimeoutError as error:
-            failure = _failure(error)
+        except TimeoutError:
             self._pd.note_timeout(address, asyncio.get_running_loop().time() - self._pd.times.call_timeout_ms / 1000)
         except grpc.aio.AioRpcError as error:
-            failure = _failure(error_of_status("Tso", address, error))
-        except (FlareDBError, asyncio.InvalidStateError) as error:
-            failure = _failure(error)
+            failure = not_sent(error_of_status("Tso", address, error))
+            if failure.cause is Cause.OTHER_CLUSTER:
+                failure.cause = Cause.PD_UNREACHABLE  # the search for the leader decides: PD may have moved
+        except Exception as error:  # whatever it is, callers get an outcome and the next one a new stream
+            failure = not_sent(error)
         self._pd.forget_leader(address)
         self._fail(failure)
 
@@ -129,8 +129,3 @@ class Timestamps:
         self._waiting.clear()
         for one in asked:
             one.answer(failure)
-
-
-def _failure(error: Exception) -> NotSent:
-    cause = Cause.PD_ABSENT if isinstance(error, PdAbsent) else Cause.PD_UNREACHABLE
-    return NotSent(str(error) or "PD gave no timestamp in time", cause)

@@ -72,11 +72,19 @@ RULES: dict[Cause, Rule] = {
     Cause.PD_UNREACHABLE: Rule(Where.ASK_PD, 50, 500),
     Cause.PD_ABSENT: Rule(Where.ASK_PD, 50, 500),
     Cause.REGION_UNKNOWN: Rule(Where.ASK_PD, 20, 500),
+    Cause.PD_DENIES: Rule(Where.SAME, 0, 0, ends=True),
+    Cause.OTHER_CLUSTER: Rule(Where.SAME, 0, 0, ends=True),
 }
 """One row per cause; a test checks that none is missing."""
 
 FIRST_CONTACT_TRIES = 4
 """A client that has never reached its cluster gives up after finding no PD at its addresses this many times."""
+
+FIRST_CONTACT_MS_MAX = 5_000
+"""The default timeout. With a longer one, a client or a call waits for its cluster to start instead."""
+
+RECHECK_MS = 500
+"""How long a call waits for PD while it still has a route to try."""
 
 HINTS_MAX = 3
 """Follow this many leader hints in a row at once; after that, wait between attempts."""

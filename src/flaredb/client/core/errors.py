@@ -42,6 +42,15 @@ class ConnectionError(TimeoutError, builtins.ConnectionError):
     """No server could be reached: neither PD nor, if its address was known, the store."""
 
 
+class ClusterChangedError(ConnectionError):
+    """Another cluster runs at this client's addresses now, such as one rebuilt from a backup.
+
+    Open a new client, and read again what you have cached or watched.
+    """
+
+    retryable = False
+
+
 class UndeterminedError(ClientError):
     """A write was sent, and its outcome is unknown: it may be applied now, later, or never.
 

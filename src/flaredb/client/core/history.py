@@ -8,13 +8,16 @@ from flaredb.model.outcomes import Cause
 class History:
     """Number of failures and time lost per cause. The time includes the wait before the next attempt."""
 
-    __slots__ = ("_by_cause", "_last_ms", "hints", "last_text", "of_write")
+    __slots__ = ("_by_cause", "_last_ms", "hints", "last_text", "misses", "of_write")
 
     def __init__(self, began_ms: int) -> None:
         self._by_cause: dict[Cause, list[int]] = {}
         self._last_ms = began_ms
         self.hints = 0
         """How many NotLeader errors came in a row."""
+
+        self.misses = 0
+        """How many replicas have failed since one responded with NotLeader, or PD was asked."""
 
         self.of_write = False
         """The call is a write: after some failures it may have been applied."""

@@ -7,9 +7,19 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from flaredb.client.core.backoff import FIRST_CONTACT_TRIES, HINTS_MAX, RULES, Rule, Where, wait_ms
+from flaredb.client.core.backoff import (
+    FIRST_CONTACT_MS_MAX,
+    FIRST_CONTACT_TRIES,
+    HINTS_MAX,
+    RECHECK_MS,
+    RULES,
+    Rule,
+    Where,
+    wait_ms,
+)
 from flaredb.client.core.errors import (
     ClientError,
+    ClusterChangedError,
     ConnectionError,
     NotSupportedError,
     RequestRefusedError,
@@ -62,6 +72,8 @@ class Core:
 
     ask_store: type[AskStore] = AskStore
     ask_pd: type[AskPd] = AskPd
+    default_call_ms_max = FIRST_CONTACT_MS_MAX
+    """The longest timeout that a call has by default."""
     txn: TxnCore | None = None
     """The same for transactions; made by the first one (client/txn/cores.py)."""
 
@@ -130,7 +142,7 @@ class Core:
                 due_ms = deadline_ms
                 if not is_write and not patient:
                     due_ms = min(deadline_ms, now_ms + try_ms)
-                outcome = yield self.ask_store(command, route, due_ms)
+                outcome = yield self.ask_store(command, route, due_ms, is_write and not idempotent)
                 if type(outcome) not in FAILURES:
                     return outcome
                 if type(outcome) is ResponseLost:
@@ -159,9 +171,6 @@ class Core:
             else:
                 cause, text = outcome.cause, outcome.reason
             tries_before = history.note(cause, text, now_ms)
-            if cause is Cause.PD_ABSENT and not self._has_met_pd and tries_before + 1 >= FIRST_CONTACT_TRIES:
-                # Its address is wrong, or the cluster does not run: waiting until the deadline would only hide that.
-                raise out_of_time(key, 0, history)
             yield from self.pause(RULES[cause], cause, tries_before, history, deadline_ms, key, 0)
 
     def _handle_failure(
@@ -183,14 +192,26 @@ class Core:
         now_ms = self.now_ms()
         tries_before = history.note(cause, text, now_ms)
         if rule.unknown and must_not_repeat:
+            self._redirect(rule, route, outcome, history)  # or the next call would wait for the same store
             cure = "read the key to find out, or write with idempotent=True if it may be applied twice"
             raise _undetermined(key, region_id, history, text, cure)
-        if rule.ends:
+        if rule.ends and isinstance(outcome, Refusal):
             raise _fatal(cause, outcome, key, region_id)
         if self._redirect(rule, route, outcome, history):
             return
+        if history.misses > len(route.region.peers):
+            yield from self._recheck(key, route, history, deadline_ms)
         asked_ms = outcome.backoff_ms if isinstance(outcome, Refusal) else 0
         yield from self.pause(rule, cause, tries_before, history, deadline_ms, key, region_id, asked_ms)
+
+    def _recheck(self, key: bytes, route: Route, history: History, deadline_ms: int) -> Plan:
+        """Ask PD for a route whose replicas all fail: they may have moved. It stays in use if PD does not answer."""
+        history.misses = 0
+        below = not route.region.contains(key)
+        failure = yield self.ask_pd(key, min(deadline_ms, self.now_ms() + RECHECK_MS), 1, below)
+        if failure is not None and RULES[failure.cause].ends:
+            history.note(failure.cause, failure.reason, self.now_ms())
+            raise out_of_time(key, 0, history)
 
     def _redirect(self, rule: Rule, route: Route, outcome: Failure, history: History) -> bool:
         """Choose the next replica from what the failure says. True if the next attempt need not wait."""
@@ -204,6 +225,7 @@ class Core:
             cache.drop(route)
             self.learn([RegionRoute(region, region.peer_on(route.store_id)) for region in outcome.regions])
         elif rule.where is Where.NEXT:
+            history.misses += 1
             if not cache.try_next(route):
                 cache.drop(route)
         elif rule.where is not Where.SAME:
@@ -212,6 +234,7 @@ class Core:
 
     def _follow(self, route: Route, outcome: Refusal, history: History) -> bool:
         history.hints += 1
+        history.misses = 0
         if outcome.leader is None:
             # An election is under way, or this replica is cut off: ask the other replicas, and PD after a full round.
             if history.hints % (len(route.region.peers) + 1) == 0 or not self.cache.try_next(route):
@@ -235,8 +258,13 @@ class Core:
     ) -> Plan:
         """Wait before the next attempt. Errors: TimeoutError or ConnectionError if the deadline has passed."""
         left_ms = deadline_ms - self.now_ms()
-        if left_ms <= 0:
+        if left_ms <= 0 or rule.ends:
             raise out_of_time(key, region_id, history)
+        if cause is Cause.PD_ABSENT and tries_before + 1 == FIRST_CONTACT_TRIES:
+            is_patient = self.options.timeout_ms > FIRST_CONTACT_MS_MAX or left_ms > self.default_call_ms_max
+            if not (self._has_met_pd or is_patient):
+                # Its address is wrong, or the cluster does not run: waiting until the deadline would only hide that.
+                raise out_of_time(key, region_id, history)
         duration_ms = wait_ms(rule, tries_before, self.rng.random(), asked_ms)
         if duration_ms:
             # Shorten a long wait, so that one more attempt fits before the deadline.
@@ -285,9 +313,18 @@ def raise_if_maybe_applied(error: ClientError, history: History | None) -> None:
 def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientError:
     """The error for a call that ran out of time, or reached no server."""
     if history.of_write and history.has(*_MAYBE_APPLIED):
-        return _undetermined(key, region_id, history, "the deadline passed after it had been sent")
+        is_final = history.has(Cause.OTHER_CLUSTER, Cause.PD_DENIES)
+        why = history.last_text if is_final else "the deadline passed after it had been sent"
+        return _undetermined(key, region_id, history, why)
     about = "" if key is None else f" for key {shown(key)}"
     last = f"; last: {history.last_text}" if history.last_text else ""
+    if history.has(Cause.OTHER_CLUSTER):
+        text = f"the cluster was replaced, so open a new client: {history.last_text}"
+        return ClusterChangedError(text, key=key, region_id=region_id, history=str(history))
+    if history.has(Cause.PD_DENIES):
+        denied = ConnectionError(history.last_text, key=key, region_id=region_id, history=str(history))
+        denied.retryable = False
+        return denied
     if history.only(Cause.PD_ABSENT, Cause.PD_UNREACHABLE, Cause.STORE_UNREACHABLE):
         return ConnectionError(
             f"the cluster cannot be reached: {history.last_text}; check its address and that it runs{_tail(history)}",

@@ -35,6 +35,11 @@ class AskStore:
     command: Command
     route: Route
     due_ms: int
+    is_once: bool = False
+    """A write that is not repeated if its response is lost."""
+
+    waited_ms: int = 0
+    """About how long it has waited for its response; the driver counts it."""
 
 
 @dataclass(slots=True)

@@ -18,7 +18,6 @@ from flaredb.client.core.errors import (
     ClientError,
     NotSupportedError,
     RequestRefusedError,
-    TimeoutError,
     WatchLostError,
     WrongLoopError,
 )
@@ -245,7 +244,7 @@ class Watching:
                 self._cut(part, outcome)
             elif isinstance(outcome, Changes):
                 failures += self._take_changes(part, outcome)
-            elif isinstance(outcome, ClientError) and not (part.has_begun and isinstance(outcome, TimeoutError)):
+            elif isinstance(outcome, ClientError) and not (part.has_begun and outcome.retryable):
                 failures.append(outcome)
         if failures:
             raise failures[0]

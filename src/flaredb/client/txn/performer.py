@@ -13,6 +13,7 @@ from flaredb.model.cluster import RegionRoute
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import encode_memcomparable, plain_key_from
 from flaredb.model.outcomes import Cause, NotSent
+from flaredb.rpc.pd_errors import not_sent
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.wire.raw_client import context_of
 from flaredb.wire.txn_client import encode_txn_request
@@ -42,8 +43,9 @@ class TxnPerformer:
         """Carry out one step of ``run``."""
         if type(step) is AskTxnStore:
             route = step.route
-            run.method, run.request = encode_txn_request(step.command, route.context or context_of(route))
-            run.due_ms = step.due_ms
+            context = route.context or context_of(route, self._driver.pd.cluster_id)
+            run.method, run.request = encode_txn_request(step.command, context)
+            run.step, run.due_ms = step, step.due_ms
             self._driver.links.send(route.store_id, run)
         elif type(step) is AskTimestamp:
             self._timestamps.ask(run.answered, step.due_ms - now_ms())
@@ -75,7 +77,7 @@ class TxnPerformer:
         try:
             outcome = await self._driver.pd.update_service_safe_point(step.reader, step.ttl_s, step.ts)
         except FlareDBError as error:
-            outcome = NotSent(str(error), Cause.PD_UNREACHABLE)
+            outcome = not_sent(error)
         except asyncio.CancelledError:
             outcome = NotSent("the client was closed", Cause.PD_UNREACHABLE)
         except Exception as error:

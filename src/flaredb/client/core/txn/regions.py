@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from flaredb.client.core.backoff import FIRST_CONTACT_TRIES, RULES
+from flaredb.client.core.backoff import RULES
 from flaredb.client.core.batches import cut
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.history import History
-from flaredb.client.core.retry import AnswerTooLarge, Core, Moved, out_of_time
+from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Together
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.keys import plain_key_from
@@ -35,6 +35,7 @@ class TxnCore(Core):
 
     ask_store = AskTxnStore
     ask_pd = AskTxnPd
+    default_call_ms_max = 30_000  # run_transaction
 
     def __init__(self, core: Core) -> None:
         """``core`` is the same client's core for raw calls."""
@@ -77,8 +78,6 @@ class TxnCore(Core):
             history = history or History(now_ms)
             cause: Cause = outcome.cause
             tries_before = history.note(cause, outcome.reason, now_ms)
-            if cause is Cause.PD_ABSENT and not self._has_met_pd and tries_before + 1 >= FIRST_CONTACT_TRIES:
-                raise out_of_time(None, 0, history)
             yield from self.pause(RULES[cause], cause, tries_before, history, deadline_ms, None, 0)
 
 

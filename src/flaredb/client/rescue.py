@@ -1,0 +1,133 @@
+"""Ends requests that wait for a store which no longer leads their region (ADR 51).
+
+Time alone never ends a request before its deadline: it only decides when to ask who leads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from flaredb.client.core.region_cache import Route
+from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import AskStore, Plan
+from flaredb.client.core.successor import leader_by_replicas
+from flaredb.model.errors import FlareDBError
+from flaredb.model.ids import RegionId
+from flaredb.model.region import Peer
+from flaredb.rpc.background import Background
+from flaredb.rpc.kv import KvCall, KvLink, KvLinks
+from flaredb.rpc.pd import PdClient
+
+LOOK_MS = 250
+
+OVERDUE_MS = 2_750
+"""How long a store that responds to other requests has for this one. A write that cannot be repeated gives a silent
+store as long: if it was only held up, it still reports the outcome."""
+
+REGIONS_MAX = 1_024
+"""Most regions of one store that are asked about at a time, and in a second while none has a new leader."""
+
+log = logging.getLogger(__name__)
+
+
+class RoutedCall(KvCall):
+    """A call that knows the step that it carries out."""
+
+    __slots__ = ("step",)
+
+    step: AskStore
+
+
+_Stuck = list[tuple[RoutedCall, AskStore]]
+
+
+class Rescue:
+    """Looks after the waiting requests of one client."""
+
+    def __init__(
+        self, core: Core, links: KvLinks, pd: PdClient, begin: Callable[[Plan, asyncio.Future[Any]], None]
+    ) -> None:
+        """``begin`` runs a plan."""
+        self._core = core
+        self._links = links
+        self._pd = pd
+        self._begin = begin
+        self._elapsed_ms = 0
+        self._asking: set[int] = set()
+        """Stores whose regions are being asked about."""
+
+        self._background = Background(log)
+
+    async def close(self) -> None:
+        """Stop asking."""
+        await self._background.stop()
+
+    def look(self, elapsed_ms: int) -> None:
+        """Note that requests have waited for ``elapsed_ms`` more, and ask about the regions of those that are stuck."""
+        self._elapsed_ms += elapsed_ms
+        if self._elapsed_ms < LOOK_MS:
+            return
+        elapsed_ms, self._elapsed_ms = self._elapsed_ms, 0
+        for link in self._links.all():
+            stuck = _stuck_on(link, elapsed_ms)
+            if stuck and link.store_id not in self._asking:
+                self._asking.add(link.store_id)
+                self._background.run("looking for new leaders", self._rescue(link, stuck))
+
+    async def _rescue(self, link: KvLink, stuck: _Stuck) -> None:
+        try:
+            by_region = {step.route.region.id: step.route for _, step in stuck}
+            routes = self._core.rng.sample(list(by_region.values()), min(len(by_region), REGIONS_MAX))
+            moved: dict[RegionId, Peer | None] = {}
+            await asyncio.gather(*(self._ask(route, moved) for route in routes))
+            if not moved:
+                await asyncio.sleep(len(routes) / REGIONS_MAX)
+        finally:
+            self._asking.discard(link.store_id)
+        # An answer says nothing about a request that was made after the question, or whose store has come back.
+        asked = {id(step) for _, step in stuck if step.route.region.id in moved}
+        calls = [call for call, step in _stuck_on(link, 0) if id(step) in asked]
+        for call in calls:
+            self._redirect(call.step.route, moved[call.step.route.region.id])
+        link.abandon(set(calls), "another store leads the region now")
+
+    async def _ask(self, route: Route, moved: dict[RegionId, Peer | None]) -> None:
+        """Put the region into ``moved`` with its leader if that is on another store, or with None if it is gone."""
+        answer = asyncio.get_running_loop().create_future()
+        self._begin(leader_by_replicas(route, self._core.now_ms), answer)
+        with suppress(FlareDBError):
+            leader = await answer
+            if leader is None:  # the replicas may all have moved since the route was cached
+                found = await self._pd.get_region_by_id(route.region.id)
+                if found is None:
+                    moved[route.region.id] = None
+                    return
+                leader = found.leader
+            if leader is not None and leader.store_id not in (0, route.store_id):
+                moved[route.region.id] = leader
+
+    def _redirect(self, route: Route, leader: Peer | None) -> None:
+        """Correct the cache that the route is from; the other one ignores it."""
+        for core in filter(None, (self._core, self._core.txn)):
+            if leader is None or not core.cache.switch(route, leader):
+                core.cache.drop(route)
+
+
+def _stuck_on(link: KvLink, elapsed_ms: int) -> _Stuck:
+    stuck: _Stuck = []
+    is_silent = link.pulse.is_silent
+    for calls, is_sent in ((link.sent(), True), (link.unsent() if is_silent else (), False)):
+        for call in calls:
+            assert isinstance(call, RoutedCall)
+            step = call.step
+            if not step.route.expires_ms:
+                continue  # a question of leader_by_replicas
+            if not call.method.waits:
+                step.waited_ms += elapsed_ms
+            if step.waited_ms >= OVERDUE_MS or (is_silent and not (is_sent and step.is_once)):
+                stuck.append((call, step))
+    return stuck
