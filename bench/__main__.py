@@ -14,6 +14,7 @@ MEASUREMENTS = {
     "split": "splits and many regions",
     "moves": "moves between stores",
     "neighbour": "one client's gets and puts while others do their worst",
+    "sick": "time without service while a store or PD is killed, frozen or has a sick disk",
     "backup": "a backup under load, against a scan",
     "counter": "many callers of one counter",
     "tls": "what TLS costs",
