@@ -17,6 +17,7 @@ from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.status import pd_answers as answers
 from flaredb.status.not_pd import describe_strangers
+from flaredb.status.responsive import responsive_first
 
 API = "/pd/api/v1"
 DEFAULT_PORT = 2379
@@ -54,6 +55,7 @@ class Pd:
         self._places = [_place(url.strip()) for url in _without_options(urls).split(",") if url.strip()]
         if not self._places:
             raise ConfigError(f"--pd names no address: write one such as {EXAMPLE}")
+        self._order = self._places
         self._timeout_s = timeout_s
         self.tls = _tls_of(urls) if tls is None else tls
         if "https://" in urls and not self.tls:
@@ -188,7 +190,8 @@ class Pd:
 
     def _ask(self, method: str, path: str, body: Any = None) -> Any:
         reasons = []
-        for place in self._places:
+        self._order = responsive_first(self._order, f"{API}/ping", self.tls)
+        for place in self._order:
             connection = http_connection(place, self._timeout_s, self.tls)
             try:
                 connection.connect()

@@ -25,6 +25,7 @@ from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryHandler
 from flaredb.server.grpc.heads import FORWARDED_HOST
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds
+from flaredb.server.pd.deposed import Deposed, unless_deposed
 from flaredb.server.pd.lookup_service import keys_looked_up
 from flaredb.server.pd.loop import NOT_LEADER, PdLoop
 from flaredb.wire.pd_members import MemberRecord
@@ -38,6 +39,9 @@ RETRY_SECONDS = 0.05
 
 CALL_SECONDS_MAX = 180.0
 """Time limit of a forwarded call whose client sets none."""
+
+SUSPECT_SECONDS = 1.0
+"""If a call takes longer, its connection may be silent, and later calls use a new one."""
 
 log = logging.getLogger(__name__)
 
@@ -94,8 +98,10 @@ class Forwarding:
                 break
             if leader is not None:
                 try:
-                    stream.answer(await self._call(leader, path, data, stream))
+                    stream.answer(await unless_deposed(self._loop, leader, self._call(leader, path, data, stream)))
                     return
+                except Deposed:
+                    deadline_s = now_s() + LEADER_WAIT_SECONDS
                 except grpc.aio.AioRpcError as error:
                     if error.code() is not grpc.StatusCode.UNAVAILABLE:
                         stream.fail(_status_of(error), error.details() or "")
@@ -105,9 +111,14 @@ class Forwarding:
 
     async def _call(self, leader: MemberRecord, path: str, data: bytes, stream: Stream) -> bytes:
         timeout_s = CALL_SECONDS_MAX if stream.remaining_s is None else stream.remaining_s
-        call = self._channel(leader).unary_unary(path)
+        address = address_of_url(leader.client_urls[0])
+        channel = self._channels.get(address)
+        if channel is None:
+            channel = self._channels[address] = open_channel(address, self._tls)
         metadata = (*self._metadata(stream), *self._bounds.metadata(stream, keys_looked_up(path, data)))
-        answer: bytes = await call(data, timeout=timeout_s, metadata=metadata)
+        suspicion = asyncio.get_running_loop().call_later(SUSPECT_SECONDS, self._retire, address, channel)
+        answer: bytes = await channel.unary_unary(path)(data, timeout=timeout_s, metadata=metadata)
+        suspicion.cancel()  # only after an answer: a client with a short deadline gives up earlier
         return answer
 
     # ------------------------------------------------ streams
@@ -127,18 +138,20 @@ class Forwarding:
         names = {name for name, _ in stream.head.metadata}
         if leader is None or self._loop.leads or FORWARDED_HOST not in names or FORWARDED in names:
             raise CallFailed(Status.UNAVAILABLE, NOT_LEADER)
-        metadata = (*self._metadata(stream), *self._bounds.metadata(stream))
-        call = self._channel(leader).stream_stream(path)(metadata=metadata)
+        channel = open_channel(address_of_url(leader.client_urls[0]), self._tls)
+        call = channel.stream_stream(path)(metadata=(*self._metadata(stream), *self._bounds.metadata(stream)))
         writer = asyncio.get_running_loop().create_task(self._write_all(path, requests, stream, call))
         try:
-            async for data in call:
+            while (data := await unless_deposed(self._loop, leader, call.read())) is not grpc.aio.EOF:
                 yield data
+        except Deposed:
+            raise CallFailed(Status.UNAVAILABLE, NOT_LEADER) from None
         except grpc.aio.AioRpcError as error:
             raise CallFailed(_status_of(error), error.details() or NOT_LEADER) from error
         finally:
             writer.cancel()
             call.cancel()
-            await asyncio.gather(writer, return_exceptions=True)
+            await asyncio.gather(writer, channel.close(), return_exceptions=True)
 
     async def _write_all(self, path: str, requests: AsyncIterator[bytes], stream: Stream, call: Any) -> None:
         async for request in requests:
@@ -149,12 +162,10 @@ class Forwarding:
 
     # ------------------------------------------------ the leader
 
-    def _channel(self, leader: MemberRecord) -> grpc.aio.Channel:
-        address = address_of_url(leader.client_urls[0])
-        channel = self._channels.get(address)
-        if channel is None:
-            channel = self._channels[address] = open_channel(address, self._tls)
-        return channel
+    def _retire(self, address: str, channel: grpc.aio.Channel) -> None:
+        """Use a connection for no further call. gRPC closes it when the last reference to it is gone."""
+        if self._channels.get(address) is channel:
+            del self._channels[address]
 
     @staticmethod
     def _metadata(stream: Stream) -> tuple[tuple[str, str], ...]:
