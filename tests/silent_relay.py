@@ -10,7 +10,7 @@ class SilentRelay:
         self.connections = 0
         self._gates = []
         self._is_frozen = False
-        self._tasks = set()
+        self._tasks = []
 
     async def __aenter__(self):
         self._server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
@@ -24,8 +24,8 @@ class SilentRelay:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     @property
-    def open(self):
-        return sum(not task.done() for task in self._tasks)
+    def has_first_ended(self):
+        return self._tasks[0].done()
 
     def silence(self):
         """The connections that are open now carry nothing any more; new ones work."""
@@ -48,7 +48,7 @@ class SilentRelay:
         self._gates.append(gate)
         if not self._is_frozen:
             gate.set()
-        self._tasks.add(asyncio.create_task(self._relay(gate, reader, writer)))
+        self._tasks.append(asyncio.create_task(self._relay(gate, reader, writer)))
 
     async def _relay(self, gate, reader, writer):
         try:

@@ -234,7 +234,7 @@ def test_who_reaches_nobody_is_told_so() -> None:
 
 def test_an_address_where_nobody_listens_is_told_at_once_unless_pd_was_there_before() -> None:
     def tries(script: Script, timeout_ms: int = 60_000) -> int:
-        step = read(script, deadline_ms=60_000)
+        step = read(script, deadline_ms=script.now_ms + timeout_ms)
         count = 0
 
         def go_on(step: Any) -> None:

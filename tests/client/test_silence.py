@@ -1,7 +1,7 @@
 """A client whose store or connection goes silent, and the cases that look alike but must not fail."""
 
 import asyncio
-import time
+import threading
 from contextlib import AsyncExitStack
 
 import pytest
@@ -20,7 +20,7 @@ from tests.server.fake_pd import FakePd, eventually
 from tests.server.kv_rig import ToyStore
 from tests.silent_relay import SilentRelay
 
-QUICK = {"sweep_ms": 5, "quiet_ms": 20, "bypassed_ms": 200, "connect_timeout_ms": 30_000}
+QUICK = {"sweep_ms": 5, "quiet_ms": 40, "bypassed_ms": 200, "connect_timeout_ms": 30_000}
 
 
 class Rig:
@@ -45,6 +45,7 @@ class Rig:
         self.others_hold(True)
         await self.db.put(b"k", b"0")
         self.link = self.links.all()[0]
+        await eventually(lambda: not self.link.is_busy)
         return self
 
     def serve(self, number, port=0):
@@ -105,7 +106,7 @@ async def test_a_slow_or_frozen_store_without_a_successor_is_waited_for(rig, is_
 
 async def test_a_blocked_event_loop_is_not_taken_for_silence(rig):
     rig.others_hold(False)
-    rig.stores[0].decide = lambda _request: time.sleep(0.6)
+    rig.stores[0].decide = lambda _request: threading.Event().wait(0.6) or None
     await rig.db.put(b"k", b"1")
 
 
@@ -132,7 +133,7 @@ async def test_a_write_that_arrives_on_a_replaced_connection_does_not_undo_a_lat
     rig.db._core.cache.clear()
     await rig.db.put(b"k", b"new")
     rig.relay.heal()
-    await eventually(lambda: rig.relay.open == 1)
+    await eventually(lambda: rig.relay.has_first_ended or rig.stores[0].data[0][b"k"] == b"old")
     assert await rig.db.get(b"k") == b"new"
 
 

@@ -370,6 +370,7 @@ class KvLink:
     def _end(self, why: str) -> None:
         """Answer all unfinished calls, because the connection has ended."""
         self._has_ended = True
+        self._stream = None  # gRPC keeps the socket open as long as a call object exists
         self._links.forget(self)
         for task in self._unary:
             task.cancel()
