@@ -19,6 +19,7 @@ from flaredb.server.grpc.call import Reply, Route, RouteKind, Status
 from flaredb.server.kv.batch_commands import BatchStream
 from flaredb.server.kv.context import ServiceContext
 from flaredb.server.kv.destroy_range import destroy_range
+from flaredb.server.kv.fences import Fences
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.long_requests import RefuseWrite, refuse_none
 from flaredb.server.kv.not_built import not_built_text
@@ -87,7 +88,7 @@ class KvService:
     def routes(self) -> dict[str, Route]:
         """All routes by path, for Http2Server. Unary calls reach the store by ``submit_gathered``."""
         routes = {method.path: self._route(method) for method in TIKV_METHODS.values()}
-        routes[TIKV_METHODS["BatchCommands"].path] = Route("stream", partial(BatchStream, self._context))
+        routes[TIKV_METHODS["BatchCommands"].path] = Route("stream", Fences(partial(BatchStream, self._context)))
         return routes
 
     def routes_for_pd(self, engine: Engine) -> dict[str, Route]:

@@ -59,6 +59,7 @@ from flaredb.server.store.identity import find_pd
 from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
 from flaredb.server.store.metrics import store_metrics
 from flaredb.server.store.pd_link import AsyncioDriver
+from flaredb.server.store.pd_members import remember_members
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.replica_checks import ReplicaChecks
 from flaredb.server.store.snapshots import StoreSnapshots, snapshot_limits
@@ -142,6 +143,7 @@ class StoreNode:
             tls=self._security.outgoing,
         )
         self._closers.append(client.close)
+        remember_members(client.tracker, engine, settings.pd_addresses)
         is_pd_there = await find_pd(client, engine, ident)
         cluster_id = client.cluster_id
         driver = AsyncioDriver()
