@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from flaredb.model.commands import Get
+from flaredb.model.commands import PUT_EXPIRING, Get, Write
 from flaredb.model.errors import ChangeRefused, RegionError
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import FORCED_CONF_VER_STEP, Peer, Region, RegionEpoch
@@ -119,3 +119,22 @@ def test_an_empty_region_never_covers_rows_that_are_there(new: Region, reason: s
     made.await_leader(1)
     assert reason in str(ask(made, made.nodes[StoreId(1)], CreateRegion(encode_region(new))))
     assert "cannot be read" in str(ask(made, made.nodes[StoreId(1)], CreateRegion(b"?")))
+
+
+def test_values_still_expire_and_count_in_a_region_that_goes_on_from_one_replica() -> None:
+    made = Cluster([R1])
+    made.call(made.await_leader(1), R1, Write([(PUT_EXPIRING, 0, key, b"v", 5_000) for key in (b"a", b"b")], 4))
+    made.run_for(300)
+    last = next(node for node in made.live() if node is not made.leader_of(1))
+    gone = [store for store in made.nodes if store != last.id]
+    for store in gone:
+        made.crash(store)
+    now = decode_region(force(made, last, gone).region)
+    counted = last.store.peers[R1.id].stats.keys
+    made.put(now, b"b", b"for ever")
+    made.run_for(5_000)
+    assert made.get(now, b"a") is None
+    assert counted == 2
+    made.crash(last.id)
+    made.restart(last.id)
+    assert made.get(now, b"b") == b"for ever"
