@@ -175,6 +175,14 @@ class ReadFailed:
 
 
 @dataclass(frozen=True, slots=True)
+class RowsChecked:
+    """A thread has read all rows of a region's view (replicas/comparison.py), or found that it cannot."""
+
+    region: Region
+    is_damaged: bool
+
+
+@dataclass(frozen=True, slots=True)
 class OrderReceived:
     """PD's order to a region led here; dropped if it does not fit the region as it is now."""
 
@@ -264,6 +272,7 @@ Input = (
     | SnapshotReceived
     | SnapshotSent
     | ReadFailed
+    | RowsChecked
     | OrderReceived
     | RegionChecked
     | TimestampGranted

@@ -117,8 +117,6 @@ class StoreState:
         self.split_checks = SplitChecks(config, engine)
         self.region_views = RegionViews(engine)
         self.outbox = Outbox(self.outgoing_snapshots)
-        self.damaged: set[RegionId] = set()
-        """Regions whose rows here could not be read in the background (server/store/replica_checks.py)."""
         self.syncs = Syncs(files)
         self.delays = WriteDelays()
         self.merges = ExpectedMerges()
@@ -182,7 +180,7 @@ class StoreState:
             region_id
             for region_id, peer in self.peers.items()
             if (isinstance(peer, Hibernated) or peer.install is None)
-            and region_id not in self.damaged
+            and not peer.stats.is_damaged
             and not self.dropped.is_contradicted(region_id, self.now_ms)
         )
 

@@ -48,6 +48,7 @@ from flaredb.store.messages import (
     RegionsListed,
     RequestsReceived,
     RoutesLearned,
+    RowsChecked,
     SafePointRaised,
     SendRaft,
     ShutdownStarted,
@@ -73,6 +74,7 @@ from flaredb.store.reads.lease_trust import update_lease_trust
 from flaredb.store.reads.serving import run_reads
 from flaredb.store.ready import ReadyStep
 from flaredb.store.replicas import bootstrap
+from flaredb.store.replicas.comparison import on_rows_checked
 from flaredb.store.replicas.lifecycle import decide_creation
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.recovery import on_admin
@@ -309,6 +311,8 @@ class Store(StoreState):
             on_snapshot_sent(self, item)
         elif isinstance(item, ReadFailed):
             raise item.error
+        elif isinstance(item, RowsChecked):
+            on_rows_checked(self.replicas, item)
         elif isinstance(item, OrderReceived):
             orders.on_order(self, item.order)
         elif isinstance(item, RegionChecked):

@@ -10,6 +10,7 @@ import pytest
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import RegionId
 from flaredb.server.store.replica_checks import ReplicaChecks
+from flaredb.store.messages import RowsChecked
 from flaredb.store.replicas.comparison import StartComparison
 from tests.store.harness import Cluster, region
 from tests.store.replicas.test_recovery import ask
@@ -25,7 +26,8 @@ async def test_a_sum_that_was_lost_with_a_restart_is_refused_and_not_awaited() -
     made.put(region(1), b"a", b"1")
     leader = made.await_leader(1)
     follower = next(node for node in made.nodes.values() if node is not leader)
-    checks = ReplicaChecks(follower.store, lambda _input: None, _nobody, 0, {})
+    told = []
+    checks = ReplicaChecks(follower.store, told.append, _nobody, 0, {})
     made.drop = lambda envelope: True
     index = ask(made, leader, StartComparison(RegionId(1)))
     assert checks.sum_of(1, index) is None, "the entry is still to come"
@@ -37,6 +39,7 @@ async def test_a_sum_that_was_lost_with_a_restart_is_refused_and_not_awaited() -
         while checks.sum_of(1, index) is None:
             await asyncio.sleep(0.01)
     await checks.stop()
+    assert told == [RowsChecked(region(1), is_damaged=False)]
     after_restart = ReplicaChecks(follower.store, lambda _input: None, _nobody, 0, {})
     with pytest.raises(RegionError, match="without a sum"):
         after_restart.sum_of(1, index)

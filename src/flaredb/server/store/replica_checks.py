@@ -27,7 +27,7 @@ from flaredb.rpc.background import Background
 from flaredb.server.observe.counters import add
 from flaredb.server.observe.logs import log_event
 from flaredb.server.peers.snapshot_limits import Pace
-from flaredb.store.messages import AdminReceived, Input
+from flaredb.store.messages import AdminReceived, Input, RowsChecked
 from flaredb.store.replicas.comparison import StartComparison, differing_stores
 from flaredb.store.replicas.region_views import RegionView
 from flaredb.store.store import Store
@@ -126,13 +126,13 @@ class ReplicaChecks:
                 return
             except EngineError as error:
                 found = RowsSum(0, str(error))
-                self._store.damaged.add(view.region.id)
                 fields = {"region_id": view.region.id, "error": found.damage}
                 log_event(log, logging.ERROR, "a replica's rows are damaged on disk", **fields)
                 self.leave(found.damage)
             finally:
                 view.reader.close()
                 self._summing = None
+            self._submit(RowsChecked(view.region, bool(found.damage)))
             self._sums[view.region.id] = (view.index, found)
             self._sums.move_to_end(view.region.id)
             while len(self._sums) > SUMS_KEPT_MAX:

@@ -57,6 +57,9 @@ class RegionStats:
     has_expiring: bool = False
     """Whether rows may expire. If False, the family ``expiry`` has no row in the region's range."""
 
+    is_damaged: bool = False
+    """Some rows could not be read in the background."""
+
     unsampled: int = 0
     unsampled_bytes: int = 0
     """Puts and deletes, and their bytes, since writes/rows.py last looked up how much one of them replaces."""
@@ -74,6 +77,7 @@ class RegionStats:
         self.size_bytes = self.grown_bytes = size_bytes
         self.keys = keys
         self.has_expiring = has_expiring
+        self.is_damaged = False
 
     def shares(self, count: int, counted: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
         """(bytes, keys) of each result of a split: as a split check has ``counted``, plus an equal share of what was
@@ -88,6 +92,7 @@ class RegionStats:
         """Take one of the parent's ``shares``. The parent takes one itself."""
         self.size_bytes, self.keys = share
         self.has_expiring = parent.has_expiring
+        self.is_damaged = parent.is_damaged
 
     def merge(self, source: RegionStats) -> None:
         """Add the rows of a region that is merged into this one."""
@@ -96,6 +101,7 @@ class RegionStats:
         self.keys += source.keys
         self.is_miscounted |= source.is_miscounted
         self.has_expiring |= source.has_expiring
+        self.is_damaged |= source.is_damaged
 
     # ------------------------------------------------ writes
 
@@ -122,7 +128,7 @@ class RegionStats:
         """Note that an unknown number of rows is gone."""
         self.is_miscounted = True
 
-    # ------------------------------------------------ split checks and sweeps
+    # ------------------------------------------------ checks and sweeps
 
     def allow_check(self, split_size_bytes: int) -> None:
         """Let the next split check come without further growth."""
@@ -136,6 +142,10 @@ class RegionStats:
     def counted(self, size_bytes: int, keys: int) -> None:
         """Take the exact sizes from a split check."""
         self.size_bytes, self.keys = size_bytes, keys
+
+    def rows_checked(self, is_damaged: bool) -> None:
+        """Note whether all rows can be read."""
+        self.is_damaged = is_damaged
 
     def nothing_expires(self) -> None:
         """Note that the family ``expiry`` was found empty. Pre: the step's batch is written."""
