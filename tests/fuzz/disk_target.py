@@ -9,13 +9,13 @@ from flaredb.model.commands import Get, Request
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import RaftInvariantError
+from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.store.messages import Fatal, Input, RequestsReceived, Sync, SyncDone
 from flaredb.store.store import Store
 from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.records import StateCorrupted
 from tests.fuzz.mutate import Hints, Mutator
 from tests.store.harness import CONFIG, Cluster, put, region
-from tests.store.snapshot_files import MemorySnapshotFiles
 
 REGIONS = (region(1, b"", b"m", (1,)), region(2, b"m", b"", (1,)))
 DETECTED = (StateCorrupted, EntryCorrupted, ConfigError, RaftInvariantError)
@@ -68,7 +68,7 @@ class DiskTarget:
             self.detected += 1
 
     def _live(self, engine: MemoryEngine) -> None:
-        store = Store(CONFIG, StoreId(1), engine, Random(1), 1_000, MemorySnapshotFiles())
+        store = Store(CONFIG, StoreId(1), engine, Random(1), 1_000, KeptSnapshots())
         inbox: list[Input] = []
         for step in range(STEPS):
             if step == 20:

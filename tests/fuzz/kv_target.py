@@ -11,6 +11,7 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.region import INITIAL_EPOCH
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.service import KvService
+from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.store.invariants import check_store
 from flaredb.store.messages import (
     AskSplit,
@@ -31,7 +32,6 @@ from flaredb.wire.txn_calls import TXN_CALLS
 from tests.fuzz.driven import FakeCall
 from tests.fuzz.mutate import Hints, Mutator
 from tests.store.harness import CONFIG, region
-from tests.store.snapshot_files import MemorySnapshotFiles
 
 CLUSTER_ID = ClusterId(5)
 STORE_ID = StoreId(1)
@@ -98,7 +98,7 @@ class KvTarget:
         self._last_id = 100
         self._is_stepping = False
         self._inbox: list[Input] = []
-        self.store = Store(CONFIG, STORE_ID, self.engine, Random(seed), self.now_ms, MemorySnapshotFiles())
+        self.store = Store(CONFIG, STORE_ID, self.engine, Random(seed), self.now_ms, KeptSnapshots())
         settings = KvServiceSettings(empty_delay_ms_max=20)
         self.service = KvService(self.submit, CLUSTER_ID, STORE_ID, settings, lambda: self.now_ms)
         self._routes = self.service.routes()

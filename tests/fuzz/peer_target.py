@@ -13,6 +13,7 @@ from flaredb.model.commands import PUT
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
 from flaredb.raft import ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata
+from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.store.messages import (
     Fatal,
     Input,
@@ -35,7 +36,6 @@ from flaredb.wire.states import encode_region
 from tests.fuzz.kv_target import WITNESS_ID, WITNESS_ROWS
 from tests.fuzz.mutate import Hints, Mutator
 from tests.store.harness import CONFIG, region
-from tests.store.snapshot_files import MemorySnapshotFiles
 
 STORE_ID = StoreId(1)
 STEP_MS = 10
@@ -54,7 +54,7 @@ class PeerTarget:
         self.rng = Random(seed)
         self.mutator = Mutator(self.rng, HINTS)
         self.engine = MemoryEngine()
-        self.files = MemorySnapshotFiles()
+        self.files = KeptSnapshots()
         self.now_ms = 1_000
         self.dropped = 0
         self.sent: deque[RaftEnvelope] = deque(maxlen=KEPT_MAX)

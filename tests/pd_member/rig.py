@@ -14,6 +14,7 @@ from flaredb.pd_member.config import GroupConfig
 from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.messages import NOT_LEADING, Effect, Input
 from flaredb.pd_member.start import InitialMember, begin_with, read_local_member
+from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.store.messages import (
     Fatal,
     Note,
@@ -30,7 +31,6 @@ from flaredb.store.messages import (
 from flaredb.wire.pd_members import MemberRecord
 from tests.pd.helpers import WALL_MS
 from tests.store.harness import cut_chunks
-from tests.store.snapshot_files import MemorySnapshotFiles
 
 GROUP = GroupConfig(tick_ms=100, election_ms=1_000)
 
@@ -41,7 +41,7 @@ class Node:
     def __init__(self, group: Group, name: str, engine: MemoryEngine) -> None:
         self.name = name
         self.engine = engine
-        self.files = MemorySnapshotFiles()
+        self.files = KeptSnapshots()
         self.inbox: list[Input] = []
         self.wall_ms = 0
         """How far its clock is ahead."""

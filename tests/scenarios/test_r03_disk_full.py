@@ -21,13 +21,13 @@ from flaredb.model.ids import StoreId
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.store.loop import LoopSettings, StoreLoop
 from flaredb.server.syncer import Syncer
+from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.store.messages import RegionsListed, RequestsReceived
 from flaredb.store.store import Store
 from tests.scenarios.promises import breaks, promise
 from tests.server.fake_pd import eventually
 from tests.server.loop_rig import FakeServer, FakeSink
 from tests.store.harness import CONFIG, put, region
-from tests.store.snapshot_files import MemorySnapshotFiles
 
 FOUND = region(1, stores=(1,))
 ENGINE_FAILED = 74
@@ -72,7 +72,7 @@ class Process:
         self.server = FakeServer()
         self.seen: list[tuple[Any, ...]] = []
         self.sink = FakeSink("client", self.seen)
-        store = Store(CONFIG, StoreId(1), self.engine, Random(1), 0, MemorySnapshotFiles())
+        store = Store(CONFIG, StoreId(1), self.engine, Random(1), 0, KeptSnapshots())
         self._syncer = Syncer(self.engine, inline=True, durations=Timeline())
         self.loop = StoreLoop(store, self._syncer, self.server, Timeline(), LoopSettings(100))
         self.loop.submit(RegionsListed([FOUND]))

@@ -97,7 +97,7 @@ class TwoSnapshots:
         here = made.rows(4)
         wrong = sorted({key for key, _ in set(here) ^ set(leads)})
         promise(not wrong, f"after two snapshots {len(wrong)} rows are wrong, the first is {wrong[:1]}")
-        made.run_until(lambda: not node.files.files)
+        made.run_until(lambda: not node.files)
 
 
 def second_while_the_first_is_written() -> None:

@@ -20,6 +20,7 @@ from flaredb.model.orders import (
     TransferLeader,
 )
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
+from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.invariants import check_store
@@ -53,7 +54,6 @@ from flaredb.store.messages import (
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
-from tests.store.snapshot_files import MemorySnapshotFiles
 
 TICK_MS = 50
 CONFIG = StoreConfig().changed(
@@ -110,12 +110,12 @@ class Node:
         engine: MemoryEngine,
         seed: int,
         now_ms: int,
-        files: MemorySnapshotFiles | None = None,
+        files: KeptSnapshots | None = None,
     ) -> None:
         self.id = StoreId(store_id)
         self.config = config
         self.engine = engine
-        self.files = files or MemorySnapshotFiles()
+        self.files = files or KeptSnapshots()
         self.store = Store(config, self.id, engine, Random(seed), now_ms, self.files)
         self.inbox: list[Input] = []
         self.answers: dict[Any, Any] = {}
@@ -390,8 +390,7 @@ class Cluster:
         seed, now_ms = self.seed * 100 + store_id + self.now_ms, self.time_of(old)
         node = Node(store_id, self.config, old.engine, seed, now_ms, old.files)
         self.nodes[StoreId(store_id)] = node
-        for name in set(node.files.files) - node.store.snapshot_names:
-            node.files.discard(name)
+        node.files.sweep(node.store.snapshot_names)
         if not node.store.is_started:
             node.inbox.append(RegionsListed(self.regions))
         return node

@@ -250,7 +250,7 @@ def all_agree(cluster: MovingCluster) -> bool:
             expected[store] += contents[0]
     for number in cluster.nodes:
         assert cluster.rows(number) == expected[number], f"store {number} holds rows of no region of it"
-    return not any(node.files.files for node in cluster.live())
+    return not any(node.files for node in cluster.live())
 
 
 def _rows(node: Node, found: Region) -> list[tuple[bytes, bytes]]:

@@ -74,10 +74,6 @@ class RegionBackup(msgspec.Struct, frozen=True):
     keys: tuple[str, str] = ("", "")
     """First and end of the users' keys to which the backup was limited, if the region has others, too."""
 
-    def same_rows(self, other: RegionBackup) -> bool:
-        """True if both are the same state of the same region, whatever their chunks."""
-        return self.state == other.state
-
     @property
     def state(self) -> tuple[Any, ...]:
         """What identifies the rows within one cluster."""

@@ -54,7 +54,6 @@ _CHANGES_SUFFIX = b"\x05"
 
 _pack_region = struct.Struct(">Q").pack
 _pack_log = struct.Struct(">QcQ").pack
-_unpack_log = struct.Struct(">QcQ").unpack
 _changes_struct = struct.Struct(">QcQQ")
 
 

@@ -6,7 +6,6 @@ or a value that is never changed afterwards.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
@@ -105,6 +104,3 @@ class Network:
         if weather.stragglers and rng.random() < weather.stragglers:
             delay_us += int(rng.random() * weather.straggler_us_max)
         return delay_us + self._slow.get((source, target), 0)
-
-
-Arrive = Callable[[bytes], None]

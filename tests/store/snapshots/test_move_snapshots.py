@@ -53,7 +53,7 @@ def test_a_crash_while_rows_are_written_begins_the_filling_again() -> None:
     assert made.snapshots_sent == 1
     made.await_caught_up(1, NEW)
     assert made.rows(4) == made.rows(made.await_leader(1).id)
-    made.run_until(lambda: not restarted.files.files)
+    made.run_until(lambda: not restarted.files)
     assert made.snapshots_sent == 1, "the file was there: nothing was sent again"
     assert node.files is restarted.files
 
@@ -94,7 +94,7 @@ def test_a_replica_removed_while_it_is_loaded_leaves_no_row() -> None:
     made.run_until(lambda: R1 not in node.store.peers)
     made.run_for(200)
     assert not made.rows(4)
-    assert not node.files.files
+    assert not node.files
 
 
 def test_nothing_is_applied_or_served_while_rows_are_written() -> None:
@@ -259,7 +259,7 @@ def test_a_snapshot_that_arrives_over_an_unsplit_neighbour_is_dropped_with_its_f
     node = made.nodes[slow.store_id]
     made.step_node(node, [SnapshotReceived(envelope, node.files.save([]))])
     assert newborn.id not in node.store.peers
-    assert node.files.files == {}
+    assert not node.files
 
 
 def test_a_replica_that_is_being_filled_serves_no_read() -> None:
@@ -279,7 +279,7 @@ def test_the_file_of_a_snapshot_stays_until_its_rows_are_synced() -> None:
     node.sync_at_once = False
     made.run_until(lambda: node.store.peers[R1].install is None)
     made.run_for(100)
-    assert len(node.files.files) == 1
+    assert len(node.files) == 1
     made.crash(4)
     made.restart(4)
     made.await_caught_up(1, NEW)
@@ -389,7 +389,7 @@ def test_a_damaged_snapshot_costs_its_replica_time_and_nobody_else_anything(
     made.run_for(20)
     assert R1 not in node.store.sound_region_ids()
     if restarts:
-        assert not node.files.files
+        assert not node.files
         made.crash(to.store_id)
         node = made.restart(to.store_id)
     made.await_caught_up(1, to)
@@ -398,7 +398,7 @@ def test_a_damaged_snapshot_costs_its_replica_time_and_nobody_else_anything(
     assert [(key, value) for key, value in made.rows(to.store_id) if key < b"m"] == rows
     assert made.get(region(2), b"zz") == b"true"
     made.run_for(100)
-    assert not node.files.files
+    assert not node.files
 
 
 @pytest.mark.parametrize(
@@ -421,7 +421,7 @@ def test_a_snapshot_with_members_that_cannot_be_is_refused(roles: dict[int, Peer
     made.run_for(50)
     assert node.store.snapshot_refusal(envelope) is not None
     made.step_node(node, [SnapshotReceived(envelope, node.files.save([]))])
-    assert not node.files.files
+    assert not node.files
 
 
 def test_a_replica_without_its_rows_does_not_take_the_lead() -> None:
