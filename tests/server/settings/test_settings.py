@@ -407,6 +407,13 @@ def test_every_profile_is_valid() -> None:
         load_store_settings(None, {"profile": name})
 
 
+def test_every_profile_allows_a_scan_of_one_of_its_regions() -> None:
+    for name in PROFILES:
+        settings = load_store_settings(None, {"profile": name})
+        server = settings.server
+        assert settings.coprocessor.max_size_bytes < server.max_answer_size_bytes < server.max_answers_size_bytes
+
+
 def test_an_unknown_profile_is_refused_with_the_nearest() -> None:
     with pytest.raises(ConfigError, match="did you mean tikv"):
         load_store_settings(None, {"profile": "tikb"})

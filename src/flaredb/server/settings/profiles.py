@@ -16,6 +16,8 @@ PROFILES: Mapping[str, Mapping[str, Any]] = {
     # The defaults of TiKV 8.5 where FlareDB's differ. Settings for splits and elections are listed even if they are
     # equal, so that the profile does not change with FlareDB's defaults.
     "tikv": {
+        # TiKV has no such limits. These allow a scan of a whole region, and other reads beside it.
+        "server": {"max-answer-size": "512MiB", "max-answers-size": "1GiB"},
         "raftstore": {
             "raft-base-tick-interval": "1s",
             "raft-heartbeat-ticks": 2,
