@@ -18,8 +18,8 @@ from flaredb import __version__
 from flaredb.cli.signals import Interrupted, StopSignals
 from flaredb.cli.terminal import echo
 from flaredb.local.cluster import LocalCluster
-from flaredb.local.plan import PD_PORT, ClusterPlan, load_plan, new_plan, renewed_plan
-from flaredb.local.ports import PortPicker, is_free
+from flaredb.local.plan import PD_PORT, ClusterPlan, load_plan, new_plan, renewed_plan, with_kind_ports
+from flaredb.local.ports import HOST, PortPicker, is_free
 from flaredb.local.processes import Child, ChildFailed, Processes
 from flaredb.local.waiting import pause
 from flaredb.model.errors import ConfigError
@@ -137,6 +137,10 @@ def first_screen(cluster: LocalCluster, region_count: int, options: DemoOptions,
         f"region{'s' * (region_count > 1)}, {plan.replicas} replica{'s' * (plan.replicas > 1)} of each",
         "",
         f"  pd        {_shortened([ports.address for ports in plan.pds])}{in_use}",
+        *(
+            f"            for raw clients only {HOST}:{ports['raw']}, for transactional ones {HOST}:{ports['txn']}"
+            for ports in plan.kind_ports[:1]
+        ),
         f"  stores    {_shortened([ports.address for ports in plan.stores])}",
         f"  console   {scheme}://{plan.pds[0].address}/",
         f"  metrics   {_shortened([f'{scheme}://{ports.status_address}/metrics' for ports in plan.stores], 1)}",
@@ -176,11 +180,12 @@ def _plan(options: DemoOptions, directory: Path) -> ClusterPlan:
         split_keys = DEFAULT_SPLIT_KEYS if options.split_keys is None else tuple(options.split_keys)
         _check_split_keys(split_keys)
         pds = options.pd_count or (TOUR_PDS if options.tour else 1)
-        return new_plan(options.store_count or DEFAULT_STORES, split_keys, picker, options.pd_port or 0, pds)
+        plan = new_plan(options.store_count or DEFAULT_STORES, split_keys, picker, options.pd_port or 0, pds)
+        return with_kind_ports(plan, picker)
     if options.split_keys is not None and tuple(options.split_keys) != before.split_keys:
         raise ConfigError(f"{directory} holds a cluster that has its regions already; leave --split-keys out")
     stores, pds = options.store_count or len(before.stores), options.pd_count or 0
-    return renewed_plan(before, stores, picker, options.pd_port or 0, pds)
+    return with_kind_ports(renewed_plan(before, stores, picker, options.pd_port or 0, pds), picker, before)
 
 
 def _check_split_keys(split_keys: tuple[str, ...]) -> None:
@@ -244,6 +249,8 @@ def _write_ready_file(path: Path, cluster: LocalCluster) -> None:
     scheme = "http" if cluster.certificates is None else "https"
     facts: dict[str, Any] = {
         "pd": cluster.plan.pd_address,
+        "pd_raw": cluster.plan.kind_address("raw"),
+        "pd_txn": cluster.plan.kind_address("txn"),
         "pds": [
             {"name": member.name, "client_url": f"{scheme}://{member.ports.address}", "pid": member.child.pid}
             for member in cluster.pds

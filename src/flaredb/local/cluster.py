@@ -219,6 +219,7 @@ class LocalCluster:
             group = {"initial-cluster": ",".join(named)}
         else:
             group = {}
+        kind_ports = self.plan.kind_ports[index] if self.plan.kind_ports else {}
         return (
             QUICK_PD
             | self._security("cacert-path")
@@ -227,6 +228,7 @@ class LocalCluster:
                 "data-dir": str(self.directory / pd_name(index)),
                 "client-urls": f"http://{ports.address}",
                 "peer-urls": ports.peer_url,
+                **{f"{kind}-client-urls": f"http://{HOST}:{port}" for kind, port in kind_ports.items()},
                 **group,
                 "replication": {"max-replicas": self.plan.replicas},
                 "bootstrap": {"split-keys": list(self.plan.split_keys), "stores": len(self.plan.stores)},

@@ -61,6 +61,13 @@ class ClusterPlan:
     founders: int = 1
     """The first so many PD members began together; the others have joined."""
 
+    kind_ports: tuple[dict[str, int], ...] = ()
+    """Of each PD member: its ports for "raw" and for "txn" clients only. Empty: there are none."""
+
+    def kind_address(self, kind: str) -> str:
+        """As ``pd_address``, for TiKV's "raw" or "txn" clients only."""
+        return ",".join(f"{HOST}:{ports[kind]}" for ports in self.kind_ports)
+
     @property
     def pd_address(self) -> str:
         """host:port of all PD members, separated by commas: the address that clients need."""
@@ -88,7 +95,8 @@ def load_plan(directory: Path) -> ClusterPlan | None:
         if "pd_port" in saved:  # version 0.1: one PD, without a port for other members
             return ClusterPlan((PdPorts(saved["pd_port"], 0),), stores, tuple(saved["split_keys"]))
         pds = tuple(PdPorts(**ports) for ports in saved["pds"])
-        return ClusterPlan(pds, stores, tuple(saved["split_keys"]), saved["founders"])
+        kind_ports = tuple(map(dict, saved.get("kind_ports", ())))
+        return ClusterPlan(pds, stores, tuple(saved["split_keys"]), saved["founders"], kind_ports)
     except FileNotFoundError:
         return None
     except (ValueError, TypeError, KeyError) as error:
@@ -108,6 +116,16 @@ def private_plan(store_count: int, split_keys: tuple[str, ...], picker: PortPick
     """Plan a cluster that avoids the default ports, so that many can run side by side."""
     stores = tuple(private_ports(picker) for _ in range(store_count))
     return ClusterPlan(tuple(_pd_ports(picker) for _ in range(pd_count)), stores, split_keys, pd_count)
+
+
+def with_kind_ports(plan: ClusterPlan, picker: PortPicker, before: ClusterPlan | None = None) -> ClusterPlan:
+    """The plan with a port for each kind of client on every PD member: those of ``before`` where they are free."""
+    former = dict(enumerate(before.kind_ports if before else ()))
+    ports = (
+        {kind: picker.pick(former.get(index, {}).get(kind, 0)) for kind in ("raw", "txn")}
+        for index in range(len(plan.pds))
+    )
+    return dataclasses.replace(plan, kind_ports=tuple(ports))
 
 
 def private_ports(picker: PortPicker) -> StorePorts:

@@ -11,6 +11,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Unpack
 
+from flaredb.local.plan import with_kind_ports
 from flaredb.model.errors import FlareDBError
 
 if TYPE_CHECKING:
@@ -101,7 +102,8 @@ class Cluster:
         try:
             directory = self._directory()
             processes = self._open.enter_context(Processes(directory))
-            plan = private_plan(self._store_count, self._split_keys, PortPicker(), self._pd_count)
+            picker = PortPicker()
+            plan = with_kind_ports(private_plan(self._store_count, self._split_keys, picker, self._pd_count), picker)
             self._local = LocalCluster(directory, plan, processes, self._config, self._relays(), has_tls=self._has_tls)
             self._local.start()
             self._local.wait_serving(START_DEADLINE_S)
@@ -127,6 +129,16 @@ class Cluster:
     def address(self) -> str:
         """host:port of PD, the address that clients need; with several members, separated by commas."""
         return self._running().plan.pd_address
+
+    @property
+    def raw_address(self) -> str:
+        """As ``address``, for TiKV's raw clients only: exact also if the cluster has transactional data."""
+        return self._running().plan.kind_address("raw")
+
+    @property
+    def txn_address(self) -> str:
+        """As ``address``, for TiKV's transactional clients only: exact also if the cluster has raw data."""
+        return self._running().plan.kind_address("txn")
 
     @property
     def url(self) -> str:

@@ -16,6 +16,8 @@ _OF_PD_ONLY = frozenset(
         "data-dir",
         "client-urls",
         "advertise-client-urls",
+        "raw-client-urls",
+        "txn-client-urls",
         "tso-save-interval",
         "replication",
         "schedule",
