@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from flaredb.store.messages import SafePointRaised
 from flaredb.txn.answers import Abort
+from flaredb.txn.commands import BatchRollback
 
-from .rig import KEY, OTHER, Rig
+from .rig import KEY, OTHER, Rig, prewrite, write
 
 
 def raise_safe_point(rig: Rig, safe_point: int) -> None:
@@ -44,3 +45,15 @@ def test_a_new_leader_asks_for_the_safe_point_before_it_answers_a_read() -> None
     rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
     assert rig.leader.store.read_times.safe_point == 0
     assert isinstance(rig.read(ts=old).error, Abort)
+
+
+def test_a_new_leader_refuses_a_prewrite_whose_rollback_record_was_collected() -> None:
+    rig = Rig()
+    late = rig.take_ts()
+    rig.do(write(BatchRollback([KEY], late)))
+    raise_safe_point(rig, rig.take_ts())
+    before = rig.leader
+    rig.run_until(lambda: not any(rig.rows(store, "txn-history") for store in (1, 2, 3)))
+    rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
+    rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
+    assert [type(error) for error in rig.do(prewrite(late, KEY)).errors] == [Abort]

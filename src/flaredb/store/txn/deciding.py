@@ -112,7 +112,7 @@ def settle(store: StoreState, peer: Peer) -> bool:
 def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> int:
     """Decide a command, or a part of it. Returns the size of its entry; 0: there is none, or none yet."""
     command = pending.command
-    if isinstance(command, Prewrite) and (command.use_async_commit or command.try_one_pc) and not txns.knows_reads:
+    if not txns.knows_reads and _needs_pd(store, peer, command):
         txns.await_timestamp(pending)
         if not txns.asked_ms or txns.asked_ms <= store.now_ms - ASK_AGAIN_MS:
             txns.asked_ms = store.now_ms
@@ -152,6 +152,14 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     pending.operations, pending.reads_wait_from = decision.operations, decision.blocks_reads_from
     _set_answer(pending.request, decision.answer)
     return size_bytes
+
+
+def _needs_pd(store: StoreState, peer: Peer, command: object) -> bool:
+    """True if the decision depends on what earlier leaders did: the reads they served, or the records they removed."""
+    if isinstance(command, Prewrite) and (command.use_async_commit or command.try_one_pc):
+        return True
+    takes_locks = isinstance(command, Prewrite | PessimisticLock)
+    return takes_locks and not store.read_times.knows_garbage(peer.region.id, peer.leadership)
 
 
 def _set_answer(request: Request, answer: object) -> None:
