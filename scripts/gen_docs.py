@@ -248,7 +248,8 @@ TypeError or ValueError is raised for arguments that can never work, before anyt
 
 {client}## What stores answer
 
-A region error means that the request was **not** applied, and will not be; `UndeterminedResult` is the exception.
+A region error means that the request was **not** applied, and will not be. The exceptions are `UndeterminedResult`,
+and `StaleCommand` for a transactional command.
 *Member* is the field of `errorpb.Error` that is set, beside the message.
 
 {region}A request that is wrong in itself is answered in the response's `error` text; what is not built answers with the

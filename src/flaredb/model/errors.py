@@ -105,7 +105,7 @@ class MismatchPeerId(RegionError):
 
 
 class StaleCommand(RegionError):
-    """The request's term is outdated, or its proposal was replaced by a new leader's and never applied."""
+    """The leader changed or timed out. A raw write was not applied; a transactional command may be: repeat it."""
 
     def __init__(self, message: str = "the command was overtaken by a change of leader and was not applied") -> None:
         super().__init__(message)
