@@ -115,7 +115,7 @@ class Node:
         self.id = StoreId(store_id)
         self.config = config
         self.engine = engine
-        self.files = files or KeptSnapshots()
+        self.files = KeptSnapshots() if files is None else files
         self.store = Store(config, self.id, engine, Random(seed), now_ms, self.files)
         self.inbox: list[Input] = []
         self.answers: dict[Any, Any] = {}
