@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from flaredb.model.commands import PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
+from flaredb.model.commands import PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation
 from flaredb.txn.commands import MAX_TS
 from flaredb.txn.fate import Fate, RowsOf, State, ended, evidence_on, fate_of
 from flaredb.txn.rows import (
@@ -150,6 +150,6 @@ class Inquiry:
                 self._rows.apply([(PUT, cf, key, value)])
         elif (version := decode_version(value)).start_ts in starts:
             encoded = split_key(cf, key)
-            record = (PUT, TXN_HISTORY, version_key(encoded, version.commit_ts), value[:HEAD_BYTES])
+            record: Operation = (PUT, TXN_HISTORY, version_key(encoded, version.commit_ts), value[:HEAD_BYTES])
             self._rows.apply([record, (PUT, TXN_LATEST, encoded, _SEE_HISTORY)])
             self._commits[version.start_ts] = version.commit_ts

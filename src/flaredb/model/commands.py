@@ -17,7 +17,7 @@ row never expires. Only rows of the first family can expire. DROP_EXPIRED delete
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol
 
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.watch import Watch
@@ -40,14 +40,14 @@ TXN_HISTORY = 6
 TXN_CFS = (TXN_LOCK, TXN_LATEST, TXN_HISTORY)
 """Families whose keys are encoded (``txn.rows``)."""
 
-PUT = 0
-DELETE = 1
-DELETE_RANGE = 2
-COMPARE_AND_SWAP = 3
-PUT_EXPIRING = 5
-SWAP_EXPIRING = 6
-DROP_EXPIRED = 7
-MODIFY = 8
+PUT: Final = 0
+DELETE: Final = 1
+DELETE_RANGE: Final = 2
+COMPARE_AND_SWAP: Final = 3
+PUT_EXPIRING: Final = 5
+SWAP_EXPIRING: Final = 6
+DROP_EXPIRED: Final = 7
+MODIFY: Final = 8
 
 TIMED_FROM = PUT_EXPIRING
 """Operations from this number on need the time at which their entry was proposed."""
@@ -58,7 +58,17 @@ EXPIRY_BYTES = 8
 TTL_MS_MAX = 1 << 53
 """Longest time to live, 285,000 years: as good as for ever, and no sum of times exceeds 64 bits."""
 
-Operation = tuple[Any, ...]
+Operation = (
+    tuple[Literal[0], int, bytes, bytes]  # PUT
+    | tuple[Literal[1], int, bytes]  # DELETE
+    | tuple[Literal[2], int, bytes, bytes]  # DELETE_RANGE
+    | tuple[Literal[3], int, bytes, bytes | None, bytes | None]  # COMPARE_AND_SWAP
+    | tuple[Literal[5], int, bytes, bytes, int]  # PUT_EXPIRING
+    | tuple[Literal[6], int, bytes, bytes | None, bytes | None, int]  # SWAP_EXPIRING
+    | tuple[Literal[7], int, bytes]  # DROP_EXPIRED
+    | tuple[Literal[8], int, bytes, int, bytes, int]  # MODIFY
+)
+"""Type checkers know the form after a comparison of ``operation[0]``. Decoded log entries have lists of these forms."""
 
 
 @dataclass(slots=True)

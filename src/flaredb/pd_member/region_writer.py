@@ -98,7 +98,7 @@ class RegionWriter:
         as well. The second item is True if nothing is left."""
         size_bytes = count = 0
         for operation in self._operations:
-            more_bytes = sum(len(part) for part in operation[2:])
+            more_bytes = sum(len(part) for part in operation[2:] if isinstance(part, bytes))
             if count and size_bytes + more_bytes > REQUEST_BYTES_MAX:
                 break
             size_bytes += more_bytes

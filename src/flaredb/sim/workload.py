@@ -18,7 +18,7 @@ from flaredb.client.core.results import SwapResult
 from flaredb.client.core.retry import Core
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import Plan
-from flaredb.model.commands import DELETE, PUT, Get, Write
+from flaredb.model.commands import DELETE, PUT, Get, Operation, Write
 from flaredb.model.ids import StoreId
 from flaredb.sim.client import Driver, PlainClient, Refused, Unknown
 from flaredb.sim.history import Outcome, Record
@@ -165,7 +165,7 @@ class SimClient:
             then()
 
         if self.kind is not ClientKind.CORE:
-            operation = (DELETE, 0, target) if value is None else (PUT, 0, target, value)
+            operation: Operation = (DELETE, 0, target) if value is None else (PUT, 0, target, value)
             command = Write([operation], len(target) + len(value or b""))
             self._plain.start(target, command, self._deadline_ms(), finish)
         elif value is None:

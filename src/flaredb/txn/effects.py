@@ -54,7 +54,7 @@ def commit(encoded: bytes, lock: Lock, latest: bytes | None, commit_ts: int) -> 
     newest = None if latest is None else decode_version(latest)
     newest_ts = commit_ts if newest is None else max(newest.newest_ts, commit_ts)
     row = encode_version(kind, commit_ts, lock.start_ts, newest_ts, lock.value or b"")
-    into_history = (PUT_ROW, TXN_HISTORY, version_key(encoded, commit_ts), row)
+    into_history: Operation = (PUT_ROW, TXN_HISTORY, version_key(encoded, commit_ts), row)
     if kind == LOCK:
         if latest is None:
             touched = encode_version(DELETE, 0, 0, newest_ts)

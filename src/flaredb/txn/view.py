@@ -44,18 +44,18 @@ class MemoryRows:
     def apply(self, operations: Iterable[Operation]) -> None:
         """Apply puts, deletes and range deletions in order."""
         for operation in operations:
-            kind, cf, key = operation[0], DATA_CFS[operation[1]], operation[2]
+            cf, key = DATA_CFS[operation[1]], operation[2]
             values, keys = self._values[cf], self._keys[cf]
             at = bisect_left(keys, key)
-            if kind == PUT:
+            if operation[0] == PUT:
                 if key not in values:
                     keys.insert(at, key)
                 values[key] = operation[3]
-            elif kind == DELETE:
+            elif operation[0] == DELETE:
                 if values.pop(key, None) is not None:
                     del keys[at]
             else:
-                assert kind == DELETE_RANGE, operation
+                assert operation[0] == DELETE_RANGE, operation
                 below = bisect_left(keys, operation[3]) if operation[3] else len(keys)
                 for gone in keys[at:below]:
                     del values[gone]

@@ -50,6 +50,7 @@ def encode_modified(result: Modified) -> bytes:
 
 def encode_modify(operation: Operation) -> pb.RawCoprocessorRequest:
     """The request for a MODIFY, without its context."""
+    assert operation[0] == MODIFY
     _, cf, key, action, operand, ttl_ms = operation
     return pb.RawCoprocessorRequest(
         copr_name=MODIFY_PLUGIN,

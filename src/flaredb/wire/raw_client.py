@@ -26,6 +26,7 @@ from flaredb.model.commands import (
     Get,
     GetTtl,
     KeyTtl,
+    Operation,
     Scan,
     Write,
 )
@@ -225,13 +226,13 @@ def encode_request(command: Command, context: bytes, for_cas: bool = False) -> t
         key = command.key  # type: ignore[union-attr]
         return GET, b"".join((context, _KEY_TAG, _length(key), key, _GET_CF[command.cf]))  # type: ignore[union-attr]
     if kind is Write:
-        operations = command.operations  # type: ignore[union-attr]
+        operations: list[Operation] = command.operations  # type: ignore[union-attr]
         operation = operations[0]
         if len(operations) == 1 and (operation[0] == PUT or operation[0] == PUT_EXPIRING):
-            _, cf, key, value, *ttl = operation
+            cf, key, value = operation[1], operation[2], operation[3]
             parts = [context, _KEY_TAG, _length(key), key, _VALUE_TAG, _length(value), value, _PUT_CF[cf]]
-            if ttl:
-                parts += (_TTL_TAG, varint(_seconds(ttl[0])))
+            if operation[0] == PUT_EXPIRING:
+                parts += (_TTL_TAG, varint(_seconds(operation[4])))
             if for_cas:
                 parts.append(_PUT_FOR_CAS)
             return PUT_ONE, b"".join(parts)

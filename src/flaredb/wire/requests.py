@@ -236,7 +236,7 @@ def _puts(cf: int, pairs: Sequence[pb.KvPair], rules: RequestRules) -> Write:
     operations: list[Operation] = [(PUT, cf, pair.key, pair.value) for pair in pairs]
     keys = [operation[2] for operation in operations]
     rules.check_keys(keys)
-    return Write(operations, sum(map(len, keys)) + sum([len(operation[3]) for operation in operations]))
+    return Write(operations, sum(map(len, keys)) + sum([len(operation[3]) for operation in operations]))  # type: ignore[misc, arg-type]
 
 
 def read_delete(request: pb.RawDeleteRequest, rules: RequestRules) -> Write:
@@ -280,7 +280,7 @@ def read_compare_and_swap(request: pb.RawCASRequest, rules: RequestRules) -> Wri
     wanted = None if request.delete else value
     size_bytes = len(key) + len(expected or b"") + len(wanted or b"")
     if request.ttl:
-        operation = (SWAP_EXPIRING, cf, key, expected, wanted, _ttl_ms(request.ttl, cf))
+        operation: Operation = (SWAP_EXPIRING, cf, key, expected, wanted, _ttl_ms(request.ttl, cf))
         return Write([operation], size_bytes + EXPIRY_BYTES)
     return Write([(COMPARE_AND_SWAP, cf, key, expected, wanted)], size_bytes)
 

@@ -8,7 +8,7 @@ from functools import partial
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.retry import Core, refused
 from flaredb.client.core.steps import Plan
-from flaredb.model.commands import MODIFY, SWAP_EXPIRING, Get, GetTtl, Write
+from flaredb.model.commands import MODIFY, SWAP_EXPIRING, Get, GetTtl, Operation, Write
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 from flaredb.model.region import Region
 
@@ -27,7 +27,7 @@ class Change:
 def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan:
     """Result: the action's answer. Errors: ClientError; RequestRefusedError if the value does not allow the change."""
     if not core.lacks_modify:
-        operation = (MODIFY, change.cf, change.key, change.action, change.operand, change.ttl_ms)
+        operation: Operation = (MODIFY, change.cf, change.key, change.action, change.operand, change.ttl_ms)
         command = Write([operation], len(change.key) + len(change.operand))
         try:
             result = yield from core.call_with_retry(
@@ -67,7 +67,7 @@ def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) ->
                 if not left.exists:
                     continue
                 ttl_ms = left.left_ms
-        operation = (SWAP_EXPIRING, change.cf, key, value, result.value, ttl_ms)
+        operation: Operation = (SWAP_EXPIRING, change.cf, key, value, result.value, ttl_ms)
         swap = Write([operation], len(key) + len(value or b"") + len(result.value or b""))
         outcome = yield from core.call_with_retry(key, partial(_given, swap), deadline_ms, idempotent=idempotent)
         if outcome.succeeded:

@@ -38,6 +38,7 @@ from flaredb.model.commands import (
     Command,
     Get,
     GetTtl,
+    Operation,
     Write,
 )
 from flaredb.model.modify import INTEGER_MAX, Action
@@ -68,7 +69,7 @@ class Operations:
         """Result: None."""
         key, value = check_pair(key, value, self._options)
         ttl_ms, index = check_ttl(ttl), self._cf(cf)
-        operation = (PUT_EXPIRING, index, key, value, ttl_ms) if ttl_ms else (PUT, index, key, value)
+        operation: Operation = (PUT_EXPIRING, index, key, value, ttl_ms) if ttl_ms else (PUT, index, key, value)
         command = Write([operation], len(key) + len(value))
         return self._core.call_with_retry(
             key,

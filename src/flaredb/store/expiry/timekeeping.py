@@ -38,8 +38,6 @@ ASK_SOON_MS = 200
 TIMESTAMPS_AHEAD_MS = 3_000
 """How far PD's timestamps are ahead of its clock after a restart."""
 
-_WITH_TTL = (PUT_EXPIRING, SWAP_EXPIRING, MODIFY)
-
 
 class Timekeeping:
     """Exchanges clock readings with PD, and holds the requests that wait for the time."""
@@ -142,15 +140,16 @@ def depends_on_time(write: object, may_have_expiring: bool) -> bool:
         return write.is_timed
     assert isinstance(write, Write)
     return any(
-        (may_have_expiring and operation[0] >= COMPARE_AND_SWAP) or _has_ttl(operation)
-        for operation in write.operations
+        (may_have_expiring and operation[0] >= COMPARE_AND_SWAP) or _ttl_ms(operation) for operation in write.operations
     )
 
 
 def prolonged(operations: list[Operation], doubt_ms: int) -> list[Operation]:
     """The operations with each time to live counted from the latest time that it may be."""
-    return [(*one[:-1], min(one[-1] + doubt_ms, TTL_MS_MAX)) if _has_ttl(one) else one for one in operations]
+    return [(*one[:-1], min(_ttl_ms(one) + doubt_ms, TTL_MS_MAX)) if _ttl_ms(one) else one for one in operations]
 
 
-def _has_ttl(operation: Operation) -> bool:
-    return operation[0] in _WITH_TTL and operation[-1] > 0
+def _ttl_ms(operation: Operation) -> int:
+    if operation[0] == PUT_EXPIRING or operation[0] == SWAP_EXPIRING or operation[0] == MODIFY:
+        return operation[-1]
+    return 0

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from flaredb.model.commands import (
     DELETE_RANGE,
+    PUT,
     TXN_CFS,
     Operation,
     Request,
@@ -176,7 +177,7 @@ def _entry_size_bytes(operations: list[Operation]) -> int:
     size_bytes = WRITE_OVERHEAD_BYTES_MAX + len(operations) * OPERATION_OVERHEAD_BYTES
     for operation in operations:
         size_bytes += len(operation[2])
-        if len(operation) > 3:
+        if operation[0] == PUT or operation[0] == DELETE_RANGE:
             size_bytes += len(operation[3])
     return size_bytes
 
