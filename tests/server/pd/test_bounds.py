@@ -91,8 +91,11 @@ async def test_only_the_client_that_a_store_has_refused_gets_plain_bounds(clock)
     stores.found.refused_s[REGION.id] = 100.1
     clock.now_s = 100.2
     assert await Client(proxy.bounds).look_up() is Form.ROUNDED
-    assert await proxy.look_up(START) is Form.ROUNDED
     assert [await proxy.look_up() for _ in range(3)] == [Form.PLAIN, Form.ROUNDED, Form.ROUNDED]
+    assert await proxy.look_up(START) is Form.ROUNDED
+    stores.found.refused_s[REGION.id] = 100.3
+    clock.now_s = 100.4
+    assert await proxy.look_up() is Form.ROUNDED, "the refused client had asked for another key"
 
 
 @pytest.mark.parametrize(("user_agent", "form"), [("grpc-go/1.54", Form.PLAIN), ("tonic/0.10", Form.ROUNDED)])

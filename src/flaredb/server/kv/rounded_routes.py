@@ -58,13 +58,19 @@ class RoundedRoutes:
         route = real_route(route)
         if isinstance(call, TxnCall):
             return route
-        # A reverse scan may begin in a region that the error does not name.
-        if not learns_bounds_from_errors(user_agent) or (isinstance(command, Scan) and command.reverse):
+        if not learns_bounds_from_errors(user_agent) or self._begins_beyond(route, command):
             self._refused_s.pop(route.region_id, None)
             self._refused_s[route.region_id] = time.monotonic()
             if len(self._refused_s) > REFUSALS_MAX:
                 del self._refused_s[next(iter(self._refused_s))]
         return route._replace(version=ANY_OTHER_VERSION)
+
+    def _begins_beyond(self, route: Route, command: object) -> bool:
+        """True for a reverse scan that begins behind the region's real end, where the error names no region."""
+        if not isinstance(command, Scan) or not command.reverse:
+            return False
+        regions = self._regions_in(command.start, command.end)
+        return not regions or regions[-1].id != route.region_id or not regions[-1].contains_as_end(command.end)
 
     def cover(self, scan: Scan, region: Region) -> tuple[Scan, Sequence[Region]] | None:
         """The scan up to the rounded end of the region, and the regions that it reads. None if some are not here."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import Any
@@ -70,11 +70,13 @@ class Form(Enum):
 
 @dataclass(slots=True)
 class _Guess:
-    """When the lookup of one key was answered with rounded bounds, and with which regions."""
+    """The latest lookup that was answered with the rounded bounds of one region."""
 
+    region_id: int
+    key_hashes: frozenset[int]
     first_s: float
-    last_s: float = 0.0
-    region_ids: set[int] = field(default_factory=set)
+    """Since when these keys have been asked for."""
+    last_s: float
 
 
 @dataclass(slots=True)
@@ -86,7 +88,12 @@ class _Caller:
     has_raw_keys: bool = False
     is_timestamp_last: bool = False
     guesses: dict[int, _Guess] = field(default_factory=dict)
-    """By hash of the key."""
+    """By region."""
+
+    def forget(self, region_ids: Iterable[int]) -> None:
+        """A raw client has got the real bounds: whoever asks next is not that client trying again."""
+        for region_id in region_ids:
+            self.guesses.pop(region_id, None)
 
     @property
     def is_only_txn(self) -> bool:
@@ -126,6 +133,7 @@ class ClientBounds:
         caller = self._caller(stream)
         if raw_keys and kind != TXN:
             caller.has_raw_keys, caller.is_timestamp_last = True, False
+            caller.forget(region.id for region in regions)
             return Form.PLAIN
         if all(encoded_region(region) is region for region in regions):
             return Form.PLAIN
@@ -147,17 +155,16 @@ class ClientBounds:
 
     async def _guess(self, caller: _Caller, is_go: bool, regions: Sequence[Region], keys: Sequence[bytes]) -> Form:
         """For a lookup that both kinds of client may have sent. In doubt it is rounded, which stores can correct."""
-        earlier = [caller.guesses[hash(key)] for key in keys if hash(key) in caller.guesses]
+        hashes = frozenset(map(hash, keys[:GUESSES_MAX]))
+        earlier = [guess for guess in caller.guesses.values() if guess.key_hashes & hashes]
         is_at_bound = not {region.start_key for region in regions}.isdisjoint(keys)
         if await self._is_raw(caller, earlier, is_go, is_at_bound):
-            for key in keys:
-                caller.guesses.pop(hash(key), None)
+            caller.forget(guess.region_id for guess in earlier)
             return Form.PLAIN
         now_s = time.monotonic()
-        for key in keys[:GUESSES_MAX]:
-            guess = caller.guesses.setdefault(hash(key), _Guess(now_s))
-            guess.last_s = now_s
-            guess.region_ids.update(region.id for region in regions[:GUESSES_MAX])
+        first_s = min((guess.first_s for guess in earlier), default=now_s)
+        for region in regions[:GUESSES_MAX]:
+            caller.guesses[region.id] = _Guess(region.id, hashes, first_s, now_s)
             _trim(caller.guesses, GUESSES_MAX)
         return Form.ROUNDED
 
@@ -169,8 +176,7 @@ class ClientBounds:
         if found.has_raw and found.has_txn and caller.has_timestamps == caller.has_raw_keys:
             self._advise(now_s)
         for guess in earlier:
-            since_s = max(guess.last_s, now_s - RETRY_SECONDS)
-            if any(found.refused_s.get(region_id, 0.0) > since_s for region_id in guess.region_ids):
+            if found.refused_s.get(guess.region_id, 0.0) > max(guess.last_s, now_s - RETRY_SECONDS):
                 return True
         if found.has_raw and not found.has_txn:
             return not caller.is_timestamp_last
