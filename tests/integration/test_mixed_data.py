@@ -9,7 +9,7 @@ import pytest
 
 import flaredb
 from flaredb.cli.official_client import connected
-from flaredb.model.keys import encode_memcomparable, whole_key
+from flaredb.model.keys import encode_memcomparable, split_point
 from tests.integration.cluster import CALM, Cluster
 from tests.patience import HANG_S
 
@@ -28,7 +28,11 @@ def borders(rng: Random) -> list[bytes]:
     found = set()
     while len(found) < 14:
         key = rng.choice(KEYS)
-        found.add(whole_key(rng.choice((key, encode_memcomparable(key), key[:-1], key + b"\0"))))
+        found.add(
+            split_point(
+                rng.choice((key, encode_memcomparable(key), key[:-1], key + b"\0", encode_memcomparable(key) + b"1"))
+            )
+        )
     return sorted(found - {b""})
 
 

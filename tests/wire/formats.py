@@ -137,6 +137,7 @@ def log_entries() -> dict[str, Sample]:
         (c.SWAP_EXPIRING, 0, b"k", b"v", None, 0),
         (c.DROP_EXPIRED, 0, b"k"),
     ]
+    behind = entries.SplitPiece(keys.encode_memcomparable(b"g") + b"1", RegionId(8), (PeerId(13), PeerId(14)))
     split = entries.SplitEntry(REGION.epoch, (entries.SplitPiece(b"g", RegionId(8), (PeerId(13), PeerId(14))),))
     change = ChangePeers((PeerChange(ChangeKind.ADD_LEARNER_NODE, PEERS[0]),))
     return {
@@ -145,6 +146,10 @@ def log_entries() -> dict[str, Sample]:
         "modify": (entries.encode_write(5, [(c.MODIFY, 0, b"k", 0, b"1", 9)], 7), entries.decode_entry),
         "compact": (entries.encode_compact_log(9), entries.decode_entry),
         "compare": (entries.encode_compare(), entries.decode_entry),
+        "split behind an encoded key": (
+            entries.encode_split(entries.SplitEntry(REGION.epoch, (behind,))),
+            entries.decode_entry,
+        ),
         "split": (entries.encode_split(split), entries.decode_entry),
         "change": (entries.encode_change_peers(REGION.epoch, change), entries.decode_change_peers),
         "numbers": (numbers(ChangeKind) + " ".join(("", *c.CLIENT_CFS)).encode(), None),
@@ -189,7 +194,7 @@ def pd_directory() -> dict[str, Sample]:
             "/data", "abc", PROCESS, StoreId(2), 14
         )
     )  # fmt: skip
-    gc = full(pd_states.GcRecord(5, {b"backup": full(pd_states.ServiceClaim(6, 7))}, 8))
+    gc = full(pd_states.GcRecord(5, {b"backup": full(pd_states.ServiceClaim(6, 7))}, 8, 9))
     schedule = full(
         pd_states.ScheduleRecord({"limit": 1}, {"balance": [1]}, {1: (2.0, 3.0)}, {1: (0.5, 1.5)}, [11], [3], True)
     )

@@ -196,10 +196,7 @@ def plain_key_from(bound: bytes) -> bytes:
 
 
 def whole_key(key: bytes) -> bytes:
-    """The key at which a region may begin instead of ``key``: the encoded key that ``key`` continues, if there is one.
-
-    All rows of a transactional key begin with its encoding. They stay in one region.
-    """
+    """The encoded key that ``key`` continues, if there is one; otherwise ``key``."""
     for start in range(0, len(key) - _GROUP - 1, _GROUP + 1):
         end = start + _GROUP
         if key[end] != _MARKER:
@@ -207,6 +204,19 @@ def whole_key(key: bytes) -> bytes:
             is_last = length >= 0 and not key[start + length : end].strip(b"\0")
             return key[: end + 1] if is_last else key
     return key
+
+
+_BEHIND_TXN_ROWS = b"\x03"
+"""The rows of a transactional key are its encoding, alone or followed by a lower byte (``flaredb.txn.rows``)."""
+
+
+def split_point(key: bytes, behind_encoded: bool = True) -> bytes:
+    """The highest key up to ``key`` at which a region may begin: all rows of a transactional key stay in one region.
+
+    ``behind_encoded``: it may continue an encoded key. Stores of FlareDB 0.1 cannot apply such a split.
+    """
+    whole = whole_key(key)
+    return key if behind_encoded and key[len(whole) :] >= _BEHIND_TXN_ROWS else whole
 
 
 def format_key(key: bytes) -> str:

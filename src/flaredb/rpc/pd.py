@@ -247,9 +247,12 @@ class PdClient:
         response = await self._call("ScanRegions", start_key=start_key, end_key=end_key, limit=limit)
         return _routes(response)
 
-    async def store_heartbeat(self, stats: StoreStats) -> None:
-        """Report a store's statistics. Errors: PdRefused for a store that PD does not know; PdStoreTombstone."""
-        await self._call("StoreHeartbeat", stats=stats_to_pb(stats))
+    async def store_heartbeat(self, stats: StoreStats) -> str:
+        """Report a store's statistics. Returns the cluster's version.
+
+        Errors: PdRefused for a store that PD does not know; PdStoreTombstone.
+        """
+        return str((await self._call("StoreHeartbeat", stats=stats_to_pb(stats))).cluster_version)
 
     async def ask_batch_split(self, region: Region, count: int) -> list[SplitIds]:
         """Allocate ids for ``count`` new regions that ``region`` will be split into."""

@@ -77,8 +77,8 @@ class SimPd:
     async def put_store(self, store: StoreMeta) -> None:
         await self._call(m.PutStore(store, self.process()))
 
-    async def store_heartbeat(self, stats: StoreStats) -> None:
-        await self._call(m.ReportStore(stats, self.process()))
+    async def store_heartbeat(self, stats: StoreStats) -> str:
+        return str((await self._call(m.ReportStore(stats, self.process()))).cluster_version)
 
     async def scan_regions(self, start_key: bytes, end_key: bytes, limit: int) -> Sequence[RegionRoute]:
         return tuple(await self._call(m.ScanRegions((m.KeyRange(start_key, end_key),), limit)))

@@ -18,7 +18,7 @@ from flaredb.store.replicas.bootstrap import read_store_ident
 if TYPE_CHECKING:
     from flaredb.sim.store_node import StoreNode
 
-STORE_VERSION = "6.5.0"
+STORE_VERSION = "6.5.1"
 RELEASE = "0.3.0"
 """The version of FlareDB that simulated stores report. PD uses a feature only if all stores have it."""
 

@@ -39,6 +39,7 @@ from flaredb.wire.entries import (
     MERGE,
     RECORD,
     SPLIT,
+    SPLIT_BEHIND_ENCODED,
     TIMED_WRITE,
     WRITE,
     decode_entry,
@@ -206,7 +207,7 @@ class Applier:
         elif payload[0] == TIMED_WRITE:
             _, version, wall_ms, operations = payload
             self._apply_write(peer, version, operations, wall_ms, proposal)
-        elif payload[0] == SPLIT:
+        elif payload[0] in (SPLIT, SPLIT_BEHIND_ENCODED):
             self._apply_split(peer, payload, proposal)
         elif payload[0] == COMPARE:
             self.outcomes.append(CompareReached(peer, entry.index))

@@ -38,12 +38,12 @@ from flaredb.model.errors import (
     StoreNotMatch,
 )
 from flaredb.model.ids import StoreId
-from flaredb.model.keys import format_key, whole_key
+from flaredb.model.keys import format_key, split_point
 from flaredb.model.region import MergeRole, Region
 from flaredb.model.watch import Watch
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.region_map import RegionMap
-from flaredb.txn.commands import KvBatchGet, KvGet
+from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, ScanLock
 from flaredb.txn.decide import keys_of
 from flaredb.txn.rows import encode_key
 from flaredb.wire.encoded_bounds import encoded_region
@@ -184,6 +184,10 @@ def _check_txn_read(region: Region, command: TxnRead) -> None:
         _check_txn_key(region, asked.key)
     elif type(asked) is KvBatchGet:
         _check_txn_keys(region, asked.keys)
+    elif isinstance(asked, KvScan | ScanLock) and asked.start_key:
+        # Clients ignore what follows an encoded key in a plain bound, and so would look for that key here.
+        if region.start_key.startswith(encode_key(asked.start_key)):
+            _check_txn_key(region, asked.start_key)
 
 
 def _check_txn_write(region: Region, command: TxnWrite) -> None:
@@ -219,7 +223,7 @@ def _check_start(region: Region, start: bytes) -> None:
         raise KeyNotInRegion(start, region)
 
 
-def check_split_keys(region: Region, keys: Sequence[bytes]) -> None:
+def check_split_keys(region: Region, keys: Sequence[bytes], behind_encoded: bool = True) -> None:
     """Raise InvalidSplitKeys or KeyNotInRegion unless the keys cut the region into non-empty ranges, in order."""
     if not 1 <= len(keys) <= NEW_REGIONS_MAX:
         raise InvalidSplitKeys(region.id, f"1 to {NEW_REGIONS_MAX} keys can be named at once, not {len(keys)}")
@@ -228,8 +232,10 @@ def check_split_keys(region: Region, keys: Sequence[bytes]) -> None:
             raise InvalidSplitKeys(region.id, "a split key is empty")
         if not region.contains(key):
             raise KeyNotInRegion(key, region)
-        if key != whole_key(key):
+        if key != split_point(key):
             raise InvalidSplitKeys(region.id, f"{format_key(key)} would separate the rows of a transactional key")
+        if key != split_point(key, behind_encoded):
+            raise InvalidSplitKeys(region.id, f"stores of FlareDB 0.1 cannot split at {format_key(key)}; upgrade all")
         if key == region.start_key:
             raise InvalidSplitKeys(region.id, f"it begins at the key {format_key(key)} already")
     for left, right in pairwise(keys):

@@ -35,6 +35,7 @@ from flaredb.store.messages import (
     AdminReceived,
     CheckRegion,
     ClockHeard,
+    ClusterVersionHeard,
     Effect,
     Fatal,
     HeartbeatsWanted,
@@ -317,6 +318,8 @@ class Store(StoreState):
             orders.on_order(self, item.order)
         elif isinstance(item, RegionChecked):
             on_region_checked(self, item)
+        elif isinstance(item, ClusterVersionHeard):
+            self.split_checks.learn_version(item.version)
         elif isinstance(item, SafePointRaised):
             self.read_times.safe_point = max(self.read_times.safe_point, item.safe_point)
         elif isinstance(item, ClockHeard):

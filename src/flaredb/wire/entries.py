@@ -6,6 +6,8 @@
     [COMPACT_LOG, compact_index]                  entries up to compact_index may be removed
     [SPLIT, region_version, conf_ver, right_derive, [[split_key, region_id, [peer_id, ...]], ...]]
                                                   one new region per split key; peer ids in the order of the peers
+    [SPLIT_BEHIND_ENCODED, ...]                   as SPLIT, if a key continues an encoded one. FlareDB 0.1 refuses this
+                                                  kind; as a SPLIT it would ignore the entry, and differ from the others
     [RECORD, recorded]                            from now on record changes for watches (0: no, 1: yes, 2: with the old
                                                   values too)
     [COMPARE]                                     every replica opens a view of its rows as of this entry
@@ -43,6 +45,7 @@ from flaredb.model.commands import (
 )
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.keys import whole_key
 from flaredb.model.modify import Action
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
 from flaredb.model.region import Peer, RegionEpoch
@@ -51,6 +54,7 @@ WRITE = 1
 COMPACT_LOG = 2
 SPLIT = 3
 TIMED_WRITE = 4
+SPLIT_BEHIND_ENCODED = 10
 RECORD = 20
 COMPARE = 30
 MERGE = 40
@@ -143,6 +147,10 @@ class _Split(_Array, tag=SPLIT):
     pieces: list[tuple[bytes, _Id, list[_Id]]]
 
 
+class _SplitBehindEncoded(_Split, tag=SPLIT_BEHIND_ENCODED):
+    pass
+
+
 class _Record(_Array, tag=RECORD):
     recorded: Annotated[int, msgspec.Meta(ge=0, le=2)]
 
@@ -160,7 +168,9 @@ class _Merge(_Array, tag=MERGE):
     source: bytes
 
 
-_check = msgspec.msgpack.Decoder(_Write | _TimedWrite | _CompactLog | _Split | _Record | _Compare | _Merge).decode
+_check = msgspec.msgpack.Decoder(
+    _Write | _TimedWrite | _CompactLog | _Split | _SplitBehindEncoded | _Record | _Compare | _Merge
+).decode
 _decode_change = msgspec.msgpack.Decoder(tuple[_Count, _Count, list[tuple[int, _Id, _Id]]]).decode
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
@@ -255,7 +265,8 @@ def encode_compare() -> bytes:
 def encode_split(entry: SplitEntry) -> bytes:
     """Payload of a split. right_derive is always true: the rightmost piece keeps the region's id."""
     pieces = [(piece.split_key, piece.region_id, piece.peer_ids) for piece in entry.pieces]
-    return _encode((SPLIT, entry.epoch.version, entry.epoch.conf_ver, True, pieces))
+    kind = SPLIT if all(key == whole_key(key) for key, _, _ in pieces) else SPLIT_BEHIND_ENCODED
+    return _encode((kind, entry.epoch.version, entry.epoch.conf_ver, True, pieces))
 
 
 def decode_split(payload: list[Any]) -> SplitEntry:

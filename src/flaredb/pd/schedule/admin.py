@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import RegionId, StoreId
-from flaredb.model.keys import format_key, whole_key
+from flaredb.model.keys import format_key
 from flaredb.model.orders import SplitPolicy
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
@@ -80,7 +80,7 @@ def _operator(view: View, scatterer: Scatterer, record: RegionRecord, spec: Oper
             _check_held(record, store_id)
             return _planned(view, record, "admin-transfer-leader", wanted, store_id)
         case SplitRegionOp(_, policy, keys):
-            return _split(record, policy, keys)
+            return _split(view, record, policy, keys)
         case MergeRegionOp(_, target_id):
             return merge_operator(view, record, known_region(view, target_id), Priority.ADMIN, Kind.ADMIN)
         case ScatterRegionOp(_, group):
@@ -96,8 +96,8 @@ def _planned(
     return planned(view, record, desc, wanted, Priority.ADMIN, Kind.ADMIN, leader)
 
 
-def _split(record: RegionRecord, policy: SplitPolicy, keys: tuple[bytes, ...]) -> Operator:
-    ordered = tuple(sorted(set(map(whole_key, keys))))
+def _split(view: View, record: RegionRecord, policy: SplitPolicy, keys: tuple[bytes, ...]) -> Operator:
+    ordered = tuple(view.split_points(keys))
     if (policy == SplitPolicy.USEKEY) != bool(ordered):
         raise BuildError("keys go with the policy usekey, and only with it")
     if len(ordered) > KEYS_PER_ORDER_MAX:

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import whole_key
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.orders import SplitPolicy
 from flaredb.pd.cluster.messages import Answer, PdError, PdErrorKind
@@ -89,7 +88,7 @@ class Splitter:
         """
         asked = sorted(set(keys))
         self._check(asked)
-        wanted = sorted(set(map(whole_key, asked)))
+        wanted = self._view.split_points(asked)
         now_ms = self._view.now_ms
         answer_at_ms = now_ms + min(max(wait_ms, 0), LIFE_MS)
         job = Job(len(wanted), wanted, set(), [], answer_at_ms, now_ms + LIFE_MS, group)

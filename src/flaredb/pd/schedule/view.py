@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from random import Random
 
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.keys import split_point
 from flaredb.model.region import PeerRole
+from flaredb.model.store_versions import knows_all_bounds
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.region_tree import RegionRecord, RegionTree
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
@@ -54,6 +56,11 @@ class View:
     def dry(self) -> View:
         """The same view, but plans made with it allocate no ids: to find out what would be done."""
         return replace(self, take_id=lambda: 0)
+
+    def split_points(self, keys: Iterable[bytes]) -> list[bytes]:
+        """For each key the highest one up to it at which all stores can split; ascending and distinct."""
+        behind_encoded = knows_all_bounds(str(self.stores.version))
+        return sorted({split_point(key, behind_encoded) for key in keys})
 
     # ------------------------------------------------------------ stores
 

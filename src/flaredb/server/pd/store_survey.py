@@ -12,7 +12,7 @@ from typing import NamedTuple
 import grpc
 
 from flaredb.model.cluster import StoreMeta, StoreState
-from flaredb.pd.cluster.version import parse_version
+from flaredb.model.store_versions import knows_all_bounds
 from flaredb.rpc.background import Background
 from flaredb.rpc.channels import open_channel
 from flaredb.security.tls import Tls
@@ -24,7 +24,6 @@ WAIT_SECONDS = 0.5
 
 CALL_SECONDS = 30.0
 
-_KNOWS_ROUNDED_IDS = parse_version("6.5.1")
 
 log = logging.getLogger(__name__)
 
@@ -55,7 +54,7 @@ class StoreSurvey:
     def knows_rounded_ids(self) -> bool:
         """False while a store of FlareDB 0.1 is a member: it would not find a region by its rounded id."""
         versions = {store.version for store in self._members()}
-        return all(parse_version(version) >= _KNOWS_ROUNDED_IDS for version in versions)
+        return all(map(knows_all_bounds, versions))
 
     async def ask(self) -> Findings:
         """What the stores have now. Callers that wait together share one round of calls."""

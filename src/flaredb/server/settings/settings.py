@@ -14,6 +14,7 @@ import msgspec
 
 from flaredb.model import keys, sections
 from flaredb.model.errors import ConfigError
+from flaredb.model.keys import split_point
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX, KIB, MIB
 from flaredb.model.sections import AnySection, Count, Positive, Section, Text
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
@@ -246,12 +247,12 @@ class BootstrapSettings(Section, frozen=True, kw_only=True):
 
     @property
     def keys(self) -> tuple[bytes, ...]:
-        """The split keys as bytes, ascending."""
-        return tuple(sorted(parse_key(text) for text in self.split_keys))
+        """The split keys as bytes, ascending. One between the rows of a transactional key moves before them."""
+        return tuple(sorted({split_point(parse_key(text)) for text in self.split_keys}))
 
     def validate(self) -> None:
         """Raise ConfigError for a key that cannot be read, is empty, too long or named twice."""
-        keys = self.keys
+        keys = [parse_key(text) for text in self.split_keys]
         for key in keys:
             if not key or len(key) > KEY_SIZE_BYTES_MAX:
                 raise ConfigError(

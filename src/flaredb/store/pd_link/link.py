@@ -14,6 +14,7 @@ from flaredb.model.cluster import StoreMeta, StoreStats
 from flaredb.model.pd_errors import PdError, PdRefused, PdStoreDuplicate, PdStoreTombstone
 from flaredb.model.region import Region
 from flaredb.store.messages import (
+    ClusterVersionHeard,
     HeartbeatsWanted,
     Input,
     Note,
@@ -167,7 +168,8 @@ class PdLink:
         next_routes_ms = self._driver.now_ms()
         while True:
             try:
-                await self._pd.store_heartbeat(self._stats_provider())
+                if version := await self._pd.store_heartbeat(self._stats_provider()):
+                    self._submit(ClusterVersionHeard(version))
                 outage.recovered()
                 await self._learn_safe_point(safe_point_outage)
                 if self._driver.now_ms() >= next_routes_ms:

@@ -139,13 +139,15 @@ def _propose_split(store: StoreState, peer: Peer, ids: Sequence[SplitIds]) -> No
     """Propose the split under way with PD's ids.
 
     Pre:    its request was checked again in this step.
-    Errors: ServerIsBusy for ids that do not fit the region; RaftEntryTooLarge; StaleCommand if Raft drops it.
+    Errors: ServerIsBusy for ids that do not fit the region; InvalidSplitKeys; RaftEntryTooLarge; StaleCommand if Raft
+            drops it.
     """
     assert peer.split is not None
     request = peer.split.request
     command = request.command
     assert isinstance(command, Split)
     region = peer.region
+    check_split_keys(region, command.keys, store.split_checks.behind_encoded)
     if not _ids_fit(region, command.keys, ids):
         raise ServerIsBusy(f"PD granted ids that do not fit a split of region {region.id}", BUSY_BACKOFF_MS)
     pieces = tuple(SplitPiece(key, new.region_id, new.peer_ids) for key, new in zip(command.keys, ids, strict=True))

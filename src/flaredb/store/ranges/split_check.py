@@ -19,8 +19,9 @@ from heapq import merge
 from flaredb.engine.base import Engine, Snapshot, TooManyDeleted
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import whole_key
+from flaredb.model.keys import split_point
 from flaredb.model.region import Region
+from flaredb.model.store_versions import knows_all_bounds
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.slices import DELETED_MAX
@@ -72,6 +73,7 @@ class Cutter:
     """
 
     __slots__ = (
+        "_behind_encoded",
         "_last_key",
         "_limits",
         "_piece_bytes",
@@ -83,7 +85,8 @@ class Cutter:
         "size_bytes",
     )
 
-    def __init__(self, config: StoreConfig) -> None:
+    def __init__(self, config: StoreConfig, behind_encoded: bool = False) -> None:
+        self._behind_encoded = behind_encoded
         self._limits = config.coprocessor
         self._split_keys = config.coprocessor.split_keys
         self._last_key: bytes | None = None
@@ -100,7 +103,7 @@ class Cutter:
             if self._piece_bytes >= self._limits.region_split_size_bytes or self._piece_keys >= self._split_keys:
                 if len(self.cuts) == self._limits.batch_split_limit:
                     return False
-                cut = whole_key(key)
+                cut = split_point(key, self._behind_encoded)
                 if self._last_key is not None and self._last_key < cut:
                     self.cuts.append(cut)
                     self._pieces.append((self._piece_bytes, self._piece_keys))
@@ -141,9 +144,10 @@ class HalfCutter:
 
     MARKS_MAX = 512
 
-    __slots__ = ("_every_bytes", "_last_key", "_marks", "cuts", "key_count", "size_bytes")
+    __slots__ = ("_behind_encoded", "_every_bytes", "_last_key", "_marks", "cuts", "key_count", "size_bytes")
 
-    def __init__(self) -> None:
+    def __init__(self, behind_encoded: bool = False) -> None:
+        self._behind_encoded = behind_encoded
         self._every_bytes = 1
         self._last_key: bytes | None = None
         self._marks: list[tuple[int, int, bytes]] = []
@@ -156,7 +160,7 @@ class HalfCutter:
         """Count a row. Always True: all rows are wanted."""
         if key != self._last_key:
             if self.key_count and self.size_bytes >= (self._marks[-1][0] if self._marks else 0) + self._every_bytes:
-                cut = whole_key(key)
+                cut = split_point(key, self._behind_encoded)
                 if self._last_key is not None and self._last_key < cut:
                     self._marks.append((self.size_bytes, self.key_count, cut))
                 if len(self._marks) > self.MARKS_MAX:
@@ -203,13 +207,19 @@ class _Job:
 class SplitChecks:
     """Regions being read, one at a time and a slice per step, so that at most one snapshot is held."""
 
-    __slots__ = ("_config", "_engine", "_jobs", "_queued")
+    __slots__ = ("_config", "_engine", "_jobs", "_queued", "behind_encoded")
 
     def __init__(self, config: StoreConfig, engine: Engine) -> None:
         self._config = config
         self._engine = engine
         self._jobs: deque[_Job] = deque()
         self._queued: set[RegionId] = set()
+        self.behind_encoded = False
+        """All stores can apply a split at a raw key that continues an encoded one."""
+
+    def learn_version(self, cluster_version: str) -> None:
+        """Take the version of the cluster's oldest store."""
+        self.behind_encoded = knows_all_bounds(cluster_version)
 
     def has_work(self) -> bool:
         """True while a region is being read."""
@@ -224,7 +234,7 @@ class SplitChecks:
         return True
 
     def _job(self, region: Region, halve: bool) -> _Job:
-        cutter = HalfCutter() if halve else Cutter(self._config)
+        cutter = HalfCutter(self.behind_encoded) if halve else Cutter(self._config, self.behind_encoded)
         return _Job(region, cutter, "order" if halve else "size", cursor=region.start_key)
 
     def purged(self, region_id: RegionId) -> None:

@@ -24,6 +24,8 @@ from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import is_expired, without_expired
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.replicas.peer import Peer
+from flaredb.txn.answers import Abort, PairsAnswer
+from flaredb.txn.commands import KvScan
 from flaredb.txn.reads import read_slices
 from flaredb.wire.crc64 import crc64_xz
 
@@ -41,6 +43,11 @@ SCAN_BYTES = 8 * KIB
 
 KEYS_PER_GET = 8
 """How many keys of a batch are looked up at once, if their values are short. More would not be faster."""
+
+_NOT_THE_LAST_REGION = (
+    "a reverse scan without an upper bound must begin in the last region, or it skips rows; client-go begins in the "
+    "first one: give IterReverse an upper bound"
+)
 
 DELETED_MAX = 16_384
 """How many deleted rows a scan may skip in a row, which takes one or two milliseconds."""
@@ -189,6 +196,9 @@ class ReadJob:
         return self.rows
 
     def _read_versions(self, command: TxnRead) -> Generator[None, None, Any]:
+        asked = command.command
+        if isinstance(asked, KvScan) and asked.reverse and not asked.end_key and self.region.end_key:
+            return PairsAnswer([], error=Abort(_NOT_THE_LAST_REGION))
         bounds = (self.region.start_key, self.region.end_key)
         slices = read_slices(command.command, self.moment, bounds)
         while True:

@@ -19,7 +19,7 @@ from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.salvage.overlay import Overlay
 from flaredb.store.writes.rows import RowWriter
 from flaredb.txn.rows import decode_key
-from flaredb.wire.entries import MERGE, SPLIT, TIMED_WRITE, WRITE, EntryCorrupted, decode_entry
+from flaredb.wire.entries import MERGE, SPLIT, SPLIT_BEHIND_ENCODED, TIMED_WRITE, WRITE, EntryCorrupted, decode_entry
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_log_entry
 
@@ -82,7 +82,7 @@ def replay(engine: Engine, replica: DiskReplica, rows: Overlay, is_certain_only:
             tail.damage = f"its log is left out from entry {index} on: {error}"
             break
         is_alone = is_alone and is_normal
-        is_blocked = is_blocked or payload[0] in (SPLIT, MERGE)
+        is_blocked = is_blocked or payload[0] in (SPLIT, SPLIT_BEHIND_ENCODED, MERGE)
         if payload[0] not in (WRITE, TIMED_WRITE):
             continue
         operations = payload[-1]
