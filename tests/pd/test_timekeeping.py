@@ -164,3 +164,13 @@ def test_three_hours_are_kept_for_client_go_before_its_first_gc():
     rig.ask(m.GetGcState(is_poll=True))
     rig.run(HOUR_MS)
     assert rig.collect_ms() == rig.true_ms - 3 * HOUR_MS
+
+
+def test_a_clock_that_is_behind_gives_no_timestamp_below_the_safe_point():
+    rig = Rig((1, 2))
+    rig.timestamp_ms()
+    rig.run(HOUR_MS)
+    safe_point = rig.ask(m.BeginGc()).new
+    rig.errors[0] = -DAY_MS
+    rig.restart()
+    assert rig.timestamp_ms() << LOGICAL_BITS > safe_point

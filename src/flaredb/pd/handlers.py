@@ -245,7 +245,8 @@ class Handlers:
         return report
 
     def _take_timestamps(self, request: TakeTimestamps) -> Timestamps | NotYet:
-        taken = self.tso.take(request.count, self._now_ms, self.time.time_ms)
+        # In an idle cluster the safe point passes the newest timestamp. A clock that is behind must not lead below it.
+        taken = self.tso.take(request.count, self._now_ms, max(self.time.time_ms, self.gc.readable_from_ms))
         return NotYet(taken) if self.time.should_wait else taken
 
     def _get_gc_state(self, request: GetGcState) -> GcState:

@@ -65,6 +65,11 @@ class GcSafePoints:
         """The GC safe point: versions that only reads below it would need may be removed. 0 if it was never set."""
         return self._gc
 
+    @property
+    def readable_from_ms(self) -> int:
+        """The first millisecond whose timestamps are all above the txn safe point."""
+        return (self._txn >> LOGICAL_BITS) + 1
+
     def view(self, wall_ms: int) -> GcState:
         """The safe points and the barriers in force, by name."""
         now_s = wall_ms // 1_000
