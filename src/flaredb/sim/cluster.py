@@ -28,6 +28,7 @@ from flaredb.sim.snapshot_isolation import Transaction
 from flaredb.sim.snapshots import SnapshotCarrier
 from flaredb.sim.store_node import StoreNode, summary
 from flaredb.sim.transactions import TxnClient, decide_again
+from flaredb.sim.wall_clocks import WallClocks, machine_of
 from flaredb.sim.watcher import SimWatcher
 from flaredb.sim.workload import ClientKind, SimClient, cold_key, key
 from flaredb.sim.world import MS, Violation, World
@@ -52,6 +53,7 @@ class SimCluster:
         self.history = History(world)
         self.expiry = ExpiryHistory(self)
         self.drift = Drift(self)
+        self.wall_clocks = WallClocks(self)
         self.pd = PdGroup(self)
         self.pd_clients = PdClients(self)
         self.gc = SimGcWorker(self)
@@ -138,6 +140,7 @@ class SimCluster:
         rng = self.world.rng(f"{node.name}/core/{node.incarnation}")
         store = Store(self.options.store, node.store_id, node.disk.engine, rng, node.clock.now_ms(), node.files)
         store.parts.check_txns = lambda txns: decide_again(node.disk.engine, txns)
+        store.time.clock.machine = machine_of(node.name)
         node.files.sweep(store.snapshot_names)
         return store
 

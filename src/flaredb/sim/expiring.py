@@ -110,7 +110,7 @@ class ExpiryHistory:
         """Raise Violation for the first key whose history nothing explains."""
         for key, operations in self.of_key.items():
             try:
-                wrong = check_expiring(operations, self._cluster.options.wall_skew_ms * MS)
+                wrong = check_expiring(operations, self._cluster.wall_clocks.used_error_ms * MS)
             except SearchTooLarge as error:
                 raise Violation(f"expiring key {key!r}: not checked, {error}") from error
             if wrong is not None:

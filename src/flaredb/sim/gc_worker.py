@@ -13,6 +13,7 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.old_locks import finish_old_locks
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.pd.cluster.messages import AdvancedSafePoint, AdvanceGcSafePoint, BeginGc
+from flaredb.sim.old_readers import OldReader
 from flaredb.sim.txn_driver import TxnDriver
 from flaredb.sim.world import MS
 
@@ -39,6 +40,7 @@ class SimGcWorker:
         self._core = TxnCore(Core(ClientOptions(), lambda: self._world.now_us // MS, rng))
         self._driver = TxnDriver(self._cluster, "gc", self._core)
         self._look()
+        OldReader(self._cluster).begin()
 
     def _look(self) -> None:
         self._cluster.pd.call("gc", BeginGc(), self._on_begun, CALL_TIMEOUT_MS)

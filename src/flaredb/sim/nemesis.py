@@ -66,6 +66,9 @@ class Nemesis:
         ):
             if mean_ms:
                 self._repeat(name, mean_ms, strike, self._timings)
+        if faults.wrong_clock_ms:
+            timings = self.world.rng("nemesis/wall clocks")
+            self._repeat("wrong clock", faults.wrong_clock_ms, self.cluster.wall_clocks.strike, timings)
         if faults.merge_ms:
             self._repeat("merge", faults.merge_ms, self.cluster.mover.merge, self.world.rng("nemesis/merges"))
         if faults.pressure_ms:
@@ -239,7 +242,9 @@ class Nemesis:
 
     def _change_clock(self) -> None:
         rng = self._rng
-        if rng.random() < 0.3:
+        workload = self.cluster.options.workload
+        # Any number of PD's clocks may be wrong, unless data is deleted by the time.
+        if rng.random() < 0.3 and not (workload.expiring or workload.collects_garbage):
             self._pd_victim().wall_offset_ms += rng.choice((-3_600_000, -500, 500, 3_600_000))
             return
         node = self._victim()

@@ -81,6 +81,9 @@ class Faults:
     merge_ms: int = 0
     """A region is ordered to merge into a neighbour."""
 
+    wrong_clock_ms: int = 0
+    """The wall clock of one store or member of PD is set wrong by up to days, or right again (wall_clocks.py)."""
+
     restart_ms_max: int = 3_000
     """Longest time until a process that ended is restarted."""
 
@@ -339,6 +342,8 @@ def _let_values_expire(rng: Random, options: SimOptions) -> None:
         options.workload.expiring = rng.choice((4, 8))
         options.wall_skew_ms = rng.choice((0, 0, 20, 400))
         options.store = options.store.changed(sweep_interval_ms=rng.choice((100, 1_000, 5_000)))
+    if (options.workload.expiring or options.workload.collects_garbage) and len(options.faults.names()) > MOVES_ONLY:
+        options.faults.wrong_clock_ms = rng.choice((0, 2_000, 6_000))
 
 
 def _merge(rng: Random, options: SimOptions) -> None:

@@ -20,7 +20,8 @@ from flaredb.sim.mover import show_step
 from flaredb.sim.pd_wire import answer_over_wire, order_over_wire
 from flaredb.sim.process import Process
 from flaredb.sim.snapshots import KeptSnapshots
-from flaredb.sim.world import MS, WALL_START_MS, Clock
+from flaredb.sim.wall_clocks import machine_of
+from flaredb.sim.world import Clock
 from flaredb.store.messages import (
     CheckRegion,
     Fatal,
@@ -84,6 +85,7 @@ class PdNode(Process):
             me = begin_with(engine, self.group.initial, "sim", self.name)
         config, times = self.cluster.options.pd, self.cluster.options.pd_group
         member = PdMember(config, times, me.member_id, engine, self._rng, self.clock.now_ms(), self.files)
+        member.store.time.clock.machine = machine_of(self.name)
         self.files.sweep(member.store.snapshot_names)
         member.me = MemberRecord(me.member_id, self.name, f"http://{self.name}:2380", (f"http://{self.name}:2379",))
         return member
@@ -118,7 +120,7 @@ class PdNode(Process):
         if member is None:
             return
         inputs, self._inbox = self._inbox, []
-        wall_ms = WALL_START_MS + self.world.now_us // MS + self.wall_offset_ms
+        wall_ms = self.cluster.wall_clocks.read_ms(self.name) + self.wall_offset_ms
         effects = member.step(self.clock.now_ms(), wall_ms, inputs)
         self.world.trace(self.name, "step", f"{len(inputs)} {len(effects)}")
         if not any(isinstance(effect, Fatal | PdFatal) for effect in effects):
@@ -138,6 +140,7 @@ class PdNode(Process):
                 self.group.on_new_core(self, member)
         if member.core is not None and member.core is self.group.core:
             self.cluster.invariants.after_pd_step(member.core)
+            self.cluster.wall_clocks.check_pd(self.name, member.core)
 
     def _plan_next(self, member: PdMember) -> None:
         if self._inbox:

@@ -17,7 +17,7 @@ from flaredb.sim.disk import Disk
 from flaredb.sim.pd_link import SimLink
 from flaredb.sim.process import Process
 from flaredb.sim.snapshots import KeptSnapshots
-from flaredb.sim.world import MS, SECOND, WALL_START_MS, Clock
+from flaredb.sim.world import SECOND, Clock
 from flaredb.store.messages import (
     Effect,
     Fatal,
@@ -193,6 +193,7 @@ class StoreNode(Process):
         self.world.trace(self.name, "step", f"{len(inputs)} {len(effects)}")
         if not (effects and isinstance(effects[0], Fatal)):
             self.cluster.invariants.after_step(self, store, effects)
+            self.cluster.wall_clocks.check_store(self.name, store)
         if self._perform_all(store, effects):
             self._plan_next(store)
 
@@ -202,7 +203,7 @@ class StoreNode(Process):
         if now_us >= self._wall_set_us + WALL_CLOCK_SET_US:
             skew_ms = self.cluster.options.wall_skew_ms
             self._wall_set_us, self._wall_offset_ms = now_us, self._wall_rng.randint(-skew_ms, skew_ms)
-        return WALL_START_MS + now_us // MS + self._wall_offset_ms
+        return self.cluster.wall_clocks.read_ms(self.name) + self._wall_offset_ms
 
     def _perform_all(self, store: Store, effects: list[Effect]) -> bool:
         """Perform all effects. False if the process has ended meanwhile."""

@@ -38,6 +38,9 @@ class TxnDriver(Driver):
     follows_rule = True
     """False: stores take the client for one of TiKV's."""
 
+    sets_barriers = False
+    """Without them, as for official clients, garbage collection meets transactions that are still open."""
+
     def __init__(self, cluster: SimCluster, name: str, core: TxnCore) -> None:
         super().__init__(cluster, name, core)
         self.steps_left = NEVER
@@ -87,6 +90,8 @@ class TxnDriver(Driver):
 
         if isinstance(step, AskTimestamp):
             self._call_pd(TakeTimestamps(1), step.due_ms, answered)
+        elif isinstance(step, KeepVersions) and not self.sets_barriers:
+            done(0)
         else:
             assert isinstance(step, KeepVersions), f"unknown step {step!r}"
             call = UpdateServiceSafePoint(step.reader.encode(), step.ttl_s, step.ts)

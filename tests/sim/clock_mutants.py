@@ -1,0 +1,64 @@
+"""Known bugs of clocks and garbage collection, inserted as mutants.py does it."""
+
+from dataclasses import replace
+
+from msgspec import structs
+
+from flaredb.client.core.txn import operations
+from flaredb.pd.cluster.gc import GcSafePoints
+from flaredb.pd.cluster.timekeeping import Timekeeper
+from flaredb.sim.network import Weather
+from flaredb.sim.options import Workload
+from flaredb.store.expiry.timekeeping import Timekeeping
+
+from .mutants import Mutant
+from .shapes import with_expiry, with_faults
+
+WRONG_CLOCKS = with_expiry(with_faults(wrong_clock_ms=500))
+
+
+def calm_gc(life_ms):
+    def shape(options):
+        schedule = structs.replace(options.pd.schedule, gc_life_time_ms=life_ms)
+        return replace(
+            with_faults(wrong_clock_ms=500)(options),
+            workload=Workload(writers=1, pinned=0, think_ms=500, transactional=1, collects_garbage=True),
+            pd=replace(options.pd, schedule=schedule),
+            weather=Weather(),
+            disk=type(options.disk)(),
+        )
+
+    return shape
+
+
+def _store_trusts_its_clock():
+    true = Timekeeping.settle
+    return [(Timekeeping, "settle", lambda self, store: true(self, store) + self.clock.own_error_ms)]
+
+
+def _pd_trusts_its_clock():
+    true = Timekeeper.advance
+
+    def advance(self, now_ms, wall_ms):
+        true(self, now_ms, wall_ms)
+        self.time_ms = wall_ms
+
+    return [(Timekeeper, "advance", advance)]
+
+
+def _idle_snapshot_has_no_barrier():
+    return [(operations, "keep_alive", lambda *_: ())]
+
+
+def _pd_overrules_client():
+    return [(GcSafePoints, "_leave_to_client", lambda *_: None)]
+
+
+CLOCK_MUTANTS = (
+    Mutant("expiry by the leader's clock", _store_trusts_its_clock, 10, "judges expiry", WRONG_CLOCKS, seconds=8),
+    Mutant("timestamps by PD's clock", _pd_trusts_its_clock, 25, "ms ahead", calm_gc(1_000), seconds=8),
+    Mutant(
+        "an idle snapshot without a barrier", _idle_snapshot_has_no_barrier, 10, "open snapshot", calm_gc(4_000), 16
+    ),
+    Mutant("PD overrules a client's GC", _pd_overrules_client, 5, "garbage itself", calm_gc(1_000), seconds=10),
+)
