@@ -2,9 +2,10 @@
 
 from dataclasses import replace
 
-from flaredb.model.cluster import StoreHealth
+from flaredb.model.cluster import DownPeer, StoreHealth
 from flaredb.pd.cluster.schedule_messages import OperatorStatus, TransferLeaderOp
 from flaredb.pd.schedule import admin
+from flaredb.pd.schedule.checkers import check_region
 from flaredb.pd.schedule.filters import LEADER_SOURCE, LEADER_TARGET, REGION_SOURCE, REGION_TARGET, refusal
 from flaredb.server.pd.pages.shapes import operator_text
 from flaredb.status.gather import move_of
@@ -50,3 +51,18 @@ def test_status_learns_of_a_stalled_step_before_it_times_out():
     late_ms = operator.deadline_ms() - 1_000
     assert move_of(operator_text(operator.view(NOW_MS + 20_000))).stalled_s == 0
     assert move_of(operator_text(operator.view(late_ms))).stalled_s == (late_ms - NOW_MS) // 1_000
+
+
+def test_replicas_on_a_hanging_disk_are_replaced_as_late_as_those_of_a_dead_store():
+    rig = Rig()
+    record = rig.region(1, (1, 2, 3))
+
+    def planned(down_s):
+        record.down_peers = (DownPeer(record.region.peer_on(2), down_s),)
+        finding = check_region(rig.view, record)
+        return finding and finding.operator
+
+    assert not planned(1_800)
+    slow_down(rig.stores.get(2))
+    assert not planned(1_799)
+    assert planned(1_800).desc == "replace-down-replica"

@@ -86,9 +86,9 @@ def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
         can_leave = len(slow) == 1 and facts.replicas_wanted > 2 and not gone
         replace_it = f"; if the disk is failing, add a store and run flaredb ctl store delete {slow[0]}"
         yield Stall(_is_slow(named("store", slow), len(slow)), check + (replace_it if can_leave else ""))
-    for member in facts.pd_members:
-        if member.is_slow:
-            yield Stall(_is_slow(f"PD's member {member.name}", 1), check)
+    if names := sorted(member.name for member in facts.pd_members if member.is_slow):
+        who = f"PD's {'member' if len(names) == 1 else 'members'} {', '.join(names)}"
+        yield Stall(_is_slow(who, len(names)), check)
 
 
 def _is_slow(who: str, disks: int) -> str:
@@ -126,8 +126,8 @@ def _stalled_moves(facts: ClusterFacts) -> Iterator[Stall]:
         first = min(stalled, key=lambda move: move.region_id)
         yield Stall(
             f"the move of {some_regions([move.region_id for move in stalled])} makes no progress",
-            f'it has waited {ago(first.stalled_s)} for "{first.now}"; see the '
-            f"log of that store, or cancel it with flaredb ctl operator remove {first.region_id}",
+            f'it has waited {ago(first.stalled_s)} for "{first.now}"; see flaredb ctl why region {first.region_id}, '
+            f"or cancel it with flaredb ctl operator remove {first.region_id}",
         )
 
 

@@ -20,7 +20,7 @@ from flaredb.raft import StateRole
 from flaredb.store.admission import admit, admit_held, expire, expire_held, may_expire, on_timestamp, take_request
 from flaredb.store.checks import epoch_not_match
 from flaredb.store.config import StoreConfig
-from flaredb.store.health.slow_disks import SlowDisks
+from flaredb.store.health.slow_disks import SlowDisks, steps_aside
 from flaredb.store.hibernation.sleep import (
     check_membership,
     count_idle,
@@ -445,7 +445,9 @@ class Store(StoreState):
         self.time.log_changes(self)
         wake_affected(self)
         self._slow_disks.tick(self, self.syncs.oldest_running, self.syncs.sequence)
-        for effect in self.stuck.tick(self.awake.values()):
+        # The others may hibernate without a replica that steps aside, so it is not stuck if it hears no leader.
+        needed = (peer for peer in self.awake.values() if peer.is_leader or not steps_aside(self, peer.region))
+        for effect in self.stuck.tick(needed):
             self.emit(effect)
         self._ticks_to_beat -= 1
         if self._ticks_to_beat <= 0:

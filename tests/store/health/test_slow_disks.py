@@ -176,6 +176,36 @@ def test_responses_do_not_pile_up_behind_a_hanging_sync():
     cluster = Disks()
     cluster.sync_ms[2] = HANGS
     cluster.write()
-    cluster.run_for(40_000)
+    for _ in range(40):
+        cluster.get(R, b"k")  # keeps the region awake
+        cluster.run_for(1_000)
     held = sum(len(waiting.messages) for waiting in cluster.nodes[2].store.awake[1].unsynced)
     assert held < 2 * HELD_MESSAGES_MAX
+
+
+def test_a_region_hibernates_without_a_hanging_replica_which_catches_up_later():
+    cluster = Disks()
+    cluster.run_until(lambda: not cluster.nodes[2].store.awake)
+    cluster.sync_ms[2] = HANGS
+    cluster.drop = lambda envelope: envelope.to_store == 2 and envelope.region_id == 1
+    cluster.write()
+    cluster.run_until(lambda: not cluster.nodes[1].store.awake, 25_000)
+    terms = cluster.terms()
+    cluster.sync_ms[2], cluster.drop = 0, lambda envelope: False
+    cluster.run_until(lambda: cluster.rows(2) == [(b"k", b"v")])
+    assert cluster.terms() == terms
+
+
+def test_a_replica_that_steps_aside_is_not_stuck_and_deposes_nobody_when_it_is_back():
+    cluster = Disks()
+    cluster.stall_leader()
+    cluster.run_for(30_000)
+    assert [(len(node.store.awake), node.store.stuck.region_ids) for node in cluster.live()] == [
+        (1, ()),
+        (0, ()),
+        (0, ()),
+    ]
+    terms = cluster.terms()
+    cluster.sync_ms[1] = 0
+    cluster.run_until(lambda: not cluster.nodes[1].store.awake, 15_000)
+    assert cluster.terms() == terms

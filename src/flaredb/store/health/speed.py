@@ -26,6 +26,9 @@ RECOVERY = 10
 RECOVERY_MAX = 160
 """A store has recovered after this long without a long wait. It doubles whenever the store is slow again soon."""
 
+AS_IF_DOWN = 15
+"""Regions hibernate without the replica on a store whose sync has taken this long."""
+
 IDLE_PROBE = 6
 """How often an idle store syncs anyway, to find out whether its disk works."""
 
@@ -113,13 +116,15 @@ class StoreSpeed:
         """Put the own report into a heartbeat of this store."""
         beat.conf_ver, beat.hibernate = self.own.lag_ms, self.own.is_slow
 
-    def hear(self, beat: Beat) -> None:
-        """Take the report from the heartbeat of another store."""
+    def hear(self, beat: Beat) -> bool:
+        """Take the report from the heartbeat of another store. True if it was as if down, and is back."""
         store_id, lag_ms, is_slow = beat.from_store, beat.conf_ver, beat.hibernate
+        was_down = self.is_as_if_down(store_id)
         if lag_ms or is_slow:
             self._others[store_id] = (self._ticked_ms, SpeedReport(lag_ms, is_slow))
         else:
             self._others.pop(store_id, None)
+        return was_down and not self.is_as_if_down(store_id)
 
     def take_probe(self) -> bool:
         """True if the store should sync now to measure its disk.
@@ -145,6 +150,10 @@ class StoreSpeed:
     def is_stalling(self) -> bool:
         """True if this store is slow and still has long waits."""
         return self.own.is_slow and self.own.lag_ms >= LONG_WAIT * self.election_ms
+
+    def is_as_if_down(self, store_id: StoreId) -> bool:
+        """True if the disk of another store has hung for long."""
+        return self.of(store_id).lag_ms >= AS_IF_DOWN * self.election_ms
 
     def is_faster(self, store_id: StoreId) -> bool:
         """True if another store waits much less than this one now."""

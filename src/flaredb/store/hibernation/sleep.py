@@ -72,9 +72,13 @@ def _hibernate_if_accepted(store: StoreState, peer: Peer) -> None:
 
 
 def _alive_members(store: StoreState, peer: Peer) -> list[int]:
-    """The other members, except those on stores that are silent."""
+    """The other members, except those on stores that are away."""
     own = peer.meta.id
-    return [meta.id for meta in peer.region.peers if meta.id != own and not store.liveness.is_silent(meta.store_id)]
+    return [meta.id for meta in peer.region.peers if meta.id != own and not _is_away(store, meta.store_id)]
+
+
+def _is_away(store: StoreState, other: StoreId) -> bool:
+    return store.liveness.is_silent(other) or store.speed.is_as_if_down(other)
 
 
 def _can_hibernate(store: StoreState, peer: Peer) -> bool:
@@ -128,7 +132,7 @@ def wake(store: StoreState, replica: Peer | Hibernated, from_peer: int = 0) -> P
     liveness = store.liveness
     if peer.is_leader:
         count_as_heard(store, peer)
-        peer.node.resume(0, [meta.id for meta in peer.region.peers if liveness.is_silent(meta.store_id)])
+        peer.node.resume(0, [meta.id for meta in peer.region.peers if _is_away(store, meta.store_id)])
         return peer
     leader_id = peer.node.raft.leader_id
     leader_store = peer.store_of.get(leader_id)
@@ -221,7 +225,7 @@ def update_partners(store: StoreState) -> None:
 def count_as_heard(store: StoreState, peer: Peer) -> None:
     """Members of a hibernating region send nothing themselves: they were heard when their stores were."""
     for meta in peer.region.peers:
-        if not store.liveness.is_silent(meta.store_id):
+        if not _is_away(store, meta.store_id):
             peer.last_heard_ms[meta.id] = store.now_ms
         else:
             silent_ms = store.liveness.silent_ticks(meta.store_id) * store.config.raftstore.raft_base_tick_interval_ms

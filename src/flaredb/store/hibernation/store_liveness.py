@@ -78,6 +78,10 @@ class StoreLiveness:
                 self._changes.append(store_id)
             partner.silent_ticks = 0
 
+    def came_back(self, store_id: StoreId) -> None:
+        """Note that a store works again which was never silent."""
+        self._changes.append(store_id)
+
     def heard_beat(self, beat: Beat, now_ms: int) -> bool:
         """Take a store's own heartbeat. True if its clock is now judged differently."""
         self.heard(beat.from_store)

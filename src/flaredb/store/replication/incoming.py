@@ -45,7 +45,8 @@ def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
     """Hand a message to its replica. A message without one is dropped, as if the network had lost it."""
     if type(envelope) is Beat:
         if envelope.region_id == NO_REGION:
-            store.speed.hear(envelope)
+            if store.speed.hear(envelope):
+                store.liveness.came_back(envelope.from_store)
             if store.liveness.heard_beat(envelope, store.now_ms):
                 update_lease_trust(store)
             return

@@ -8,7 +8,7 @@ from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
-from flaredb.pd.schedule.filters import limit_refusal
+from flaredb.pd.schedule.filters import is_slow, limit_refusal
 from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.placement import better_place, peer_to_remove, store_to_add
 from flaredb.pd.schedule.planning import planned
@@ -49,9 +49,14 @@ def _is_kept(view: View, peer: Peer) -> bool:
 def _is_lost(view: View, record: RegionRecord, peer: Peer) -> bool:
     """True if the replica's store was replaced, or if neither PD nor the region's leader can reach it.
 
-    A store that only PD cannot reach keeps its replicas.
+    A store that only PD cannot reach keeps its replicas. One whose disk hangs still reaches PD, so there the leader's
+    word decides, after the same time.
     """
     store = view.store(peer.store_id)
+    if store is not None and is_slow(view, store):
+        down_s = max((down.down_seconds for down in record.down_peers if down.peer.id == peer.id), default=0)
+        if down_s * 1000 >= view.config.max_store_down_time_ms:
+            return True
     return (store is not None and store.is_replaced) or (view.is_down(peer.store_id) and record.is_down(peer.id))
 
 
