@@ -51,6 +51,7 @@ READ = {
     "headings among sorted rows": ("key,value\nb,1\nkey,value\nc,2\n", "", {b"b": b"1", b"c": b"2"}, "repeated"),
     "one more column": ("key,value,by\nrye,2,me\n", "", {b"rye": b"2"}, 'not imported: "by"'),
     "other headings": ("sku,item\n7,oat\n", "", {b"sku": b"item", b"7": b"oat"}, 'line 1: "sku,item" is taken as data'),
+    "numbered keys": ("bin/9,rye\nbin/10,oat\n", "", {b"bin/9": b"rye", b"bin/10": b"oat"}, ""),
     "a rounded number": ("key,value\n4.00638E+12,oat\n", "", {b"4.00638E+12": b"oat"}, "spreadsheet has rounded"),
     "totals": ("key,value\nrye,2\nTotal,2\n", "", {b"rye": b"2", b"Total": b"2"}, "row of totals"),
     "objects with semicolons": ("sku;item\n7;crème\n", SKU, OBJECTS, ""),

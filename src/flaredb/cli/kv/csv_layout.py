@@ -105,10 +105,18 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
         return Layout(named or ",", [], before)
     delimiter = named or _delimiter_of_pairs(tables, reading)
     for line, row in tables[delimiter][:1]:
-        if line > reading.skip and len(trimmed(row, 2)) == 2 and (not row[1] or all(map(_NAME.fullmatch, row))):
+        if line > reading.skip and _may_start_with_headings(tables[delimiter]):
             text = f'"{delimiter.join(row)[:80]}" is taken as data; if it is a heading, use --skip {line}'
             reading.note("headings", line, f"{text} or --key-column")
     return Layout(delimiter, ["key", "value"], before)
+
+
+def _may_start_with_headings(rows: _Rows) -> bool:
+    """Whether the first row is a title or two names, unless the next key differs from its key only in numbers."""
+    first = rows[0][1]
+    if len(rows) > 1 and re.sub(r"\d+", "0", first[0]) == re.sub(r"\d+", "0", rows[1][1][0]):
+        return False
+    return len(trimmed(first, 2)) == 2 and (not first[1] or all(map(_NAME.fullmatch, first)))
 
 
 def _rows(head: list[str], before: int, delimiter: str) -> _Rows:
