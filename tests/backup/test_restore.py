@@ -154,6 +154,17 @@ def test_replacing_a_range_undoes_no_commit_outside_of_it(shop, old):
     assert shop.committed() == ORDERS | {b"account/8": LONG, b"account/9": LONG}
 
 
+def test_a_commit_just_before_the_deletion_stays_outside_the_range(shop, old, monkeypatch):
+    async def commit_late(db, *_, **__):
+        await die(db, [b"order/0", b"account/8"], committed=1)
+        await die(db, [b"account/9", b"order/9"], is_async=True)
+
+    monkeypatch.setattr("flaredb.backup.clearing.finish_dependent_locks", commit_late)
+    shop.die([b"order/8"], committed=1)
+    shop.backup("restore", old / "all", *PREFIX, "--replace")
+    assert shop.committed() == ORDERS | {b"account/8": LONG, b"account/9": LONG}
+
+
 def test_a_transaction_that_read_the_replaced_rows_cannot_overwrite_the_restored_ones(shop, old):
     shop.db.run_transaction(lambda txn: txn.put_many({b"order/%d" % number: b"wrong" for number in range(1_100)}))
     txn = shop.db.transaction()

@@ -67,8 +67,9 @@ class ClusterRows:
 
     async def delete(self, families: Sequence[int], start: bytes, end: bytes) -> None:
         """Delete [start, end) in these column families."""
+        is_partial = bool(start or end)
         while True:
-            place, _ = await self._call(start, partial(_delete, families, start, end))
+            place, _ = await self._call(start, partial(_delete, families, start, end, is_partial))
             start = place.region.end_key
             if not start or (end and start >= end):
                 return
@@ -134,8 +135,8 @@ def _read(cf: int, start: bytes, end: bytes, limit: int, place: _Place) -> ReadR
     return ReadRows(place.target(), cf, start, _clip(end, place.region.end_key), limit)
 
 
-def _delete(families: Sequence[int], start: bytes, end: bytes, place: _Place) -> DeleteRows:
-    return DeleteRows(place.target(), [*families], start, _clip(end, place.region.end_key))
+def _delete(families: Sequence[int], start: bytes, end: bytes, is_partial: bool, place: _Place) -> DeleteRows:
+    return DeleteRows(place.target(), [*families], start, _clip(end, place.region.end_key), is_partial)
 
 
 def _write_families(rows: Write, place: _Place) -> WriteFamilies:

@@ -105,6 +105,9 @@ class DeleteRows(msgspec.Struct, tag="delete-family-rows", frozen=True):
     end: Key
     """Empty: the end of the region."""
 
+    keeps_outcomes: bool = False
+    """With the families of transactions: keep what decides locks elsewhere. Version 0.1.0 ignores it."""
+
 
 class RebuildReplica(msgspec.Struct, tag="rebuild-replica", frozen=True):
     """Delete the rows of the replica here, which differ from those of the majority, and copy them from the leader anew.

@@ -15,7 +15,9 @@ from flaredb.server.admin.backup import BackupSession
 from flaredb.server.grpc.call import Reply, Route, Status
 from flaredb.server.grpc.coroutines import Coroutines
 from flaredb.server.grpc.stream import Stream
+from flaredb.server.kv.referrals import Referrals
 from flaredb.store.messages import AdminReceived, Input, RequestsReceived
+from flaredb.txn.doubts import InDoubt
 from flaredb.wire.admin import (
     CALL_PATH,
     AskSum,
@@ -35,12 +37,20 @@ SumOf = Callable[[int, int], RowsSum | None]
 class AdminService:
     """Passes commands to the store core, and its results back. Use it on the event loop's thread only."""
 
-    def __init__(self, submit: Callable[[Input], None], engine: Engine, store_id: StoreId, sum_of: SumOf) -> None:
+    def __init__(
+        self,
+        submit: Callable[[Input], None],
+        engine: Engine,
+        store_id: StoreId,
+        sum_of: SumOf,
+        referrals: Referrals | None = None,
+    ) -> None:
         """``sum_of`` gives the sum of a replica's rows as of a log entry, once it is known. Errors: RegionError."""
         self._submit = submit
         self._engine = engine
         self._store_id = store_id
         self._sum_of = sum_of
+        self._referrals = referrals
         self._coroutines = Coroutines()
 
     def routes(self) -> dict[str, Route]:
@@ -80,12 +90,21 @@ class AdminService:
 
     def answer(self, slot: Reply, result: Any) -> None:
         """Send the result of a command."""
-        if isinstance(result, RegionError):
+        if isinstance(result, InDoubt) and self._referrals is not None:
+            self._referrals.run(lambda referee: referee.hear(result), lambda error: self._resume(slot, result, error))
+        elif isinstance(result, RegionError):
             # Callers repeat what failed because the region was moved or split, but not what this store refuses to do.
             may_repeat = result.retryable or isinstance(result, UndeterminedResult)
             slot.fail(Status.UNAVAILABLE if may_repeat else Status.FAILED_PRECONDITION, str(result))
         else:
             slot.answer(encode(result))
+
+    def _resume(self, reply: Reply, doubt: InDoubt, error: str) -> None:
+        """Continue a deletion, unless its caller has given up: that may have repeated it and restored rows since."""
+        if error:
+            reply.fail(Status.UNAVAILABLE, error)
+        elif not reply.is_over:
+            self._submit(RequestsReceived([doubt.request]))
 
     def flush(self) -> None:
         """Do nothing: ``answer`` sends each response at once."""
@@ -103,7 +122,7 @@ def _request_of(command: RowsCommand, token: Any) -> Request:
         size_bytes = sum(len(key) + len(value) for _, key, value in command.rows)
         made = Write([(PUT, *row) for row in command.rows], size_bytes)
     elif command.families == [*TXN_CFS]:
-        made = TxnDelete(command.start, command.end)  # takes turns with commands that were decided on the old rows
+        made = TxnDelete(command.start, command.end, is_guarded=command.keeps_outcomes)
     else:
         bounds = command.start, command.end
         made = Write([(DELETE_RANGE, cf, *bounds) for cf in command.families], sum(map(len, bounds)))

@@ -272,15 +272,17 @@ class StoreNode:
         )
         health = HealthService("tikvpb.Tikv")
         address = read_address(settings.server.addr, "server.addr")
-        port = await self._serve_clients(service, health, address)
+        port = await self._serve_clients(service, health, address, referrals)
         self.address = settings.server.advertise_addr or str(address._replace(port=port))
 
-    async def _serve_clients(self, service: KvService, health: HealthService, address: Address) -> int:
+    async def _serve_clients(
+        self, service: KvService, health: HealthService, address: Address, referrals: Referrals
+    ) -> int:
         wanted = self.settings.server.max_connections
         connections = self._connection_limits("client", wanted, "server.max-connections")
         limits = Limits(all_unsent_bytes_max=self.settings.server.max_answers_size_bytes)
         assert self._engine is not None
-        admin = AdminService(self.loop.submit, self._engine, self.store_id, self._checks.sum_of)
+        admin = AdminService(self.loop.submit, self._engine, self.store_id, self._checks.sum_of, referrals)
         routes = {**service.routes(), **service.routes_for_pd(self._engine), **health.routes(), **admin.routes()}
         server = Http2Server(routes, service.submit_gathered, limits, connections)
         self.loop.store.clients = server.held
