@@ -37,6 +37,7 @@ class Nemesis:
         self.ended_us: int | None = None
         self._timings = self.world.rng("nemesis/timing")
         self._pressure = self.world.rng("nemesis/pressure")
+        self._stalls = self.world.rng("nemesis/stalls")
         self._pd_rng = self.world.rng("nemesis/pd")
         self._pd_copy: Rows | None = None
         self.strikes: dict[str, int] = {}
@@ -71,6 +72,8 @@ class Nemesis:
             self._repeat("wrong clock", faults.wrong_clock_ms, self.cluster.wall_clocks.strike, timings)
         if faults.merge_ms:
             self._repeat("merge", faults.merge_ms, self.cluster.mover.merge, self.world.rng("nemesis/merges"))
+        if faults.stall_ms:
+            self._repeat("stall", faults.stall_ms, self._stall, self._stalls)
         if faults.pressure_ms:
             self._repeat("pressure", faults.pressure_ms, self._fall_behind, self._pressure)
 
@@ -209,6 +212,13 @@ class Nemesis:
         if node.is_up:
             self.world.trace(node.name, "bad sync")
             node.disk.next_sync_fails = True
+
+    def _stall(self) -> None:
+        rng = self._stalls
+        node = rng.choice(self.cluster.pd.nodes) if rng.random() < 0.2 else rng.choice(self.cluster.stores)
+        duration_us = int(rng.choice((2, 6, 20)) * rng.random() * SECOND)
+        self.world.trace(node.name, "stall", f"{duration_us}")
+        node.disk.hang(duration_us)
 
     def _fill_disk(self) -> None:
         node = self._victim()

@@ -7,6 +7,7 @@ together, they would hide bugs that one of them alone reveals (Groce and others,
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from enum import IntEnum
 from random import Random
 
 from msgspec import structs
@@ -25,6 +26,21 @@ MOVES_ONLY = 3
 
 CLOCK_DRIFT_MAX = CLOCK_RATE_PERCENT / 100
 """Largest deviation of a clock's rate for which leases are safe."""
+
+
+class Sickness(IntEnum):
+    """Values of ``SimOptions.sickness``."""
+
+    HANGING_DISK = 1
+    SLOW_DISK = 2
+    FROZEN = 3
+    """Also what a write that blocks does to a process."""
+
+    DEAF = 4
+    MUTE = 5
+    """It receives nothing from its peers, or they nothing from it."""
+
+    ALL_DISKS_SLOW = 6
 
 
 @dataclass(slots=True)
@@ -83,6 +99,9 @@ class Faults:
 
     wrong_clock_ms: int = 0
     """The wall clock of one store or member of PD is set wrong by up to days, or right again (wall_clocks.py)."""
+
+    stall_ms: int = 0
+    """The disk of a store or of a member of PD hangs, for up to many election timeouts."""
 
     restart_ms_max: int = 3_000
     """Longest time until a process that ended is restarted."""
@@ -201,6 +220,9 @@ class SimOptions:
     promises_early: bool = False
     """Idle stores send acknowledgements as soon as their sync ends, not only in the next step."""
 
+    sickness: int = 0
+    """After the run, check service during this sickness (Sickness); 0: none."""
+
     events_max: int = 20_000_000
     step_delay_us: int = 50
     """Delay between the arrival of an input and the step that handles it."""
@@ -278,6 +300,7 @@ def draw(seed: int, seconds: int = 60) -> SimOptions:
     _collect_garbage(Random(f"{seed}/garbage"), options)
     _let_values_expire(Random(f"{seed}/expiry"), options)
     _merge(Random(f"{seed}/merges"), options)
+    _sicken(Random(f"{seed}/sickness"), options)
     return options
 
 
@@ -357,6 +380,14 @@ def _merge(rng: Random, options: SimOptions) -> None:
         if not options.store.coprocessor.region_split_size_bytes:
             schedule = structs.replace(options.pd.schedule, max_merge_region_size=1, split_merge_interval_ms=1_000)
             options.pd = replace(options.pd, schedule=schedule)
+
+
+def _sicken(rng: Random, options: SimOptions) -> None:
+    """Let disks hang in a third of the seeds with faults, and check service during a sickness in a quarter of all."""
+    if rng.random() < 1 / 3 and len(options.faults.names()) > MOVES_ONLY + bool(options.faults.merge_ms):
+        options.faults.stall_ms = rng.choice((3_000, 8_000))
+    if rng.random() < 1 / 4:
+        options.sickness = rng.choice(list(Sickness)).value
 
 
 def _store(rng: Random, seed: int) -> StoreConfig:

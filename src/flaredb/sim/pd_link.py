@@ -10,6 +10,7 @@ from flaredb.model.ids import ClusterId
 from flaredb.model.pd_errors import PdError, PdStoreDuplicate
 from flaredb.sim.link_driver import SimDriver
 from flaredb.sim.pd_calls import SimPd
+from flaredb.store.health.report import health_of
 from flaredb.store.pd_link.generation import Generation
 from flaredb.store.pd_link.link import LinkSettings, PdEffect, PdLink
 from flaredb.store.pd_link.registration import claim_store_id
@@ -43,6 +44,10 @@ class SimLink:
     def perform(self, effect: PdEffect) -> None:
         """Perform an effect of the core."""
         self._link.perform(effect)
+
+    def beat_soon(self) -> None:
+        """Send a store heartbeat now."""
+        self._link.beat_soon()
 
     async def _start(self, engine: Engine) -> None:
         node = self._node
@@ -84,4 +89,5 @@ class SimLink:
             capacity_bytes=1 << 30,
             available_bytes=(1 << 30) - sum(p.stats.size_bytes for p in node.store.peers.values()),
             region_count=len(node.store.peers),
+            health=health_of(node.store),
         )

@@ -14,7 +14,8 @@ from flaredb.sim.cluster import SimCluster
 from flaredb.sim.convergence import Convergence
 from flaredb.sim.history import Outcome
 from flaredb.sim.nemesis import Nemesis
-from flaredb.sim.options import SimOptions
+from flaredb.sim.options import Sickness, SimOptions
+from flaredb.sim.sickness import SickRun
 from flaredb.sim.transactions import check_transactions
 from flaredb.sim.world import SECOND, Sink, Violation, World
 
@@ -84,6 +85,8 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
     try:
         with _seldom_collected():
             _run_phases(cluster, nemesis)
+            if options.sickness:
+                SickRun(options.seed, Sickness(options.sickness), sink).run()
     except Violation as violation:
         report.failure = str(violation)
     except Exception as error:

@@ -16,7 +16,7 @@ from msgspec import structs
 from flaredb.model.errors import ConfigError
 from flaredb.model.sections import Section
 from flaredb.pd.cluster.settings import ReplicationConfig
-from flaredb.sim.options import SimOptions, draw, split_keys
+from flaredb.sim.options import Sickness, SimOptions, draw, split_keys
 
 
 def drawn(seed: int, seconds: int, settings: Iterable[str] = ()) -> SimOptions:
@@ -76,6 +76,8 @@ def _fit(options: SimOptions) -> SimOptions:
     """Adapt the options that depend on the numbers of stores, replicas and regions."""
     if options.stores < 1 or options.replicas < 1 or options.regions < 1:
         raise ConfigError("a run needs at least one store, one replica and one region")
+    if not 0 <= options.sickness <= max(Sickness):
+        raise ConfigError(f"sickness must be between 0 (none) and {max(Sickness).value}")
     replicas = min(options.replicas, options.stores)
     pd = replace(
         options.pd,

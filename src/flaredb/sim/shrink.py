@@ -22,6 +22,7 @@ _WORDS = 5
 
 FAULTS = (
     "power_cut_ms",
+    "stall_ms",
     "crash_ms",
     "aimed_crash_ms",
     "pd_crash_ms",
@@ -138,7 +139,7 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
     for name in FAULTS:
         if getattr(options.faults, name):
             yield seconds, (f"faults.{name}=0",)
-    for name in ("splits_min", "moves_min"):
+    for name in ("splits_min", "moves_min", "sickness"):
         if getattr(options, name):
             yield seconds, (f"{name}=0",)
     for stores in (1, 2, 3, 4):

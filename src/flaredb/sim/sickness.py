@@ -8,7 +8,6 @@ no leader may change.
 from __future__ import annotations
 
 from dataclasses import replace
-from enum import IntEnum
 from functools import partial
 from typing import Any
 
@@ -21,7 +20,7 @@ from flaredb.sim.client import NO_ANSWER
 from flaredb.sim.cluster import SimCluster
 from flaredb.sim.disk import DiskSpeed
 from flaredb.sim.history import Outcome
-from flaredb.sim.options import SimOptions, split_keys
+from flaredb.sim.options import Sickness, SimOptions, split_keys
 from flaredb.sim.pd_node import PdNode
 from flaredb.sim.store_node import StoreNode
 from flaredb.sim.workload import ClientKind, SimClient, key
@@ -32,21 +31,6 @@ GAP_MS_MAX = 5_000
 SICK_MS = 10_000
 CALL_EVERY_MS = 250
 REGIONS = 3
-
-
-class Sickness(IntEnum):
-    """Values of ``SimOptions.sickness``."""
-
-    HANGING_DISK = 1
-    SLOW_DISK = 2
-    FROZEN = 3
-    """Also what a write that blocks does to a process."""
-
-    DEAF = 4
-    MUTE = 5
-    """It receives nothing from its peers, or they nothing from it."""
-
-    ALL_DISKS_SLOW = 6
 
 
 class SickRun:

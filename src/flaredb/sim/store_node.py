@@ -19,6 +19,7 @@ from flaredb.sim.process import Process
 from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.sim.world import SECOND, Clock
 from flaredb.store.messages import (
+    HEALTH_EVENTS,
     Effect,
     Fatal,
     Input,
@@ -257,6 +258,8 @@ class StoreNode(Process):
             self.submit(RangePurged(effect.region_id, effect.cf))  # the engine in memory keeps no deleted rows
         elif isinstance(effect, Note):
             assert effect.event != CONTRADICTION, _fields(effect)
+            if effect.event in HEALTH_EVENTS:
+                self.link.beat_soon()
             if effect.event == MERGED:
                 self.cluster.invariants.merged.add(dict(effect.fields)["source_id"])
             self.world.trace(self.name, "note", f"{effect.event} {_fields(effect)}")

@@ -1,0 +1,43 @@
+"""Service goes on during each sickness, and the check finds the bugs by which it would not."""
+
+from __future__ import annotations
+
+import pytest
+
+from flaredb.sim.options import Sickness
+from flaredb.sim.sickness import SickRun
+from flaredb.sim.world import Violation
+from flaredb.store import admission
+from flaredb.store.health import slow_disks, speed
+
+BUGS = {
+    "a stalled leader stays": (Sickness.HANGING_DISK, (slow_disks, "_successors", lambda *_: []), "for 5000 ms"),
+    "a slow leader stays": (Sickness.SLOW_DISK, (speed, "SLOW_AFTER", 1_000), "is sick"),
+    "a former leader keeps writes": (Sickness.DEAF, (admission, "proposal_timeout_ms", lambda *_: 10_000), "no answer"),
+    "responses wait for syncs": (
+        Sickness.ALL_DISKS_SLOW,
+        (slow_disks, "_respond_during_sync", lambda *_: None),
+        "a leader changes",
+    ),
+    "others seem fast": (Sickness.ALL_DISKS_SLOW, (speed.StoreSpeed, "tell", lambda *_: None), "a leader changes"),
+}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("sickness", Sickness, ids=lambda each: each.name)
+def test_service_goes_on(sickness):
+    SickRun(sickness.value, sickness).run()
+
+
+def run_some(sickness):
+    for seed in range(6):
+        SickRun(seed, sickness).run()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_known_bug_is_found(bug, monkeypatch):
+    sickness, patch, told = BUGS[bug]
+    monkeypatch.setattr(*patch)
+    with pytest.raises(Violation, match=told):
+        run_some(sickness)
