@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs other languages' TiKV clients against a demo cluster, without and with TLS; see interop/README.md.
-# usage: interop.sh [go] [java] [rust]   default: every language whose tools are installed
+# usage: interop.sh [go] [java] [rust] [juicefs]   default: all whose tools are installed
 set -eu
 cd "$(dirname "$0")/.."
 python=${VENV:-.venv}/bin/python
@@ -23,6 +23,7 @@ tools_of() {
         go) echo go ;;
         java) echo java mvn ;;
         rust) echo cargo ;;
+        juicefs) echo juicefs ;;
     esac
 }
 
@@ -39,14 +40,15 @@ call() {
         go) "$scratch/go-client" "${@:2}" ;;
         java) java -cp "$scratch/jars/*" interop/java/Interop.java "${@:2}" ;;
         rust) "${CARGO_TARGET_DIR:-$scratch/rust}/release/interop" "${@:2}" ;;
+        juicefs) interop/juicefs.sh "${@:2}" ;;
     esac
 }
 
 languages=()
 skipped=
-for language in ${@:-go java rust}; do
+for language in ${@:-go java rust juicefs}; do
     tools=$(tools_of "$language")
-    [ -n "$tools" ] || { echo "interop: unknown language $language; there are go, java and rust" >&2; exit 2; }
+    [ -n "$tools" ] || { echo "interop: unknown language $language; there are go, java, rust and juicefs" >&2; exit 2; }
     missing=
     for tool in $tools; do
         command -v "$tool" >/dev/null || missing+=" $tool"
