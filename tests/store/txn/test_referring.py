@@ -66,3 +66,19 @@ def test_a_search_that_took_too_long_is_repeated(large):
     store.peers[1].txns.expire_searches(store.now_ms + referring.SEARCH_MS)
     assert isinstance(rig.do(command), InDoubt)
     assert rig.read(b"b") == b"v"
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_the_store_is_idle_while_a_deletion_and_a_command_wait_for_each_other(order):
+    rig = Rig()
+    rig.put(KEY)
+    txns = rig.leader.store.peers[1].txns
+    first, second = [deletion(), prewrite(rig.take_ts(), OTHER)][::order]
+    rig.drop = lambda _envelope: True
+    rig.ask(first)
+    rig.run_until(lambda: txns.in_log)
+    waiting = rig.ask(second)
+    rig.run_until(lambda: txns.deletions or txns.ready)
+    assert not txns.has_work()
+    rig.drop = lambda _envelope: False
+    assert not isinstance(rig.answered(waiting), Exception)

@@ -86,6 +86,8 @@ class RegionTxns:
 
     def has_work(self) -> bool:
         """True if there is something to decide."""
+        if self.in_log and (self.deletions or self.is_deleting):
+            return False  # a deletion runs alone
         return bool(self.ready or self.deletions) or any(not walk.is_under_way for walk in self.walks)
 
     # ------------------------------------------------ commands
