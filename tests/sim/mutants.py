@@ -313,7 +313,7 @@ def _overtaken_proposal_is_confirmed() -> Patches:
     from flaredb.store.applier import Applier
 
     def _take_proposal(self: Any, peer: Any, entry: Any) -> Any:
-        proposals = peer.proposals.pop(entry.index, ())
+        proposals = peer.proposals.by_index.pop(entry.index, ())
         for proposal in proposals[:-1]:
             for request in proposal.requests:
                 self._answer(request, None)

@@ -86,12 +86,9 @@ class PdMember:
         self.me = MemberRecord(member_id)
         """This member's record, as the others get it. Set it before the first step."""
 
-        self.store = Store(group.store, StoreId(member_id), engine, rng, now_ms, files)
+        self.store = Store(group.store, StoreId(member_id), engine, rng, now_ms, files, eager=True)
         self.store.time.clock.expect("pd", ())
         update_partners(self.store)
-        peer = self._peer()
-        if peer is not None and peer.region.peers[:1] == (peer.meta,):
-            peer.eager = True  # it stands for election as soon as it reaches another member
         self._store_due_ms = now_ms
         """When the store's next step is due. Nothing but a step changes that."""
 

@@ -156,10 +156,11 @@ def _refuse_busy(
 def admit(store: StoreState, request: Request) -> None:
     """Check a request against its region (checks.py). Then queue it, hold it until a leader is known, or refuse it."""
     peer = store.peers.get(request.region_id)
-    if peer is None or not peer.is_initialised:
+    if peer is None or not peer.region.peers:
         _admit_unknown(store, request)
         return
-    peer = wake(store, peer)
+    if not isinstance(peer, Peer):
+        peer = wake(store, peer)
     try:
         check(peer, store.store_id, request, store.region_map)
         _queue(store, peer, request)
@@ -177,7 +178,7 @@ def _queue(store: StoreState, peer: Peer, request: Request) -> None:
     if type(command) in READS:
         if not request.deadline_ms:
             request.deadline_ms = store.now_ms + store.config.read_timeout_ms
-        peer.reads.waiting.append(request)
+        peer.reads.add(request)
     elif isinstance(command, (Write, LongWrite)):
         collect_write(store.config, peer, request)
     elif isinstance(command, TxnWrite):
@@ -222,6 +223,24 @@ def admit_held(store: StoreState, peer: Peer) -> None:
         admit(store, request)
 
 
+def admit_unstarted(store: StoreState) -> None:
+    """Go on with the requests that came before the store knew its regions."""
+    held, store.unstarted = store.unstarted, []
+    for request in held:
+        admit(store, request)
+
+
+def refuse_held(store: StoreState) -> None:
+    """Refuse the requests that wait for a leader, a region or PD, because the store stops."""
+    held, store.unstarted = store.unstarted + store.read_times.early, []
+    store.read_times.early = []
+    for peer in store.awake.values():
+        held += peer.parked
+        peer.parked = []
+    for request in held:
+        store.answer(request, StoreClosing())
+
+
 # ------------------------------------------------ deadlines
 
 
@@ -242,12 +261,8 @@ def expire(store: StoreState, peer: Peer) -> None:
     if peer.split is not None and peer.split.asked_ms <= limit_ms:
         give_up_split(store, peer, ServerIsBusy("PD granted no ids for a split in time", BUSY_BACKOFF_MS))
     timeout_ms = proposal_timeout_ms(store, peer)
-    for proposals in peer.proposals.values():
-        for proposal in proposals:
-            if proposal.requests and proposal.proposed_ms + timeout_ms <= store.now_ms:
-                for request in proposal.requests:
-                    store.answer(request, undetermined(request, peer.region.id, timeout_ms))
-                proposal.requests = []
+    for request in peer.proposals.take_late(store.now_ms - timeout_ms):
+        store.answer(request, undetermined(request, peer.region.id, timeout_ms))
 
 
 def _expire_txns(store: StoreState, peer: Peer, txns: RegionTxns) -> None:

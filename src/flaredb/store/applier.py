@@ -24,10 +24,11 @@ from flaredb.model.watch import Entry as Changed
 from flaredb.model.watch import position_at
 from flaredb.raft import Entry, EntryType
 from flaredb.store.ranges.merge import MergeApplied, MergeMarked, SourceNotReady, TakeSource, apply_merge
-from flaredb.store.ranges.split import SplitApplied, apply_split
+from flaredb.store.ranges.split import SplitApplied, apply_split, end_split
 from flaredb.store.replicas.lifecycle import Creation, stage_destruction
-from flaredb.store.replicas.peer import Peer, Proposal
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.conf_change import ChangeApplied, apply_change
+from flaredb.store.replication.proposals import Proposal
 from flaredb.store.snapshots.install import InstallBegun
 from flaredb.store.watches.history import PARTS, History, copy_history, drop_outdated
 from flaredb.store.watches.record import apply_record
@@ -143,7 +144,7 @@ class Applier:
                 return
             if len(entry.data) > self._short_bytes_max and self._begin_long_write(peer, entry):
                 return
-            proposal = self._take_proposal(peer, entry) if index in peer.proposals else None
+            proposal = self._take_proposal(peer, entry) if index in peer.proposals.by_index else None
             if entry.data:
                 self._apply_entry(peer, entry, proposal)
             elif proposal is not None:
@@ -182,7 +183,7 @@ class Applier:
     def _take_proposal(self, peer: Peer, entry: Entry) -> Proposal | None:
         """The proposal that became this entry. Other proposals for its index have failed and are answered."""
         found = None
-        for proposal in peer.pop_proposals(entry.index):
+        for proposal in peer.proposals.pop(entry.index, peer.txns):
             if proposal.term == entry.term:
                 found = proposal
                 continue
@@ -274,7 +275,7 @@ class Applier:
                 copy_history(peer.history, peer.region.id, created, self._engine, self.changes, self._batch)
             self.outcomes.append(applied)
         else:
-            peer.split = None
+            end_split(peer)
             self._refuse(peer, proposal)
 
     def _creation_of(self, region: Region) -> Creation:

@@ -34,7 +34,7 @@ def check_store(store: StoreState) -> None:
             check_hibernated(replica)
             continue
         kept = replica.region.id in store.touched or replica.region.id in store.delays.delayed
-        assert not replica.writes or kept, f"region {replica.region.id}: writes left over"
+        assert not replica.writes.requests or kept, f"region {replica.region.id}: writes left over"
         check_peer(replica)
         check_members(replica)
 
@@ -46,7 +46,7 @@ def check_hibernated(replica: Hibernated) -> None:
     assert rest.leader_id == replica.leader_id, f"{name}: hibernates under {rest.leader_id}"
     peer = replica.kept
     if peer is not None:
-        idle = not (peer.writes or peer.parked or peer.proposals or peer.unsynced) and peer.reads.is_idle()
+        idle = not (peer.writes or peer.parked or peer.proposals.by_index or peer.unsynced) and peer.reads.is_idle()
         assert idle, f"{name}: something waits for a replica that hibernates"
         assert peer.node.is_settled(), f"{name}: hibernates with something on its way"
 
@@ -61,9 +61,9 @@ def check_peer(peer: Peer) -> None:
     assert peer.synced_applied_index <= peer.applied_index, f"{name}: synced beyond applied"
     numbers = [entry.ready_number for entry in peer.unsynced]
     assert numbers == sorted(numbers), f"{name}: unsynced Readys out of order"
-    if peer.proposals:
-        assert min(peer.proposals) > peer.applied_index, f"{name}: a proposal below the applied index"
-    for index, proposals in peer.proposals.items():
+    if peer.proposals.by_index:
+        assert min(peer.proposals.by_index) > peer.applied_index, f"{name}: a proposal below the applied index"
+    for index, proposals in peer.proposals.by_index.items():
         terms = [proposal.term for proposal in proposals]
         assert len(set(terms)) == len(terms), f"{name}: two proposals for entry {index} of one term"
     assert not peer.is_initialised or peer.meta in peer.region.peers, f"{name}: this peer is not in its region"

@@ -9,9 +9,9 @@ from flaredb.store.ranges.merging import finish_mark, finish_merge
 from flaredb.store.ranges.split import SplitApplied, finish_split
 from flaredb.store.reads.rounds import confirm_again, take_unconfirmed
 from flaredb.store.replicas.lifecycle import finish_destruction
-from flaredb.store.replicas.peer import Install, Peer
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.conf_change import ChangeApplied, on_change_applied
-from flaredb.store.snapshots.install import InstallBegun, wipe_unfinished
+from flaredb.store.snapshots.install import InstallBegun, await_snapshot, take_received, wipe_unfinished
 from flaredb.store.state import StoreState
 from flaredb.wire.records import StateCorrupted
 
@@ -61,7 +61,7 @@ def _finish_change(store: StoreState, applied: ChangeApplied, sequence: int) -> 
     store.syncs.await_change(after.id, sequence)
     on_change_applied(applied, store.now_ms)
     if peer.is_leader:
-        peer.has_pending = True
+        peer.reports.members_changed()
         peer.node.ping()
         store.touched.add(after.id)
     peers = [f"{meta.id}@{meta.store_id}:{meta.role.name.lower()}" for meta in after.peers]
@@ -79,19 +79,14 @@ def report_synced_changes(store: StoreState, synced: int) -> None:
 def _finish_install(store: StoreState, begun: InstallBegun) -> None:
     """Give the replica its new range and start to write its rows."""
     peer, after = begun.peer, begun.after
-    meta = after.peer(peer.meta.id)
-    assert meta is not None, "a snapshot without this replica is refused"
-    assert peer.received_snapshot is not None, "begin_install needs its rows"
     for merged in begun.replaced:
         finish_destruction(store, merged, merged.region, "its region was merged, and a snapshot has its range")
     store.replicas.change_region(begun.before, after)
     store.merges.expect(after, store.now_ms)
-    peer.meta = meta
-    peer.store_of = {other.id: other.store_id for other in after.peers}
+    peer.set_members(after)
     store.answer_undetermined(peer, peer.take_proposed(up_to_index=peer.applied_index))
-    store.installer.start(peer, peer.received_snapshot)
-    peer.received_snapshot = None
-    store.note("snapshot is being installed", region_id=after.id, peer_id=meta.id, index=peer.applied_index)
+    store.installer.start(peer, take_received(peer))
+    store.note("snapshot is being installed", region_id=after.id, peer_id=peer.meta.id, index=peer.applied_index)
 
 
 # ------------------------------------------------ received snapshots
@@ -121,5 +116,5 @@ def resume_install(store: StoreState, peer: Peer, name: str) -> None:
     if file is not None:
         store.installer.start(peer, file)
         return
-    peer.install = Install(None)
+    await_snapshot(peer)
     store.note(SNAPSHOT_LOST, "ERROR", region_id=peer.region.id, error=f"the file {name} is gone")

@@ -43,7 +43,6 @@ from flaredb.store.snapshots.install import SnapshotInstaller
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.wait_graph import WaitGraph
-from flaredb.store.watches.history import load_history
 from flaredb.store.watches.queue import Watches
 from flaredb.store.writes.delays import WriteDelays
 from flaredb.store.writes.flow import FlowControl
@@ -215,6 +214,10 @@ class StoreState:
             self.waiting_write_bytes -= request.command.size_bytes  # type: ignore[union-attr]
         self.reply(request, result)
 
+    def uncount_request(self) -> None:
+        """Stop counting a read as waiting, because it has a limit of its own from now on. ``reply`` answers it."""
+        self.waiting_requests -= 1
+
     def answer_undetermined(self, peer: Peer, requests: list[Request]) -> None:
         """Answer requests whose entries may or may not be applied: this replica will not see it."""
         for request in requests:
@@ -238,13 +241,9 @@ class StoreState:
         """Create the replica ``meta`` of a region in memory, by default the region's member on this store."""
         meta = meta or region.peer_on(self.store_id)
         assert meta is not None, f"region {region.id} has no peer on store {self.store_id}"
-        peer = Peer(self.parts, meta, region, first_start=first_start)
-        peer.history = load_history(self.engine, region.id, self.now_ms)
-        peer.next_report_ms = peer.asked_pd_ms = self.now_ms
-        peer.stats.traffic.since_s = max(self.now_ms - self.config.raftstore.pd_heartbeat_tick_interval_ms, 0) // 1000
+        peer = Peer(self.parts, meta, region, first_start=first_start, eager=eager)
         self.replicas.add(peer)
         self.merges.expect(region, self.now_ms)
-        peer.eager = eager
         if len(region.peers) == 1 or peer.eager:
             peer.node.campaign()
         if self.is_leaving:

@@ -12,12 +12,21 @@ from random import Random
 from typing import Any
 
 from flaredb.engine.base import Engine, EngineError
-from flaredb.model.errors import ConfigError, NotLeader, StoreClosing
+from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region
 from flaredb.raft import StateRole
-from flaredb.store.admission import admit, admit_held, expire, expire_held, may_expire, on_timestamp, take_request
+from flaredb.store.admission import (
+    admit_held,
+    admit_unstarted,
+    expire,
+    expire_held,
+    may_expire,
+    on_timestamp,
+    refuse_held,
+    take_request,
+)
 from flaredb.store.checks import epoch_not_match
 from flaredb.store.config import StoreConfig
 from flaredb.store.health.slow_disks import SlowDisks, steps_aside
@@ -33,7 +42,6 @@ from flaredb.store.hibernation.sleep import (
 )
 from flaredb.store.messages import (
     AdminReceived,
-    CheckRegion,
     ClockHeard,
     ClusterVersionHeard,
     Effect,
@@ -67,7 +75,7 @@ from flaredb.store.outcomes import continue_installs, finish, report_synced_chan
 from flaredb.store.placement import orders
 from flaredb.store.placement.heartbeat import pending_peers
 from flaredb.store.ranges.merging import take_source
-from flaredb.store.ranges.split import give_up_split, on_split_ids, split_request
+from flaredb.store.ranges.split import on_split_ids, split_request
 from flaredb.store.ranges.split_check import outgrown
 from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
@@ -79,7 +87,7 @@ from flaredb.store.replicas.comparison import on_rows_checked
 from flaredb.store.replicas.lifecycle import decide_creation
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.recovery import on_admin
-from flaredb.store.replicas.removal import on_region_checked
+from flaredb.store.replicas.removal import miss_leader, on_region_checked
 from flaredb.store.replication.compact_log import compact_logs
 from flaredb.store.replication.incoming import (
     collect,
@@ -87,6 +95,14 @@ from flaredb.store.replication.incoming import (
     on_snapshot_sent,
     snapshot_refusal,
     take_envelope,
+)
+from flaredb.store.replication.leadership import (
+    led_awake,
+    let_first_members_campaign,
+    on_reached,
+    on_soft_state,
+    on_transfer_changed,
+    on_unreached,
 )
 from flaredb.store.snapshots.install import ask_again, unfinished_installs
 from flaredb.store.state import LEAVING_PRIORITY, StoreState
@@ -118,8 +134,13 @@ class Store(StoreState):
         rng: Random,
         now_ms: int,
         files: SnapshotFiles,
+        *,
+        eager: bool = False,
     ) -> None:
-        """Load the regions on disk. Errors: StateCorrupted, EngineError, ConfigError."""
+        """Load the regions on disk. ``eager``: their first members do not wait for an election timeout.
+
+        Errors: StateCorrupted, EngineError, ConfigError.
+        """
         super().__init__(config, store_id, engine, rng, now_ms, files)
         self._next_tick_ms = now_ms + config.raftstore.raft_base_tick_interval_ms
         self._next_gc_ms = now_ms + config.raftstore.raft_log_gc_tick_interval_ms
@@ -138,6 +159,8 @@ class Store(StoreState):
         self._upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
         self._slow_disks = SlowDisks()
         self._load()
+        if eager:
+            let_first_members_campaign(self)
 
     def _load(self) -> None:
         installs = unfinished_installs(self.engine)
@@ -285,9 +308,9 @@ class Store(StoreState):
         elif isinstance(item, SyncDone):
             self.syncs.note_done(item.sequence)
         elif isinstance(item, StoreUnreached):
-            self._on_unreached(item.store_id)
+            on_unreached(self, item.store_id)
         elif isinstance(item, StoreReached):
-            self._on_reached(item.store_id)
+            on_reached(self, item.store_id)
         else:
             self._take_rare(item)
 
@@ -355,29 +378,7 @@ class Store(StoreState):
         for region in created:
             self.add_peer(region, first_start=True, eager=region.peers[0].store_id == self.store_id)
         self.note("regions created", region_ids=[region.id for region in created])
-        held, self.unstarted = self.unstarted, []
-        for request in held:
-            admit(self, request)
-
-    def _on_unreached(self, store_id: StoreId) -> None:
-        """Tell the leaders here that messages to a store were lost. Hibernating ones sent nothing; they wake if the
-        store stays silent.
-        """
-        for peer in self._led_awake():
-            for meta in peer.region.peers:
-                if meta.store_id == store_id and meta.id in peer.node.raft.prs.progress:
-                    peer.node.report_unreachable(meta.id)
-                    self.touched.add(peer.region.id)
-
-    def _on_reached(self, store_id: StoreId) -> None:
-        """Let the intended first leader of a new region campaign again, because another replica is reachable now."""
-        for peer in self.awake.values():
-            if peer.eager and not peer.node.raft.leader_id and store_id in peer.store_of.values():
-                peer.node.campaign()
-                self.touched.add(peer.region.id)
-
-    def _led_awake(self) -> list[Peer]:
-        return [peer for peer in self.awake.values() if peer.is_leader]
+        admit_unstarted(self)
 
     def _start_leaving(self) -> None:
         """Transfer all leaderships, and do not win them back."""
@@ -390,13 +391,7 @@ class Store(StoreState):
     def _start_shutdown(self) -> None:
         """Refuse new requests, and those that wait for a leader or a region to become known."""
         self.is_closing = True
-        held, self.unstarted = self.unstarted + self.read_times.early, []
-        self.read_times.early = []
-        for peer in self.awake.values():
-            held += peer.parked
-            peer.parked = []
-        for request in held:
-            self.answer(request, StoreClosing())
+        refuse_held(self)
         close_watches(self)
 
     # ------------------------------------------------ time
@@ -411,7 +406,7 @@ class Store(StoreState):
             self._lost_ms += lost_ms
             now_ms += lost_ms
             self.note("the monotonic clock went back", level="ERROR", by_ms=lost_ms - 1)
-            for peer in self._led_awake():
+            for peer in led_awake(self):
                 peer.node.raft.void_lease()
         self.now_ms = self.outgoing_snapshots.now_ms = self.lease_clock.now = now_ms
 
@@ -477,28 +472,17 @@ class Store(StoreState):
         elif peer.parked and peer.hears_leader():
             admit_held(self, peer)
         elif raft.ticks_since_leader >= self._leader_missing_ticks:
-            self._miss_leader(peer)
+            miss_leader(self, peer)
         if peer.transfer_was_running is (raft.lead_transferee is None):
-            peer.transfer_was_running = not peer.transfer_was_running
-            if not peer.transfer_was_running:
-                admit_held(self, peer)
+            on_transfer_changed(self, peer)
 
     def _tick_leader(self, peer: Peer) -> None:
         self.outgoing_snapshots.sizes[peer.region.id] = peer.stats.size_bytes
-        is_news = peer.has_pending and pending_peers(peer) != peer.reported_pending
-        if is_news or self.now_ms >= peer.next_report_ms:
+        is_news = peer.reports.has_pending and pending_peers(peer) != peer.reports.pending
+        if is_news or self.now_ms >= peer.reports.next_ms:
             self.report(peer)
         if self.config.raftstore.hibernate_regions:
             count_idle(self, peer)
-
-    def _miss_leader(self, peer: Peer) -> None:
-        """Ask PD about a replica that had no leader for long: it may have missed its own removal.
-
-        A removed learner would never find out otherwise, because it never asks the members for votes.
-        """
-        if self.now_ms - peer.asked_pd_ms >= self.config.raftstore.abnormal_leader_missing_duration_ms:
-            peer.asked_pd_ms = self.now_ms
-            self.emit(CheckRegion(peer.region.id, peer.region.start_key))
 
     def _expire_if_due(self) -> None:
         """Refuse requests that have waited too long. Runs every EXPIRY_INTERVAL_MS while any request waits."""
@@ -531,7 +515,7 @@ class Store(StoreState):
             self.outbox,
             self.syncs.sequence + 1,
             self.answer,
-            self._on_soft_state,
+            lambda peer: on_soft_state(self, peer),
             lambda region: decide_creation(self, region),
             lambda peer, merge, index: take_source(self, peer, merge, index),
         )
@@ -540,8 +524,8 @@ class Store(StoreState):
         self._handled = sorted(touched & self.awake.keys())
         handled = [self.awake[region_id] for region_id in self._handled]
         for peer in handled:
-            if peer.idle_ticks:
-                peer.mark_active()
+            if peer.idle.ticks:
+                peer.idle.end()
             if step.handle(peer):
                 self.touched.add(peer.region.id)
             if peer.unsynced:
@@ -584,25 +568,3 @@ class Store(StoreState):
             snapshots, outbox.snapshots = outbox.snapshots, []
             for snapshot in snapshots:
                 self.emit(snapshot)
-
-    def _on_soft_state(self, peer: Peer) -> None:
-        """React to a new leader: check the waiting requests again, and report to PD if this replica leads now."""
-        leader_id = peer.node.raft.leader_id
-        if leader_id == peer.leader_id:
-            return
-        peer.leader_id = leader_id
-        if leader_id:
-            peer.eager = False
-        if leader_id != peer.meta.id:
-            give_up_split(self, peer, NotLeader(peer.region.id, peer.leader()))
-        for request in rounds.take_unconfirmed(peer) + peer.take_txns():
-            admit(self, request)
-        if leader_id:
-            admit_held(self, peer)
-        if leader_id == peer.meta.id:
-            for meta in peer.region.peers:
-                peer.last_heard_ms[meta.id] = self.now_ms
-            if peer.history is not None:
-                peer.history.asked_ms = self.now_ms
-            self.report(peer)
-        self.note("leader changed", region_id=peer.region.id, leader_id=leader_id, term=peer.term)

@@ -7,7 +7,7 @@ from flaredb.engine.base import Engine
 from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import Sweeps
 from flaredb.store.messages import PurgeRange
-from flaredb.store.ranges.split import split_request, wanted_by_check
+from flaredb.store.ranges.split import note_pieces, split_request, wanted_by_check
 from flaredb.store.state import StoreState
 from flaredb.store.txn.garbage import GarbageCollection
 
@@ -41,8 +41,6 @@ def _run_split_checks(store: StoreState) -> None:
     wanted = wanted_by_check(peer, done)
     if wanted is not None:
         take_request(store, split_request(store, wanted))
-        split = store.awake[done.region.id].split
-        if split is not None and not split.is_proposed:
-            split.pieces = done.pieces
+        note_pieces(store.awake[done.region.id], done)
     elif done.reason == "order" and peer.is_leader:
         store.report(peer)  # PD ends its order when it hears that there are no two keys

@@ -460,7 +460,7 @@ def leader_sleeps_though_a_follower_does_not() -> AbstractContextManager[Any]:
     whole = sleep._hibernate_if_accepted
 
     def hibernate(store: Any, peer: Any) -> None:
-        peer.accepted_by = frozenset(meta.id for meta in peer.region.peers)
+        peer.idle.accepted_by = frozenset(meta.id for meta in peer.region.peers)
         whole(store, peer)
 
     return patch.object(sleep, "_hibernate_if_accepted", hibernate)

@@ -380,10 +380,10 @@ def test_pd_hears_at_once_that_there_is_nothing_to_split() -> None:
     fill(made, 1)
     made.run_for(100)
     leader = made.await_leader(1).store
-    reported_ms = leader.peers[R1].next_report_ms
+    reported_ms = leader.peers[R1].reports.next_ms
     made.order(1, SplitOrder(SplitPolicy.SCAN))
     made.run_for(100)
-    assert leader.peers[R1].next_report_ms > reported_ms
+    assert leader.peers[R1].reports.next_ms > reported_ms
     assert leader.peers[R1].stats.keys == 1
 
 

@@ -133,7 +133,7 @@ def test_what_waits_for_a_quorum_is_bounded_for_each_region() -> None:
     answers = push(cluster, leader, 60)
     assert peer.is_leader, "check-quorum has not noticed yet"
     assert busy(answers) == 60 - 19
-    assert peer.proposed_bytes <= 20_000
+    assert peer.proposals.size_bytes <= 20_000
     assert leader.store.busy_counts == {"region": 41}
     refusal = next(answer for answer in answers if answer is not None)
     assert refusal.backoff_ms == 100
@@ -151,7 +151,7 @@ def test_entries_that_wait_to_be_applied_are_counted() -> None:
     cluster.drop = lambda envelope: False
     cluster.run_until(lambda: cluster.put(REGION, b"a", b"2") is None)
     peer = cluster.await_leader(1).store.peers[RegionId(1)]
-    assert (peer.proposed_bytes, peer.collected_bytes) == (0, 0)
+    assert (peer.proposals.size_bytes, peer.writes.size_bytes) == (0, 0)
 
 
 def test_a_write_whose_answer_was_given_up_still_counts() -> None:
@@ -164,7 +164,7 @@ def test_a_write_whose_answer_was_given_up_still_counts() -> None:
     cluster.run_for(200)
     assert leader.store.waiting_write_bytes == 0
     assert answers == [None] * 5
-    assert leader.store.peers[RegionId(1)].proposed_bytes > 5_000
+    assert leader.store.peers[RegionId(1)].proposals.size_bytes > 5_000
 
 
 def test_a_disk_that_never_syncs_bounds_what_its_leader_takes() -> None:

@@ -101,7 +101,7 @@ def is_behind(store: StoreState, peer: Peer | Hibernated) -> bool:
     if store.is_busy:
         return True
     limit_bytes = store.config.raftstore.region_max_waiting_writes_size_bytes
-    return isinstance(peer, Peer) and 2 * (peer.collected_bytes + peer.proposed_bytes) > limit_bytes
+    return isinstance(peer, Peer) and 2 * (peer.writes.size_bytes + peer.proposals.size_bytes) > limit_bytes
 
 
 def _drop(store: StoreState, peer: Peer | Hibernated, keys: list[bytes]) -> None:

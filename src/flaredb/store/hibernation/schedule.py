@@ -49,7 +49,7 @@ class HibernationSchedule:
         """Give a leader a turn when its next report is due, unless it has one."""
         if not replica.is_report_queued:
             replica.is_report_queued = True
-            heappush(self._reports, (replica.next_report_ms, replica.region.id))
+            heappush(self._reports, (replica.reports.next_ms, replica.region.id))
 
     def take_reports(self, peers: Mapping[RegionId, Peer | Hibernated], now_ms: int) -> Iterator[Hibernated]:
         """Remove and yield the leaders whose turn it is: a share per tick, so that reports spread over time."""

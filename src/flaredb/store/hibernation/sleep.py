@@ -39,9 +39,9 @@ from flaredb.wire.envelopes import Beat
 
 def count_idle(store: StoreState, peer: Peer) -> None:
     """Count a tick in which this leader had nothing to do."""
-    peer.idle_ticks += 1
-    if peer.idle_ticks >= store.config.idle_elections * store.config.raftstore.election_timeout_ticks_min:
-        peer.wants_hibernate = _can_hibernate(store, peer) and peer.node.is_matched_by(_alive_members(store, peer))
+    peer.idle.ticks += 1
+    if peer.idle.ticks >= store.config.idle_elections * store.config.raftstore.election_timeout_ticks_min:
+        peer.idle.wants_hibernate = _can_hibernate(store, peer) and peer.node.is_matched_by(_alive_members(store, peer))
         _hibernate_if_accepted(store, peer)
 
 
@@ -50,7 +50,7 @@ def accept_hibernate(store: StoreState, peer: Peer, commit: int) -> bool:
     raft = peer.node.raft
     if raft.raft_log.tail_index != commit or peer.is_leader or not _can_hibernate(store, peer):
         return False
-    if store.liveness.is_silent(peer.store_of.get(raft.leader_id)):
+    if store.liveness.is_silent(peer.contacts.store_of.get(raft.leader_id)):
         return False
     _hibernate(store, peer)
     return True
@@ -58,16 +58,16 @@ def accept_hibernate(store: StoreState, peer: Peer, commit: int) -> bool:
 
 def on_accepted(store: StoreState, peer: Peer, member: int) -> None:
     """Hibernate if ``member``, which does, was the last one that this leader waited for."""
-    if peer.wants_hibernate:
-        peer.accepted_by |= {member}
+    if peer.idle.wants_hibernate:
+        peer.idle.accepted_by |= {member}
         _hibernate_if_accepted(store, peer)
 
 
 def _hibernate_if_accepted(store: StoreState, peer: Peer) -> None:
-    if not peer.wants_hibernate:
+    if not peer.idle.wants_hibernate:
         return
     alive = _alive_members(store, peer)
-    if peer.accepted_by.issuperset(alive) and _can_hibernate(store, peer) and peer.node.is_matched_by(alive):
+    if peer.idle.accepted_by.issuperset(alive) and _can_hibernate(store, peer) and peer.node.is_matched_by(alive):
         _hibernate(store, peer)
 
 
@@ -108,7 +108,7 @@ def _can_hibernate(store: StoreState, peer: Peer) -> bool:
 
 
 def _hibernate(store: StoreState, peer: Peer) -> None:
-    peer.mark_active()
+    peer.idle.end()
     keeps_node = peer.is_leader and len(_alive_members(store, peer)) + 1 < len(peer.region.peers)
     if keeps_node:
         peer.storage.forget()
@@ -135,7 +135,7 @@ def wake(store: StoreState, replica: Peer | Hibernated, from_peer: int = 0) -> P
         peer.node.resume(0, [meta.id for meta in peer.region.peers if _is_away(store, meta.store_id)])
         return peer
     leader_id = peer.node.raft.leader_id
-    leader_store = peer.store_of.get(leader_id)
+    leader_store = peer.contacts.store_of.get(leader_id)
     peer.node.resume(liveness.silent_ticks(leader_store))
     if leader_id != from_peer and leader_store is not None and not liveness.is_silent(leader_store):
         store.outbox.put(_unsolicited_response(peer, leader_id, leader_store))
@@ -226,10 +226,10 @@ def count_as_heard(store: StoreState, peer: Peer) -> None:
     """Members of a hibernating region send nothing themselves: they were heard when their stores were."""
     for meta in peer.region.peers:
         if not _is_away(store, meta.store_id):
-            peer.last_heard_ms[meta.id] = store.now_ms
+            peer.contacts.hear(meta.id, store.now_ms)
         else:
             silent_ms = store.liveness.silent_ticks(meta.store_id) * store.config.raftstore.raft_base_tick_interval_ms
-            peer.last_heard_ms.setdefault(meta.id, store.now_ms - silent_ms)
+            peer.contacts.silent_since(meta.id, store.now_ms - silent_ms)
 
 
 def report_all(store: StoreState) -> None:
@@ -248,7 +248,7 @@ def _report(store: StoreState, replica: Peer | Hibernated) -> None:
 def report_hibernated(store: StoreState) -> None:
     """Report the hibernating regions that are due to PD."""
     for replica in store.hibernation.take_reports(store.peers, store.now_ms):
-        if replica.next_report_ms <= store.now_ms:
+        if replica.reports.next_ms <= store.now_ms:
             _report(store, replica)
         if is_unwatched(store, replica):
             store.hibernation.wake_soon(replica.region.id)  # to end the recording

@@ -27,7 +27,7 @@ def _down_peers(config: StoreConfig, peer: Peer, now_ms: int) -> list[DownPeer]:
     down = []
     for meta in peer.region.peers:
         if meta.id != peer.meta.id:
-            silent_ms = now_ms - peer.last_heard_ms.setdefault(meta.id, now_ms)
+            silent_ms = now_ms - peer.contacts.silent_since(meta.id, now_ms)
             if silent_ms >= config.raftstore.max_peer_down_duration_ms:
                 down.append(DownPeer(meta, silent_ms // 1000))
     return down
@@ -43,9 +43,7 @@ def make_report(config: StoreConfig, peer: Peer | Hibernated, now_ms: int) -> Re
     # A leader hibernates without its node only if all members hold its log and are alive.
     down = _down_peers(config, node, now_ms) if node is not None else []
     pending = pending_peers(node) if node is not None else ()
-    peer.reported_pending = pending
-    peer.has_pending = bool(pending)
-    peer.next_report_ms = now_ms + config.raftstore.pd_heartbeat_tick_interval_ms
+    peer.reports.sent(pending, now_ms + config.raftstore.pd_heartbeat_tick_interval_ms)
     region = peer.region
     return RegionHeartbeat(
         region=region if region.merge is None else replace(region, merge=None),

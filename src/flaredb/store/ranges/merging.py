@@ -28,8 +28,9 @@ from flaredb.store.ranges.merge import (
     merged_version,
 )
 from flaredb.store.replicas.lifecycle import forget_replica, merged_into, read_tombstone
-from flaredb.store.replicas.peer import Install, Peer
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.transfer_leader import transfer_leader, transfer_to_anyone
+from flaredb.store.snapshots.install import await_snapshot
 from flaredb.store.state import StoreState
 from flaredb.wire.entries import MergeEntry, MergeStep, encode_merge
 from flaredb.wire.states import encode_region
@@ -194,9 +195,8 @@ def take_source(store: StoreState, target: Peer, merge: Merge, index: int) -> Pe
         raise SourceNotReady
     if source is None or source.install is not None or source.last_index < index:
         if source is not None:
-            source.merged_into = (target.region.id, merged_version(target.region, merge))
-            source.removed_by_member_tick = source.removed_by_pd_tick = source.node.raft.ticks
-        target.install = Install(None)
+            source.removal.prove_merge(target.region.id, merged_version(target.region, merge), source.node.raft.ticks)
+        await_snapshot(target)
         store.note(ROWS_LACKING, "ERROR", region_id=target.region.id)
         raise SourceNotReady
     if source.applied_index < index:

@@ -34,7 +34,8 @@ from flaredb.store.messages import AskSplit, ReportSplit, SplitIdsGranted, Split
 from flaredb.store.ranges.split_check import CheckDone
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.lifecycle import Creation, is_known
-from flaredb.store.replicas.peer import Peer, Proposal, SplitUnderWay
+from flaredb.store.replicas.peer import Peer, SplitUnderWay
+from flaredb.store.replication.proposals import Proposal
 from flaredb.store.replication.raft_storage import write_initial_state
 from flaredb.store.rows import wipe_range
 from flaredb.store.state import StoreState
@@ -81,6 +82,12 @@ def wanted_by_check(peer: Peer | Hibernated, done: CheckDone) -> SplitRequested 
         return None
     epoch = peer.region.epoch
     return SplitRequested(None, peer.region.id, epoch.version, epoch.conf_ver, done.keys, done.reason)
+
+
+def note_pieces(peer: Peer, done: CheckDone) -> None:
+    """Keep the sizes that a check has counted for the split that it began."""
+    if peer.split is not None and not peer.split.is_proposed:
+        peer.split.pieces = done.pieces
 
 
 def ask_split(config: StoreConfig, peer: Peer, request: Request, now_ms: int) -> AskSplit:
@@ -135,6 +142,11 @@ def give_up_split(store: StoreState, peer: Peer, error: RegionError) -> None:
     peer.split = None
 
 
+def end_split(peer: Peer) -> None:
+    """Allow the next split, because the entry of this one was refused."""
+    peer.split = None
+
+
 def _propose_split(store: StoreState, peer: Peer, ids: Sequence[SplitIds]) -> None:
     """Propose the split under way with PD's ids.
 
@@ -160,7 +172,7 @@ def _propose_split(store: StoreState, peer: Peer, ids: Sequence[SplitIds]) -> No
         raise StaleCommand() from error
     index = peer.node.raft.raft_log.last_index()
     proposal = Proposal(index, peer.term, region.epoch.version, store.now_ms, [], [request])
-    peer.proposals.setdefault(index, []).append(proposal)
+    peer.proposals.add(proposal)
     peer.split.is_proposed = True
 
 

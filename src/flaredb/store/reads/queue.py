@@ -53,6 +53,10 @@ class ReadQueue:
         self.confirmed: deque[tuple[int, list[Request]]] = deque()
         """(index, reads) that wait until the index is applied; indexes ascend."""
 
+    def add(self, request: Request) -> None:
+        """Queue a read that is not confirmed yet."""
+        self.waiting.append(request)
+
     def is_idle(self) -> bool:
         """True if no read waits."""
         return not (self.waiting or self.round or self.confirmed)

@@ -77,6 +77,11 @@ def take_runnable(peer: Peer) -> list[Request]:
     return runnable
 
 
+def await_entry(peer: Peer, index: int, request: Request) -> None:
+    """Run a confirmed read again once an entry that was proposed for it is applied."""
+    peer.reads.confirmed.append((index, [request]))
+
+
 def await_next_entry(peer: Peer, request: Request) -> None:
     """Let a confirmed read wait until the next entry is applied, because a part of it is (long_write.py)."""
     peer.reads.confirmed.appendleft((peer.applied_index + 1, [request]))

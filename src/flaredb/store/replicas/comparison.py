@@ -20,10 +20,11 @@ from flaredb.model.region import Region
 from flaredb.raft import ProposalDropped
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.messages import RowsChecked
-from flaredb.store.replicas.peer import Install, Peer
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.table import ReplicaTable
 from flaredb.store.replication.transfer_leader import transfer_to_anyone
 from flaredb.store.rows import wipe_range
+from flaredb.store.snapshots.install import await_snapshot
 from flaredb.store.state import StoreState
 from flaredb.wire.admin import RebuildReplica
 from flaredb.wire.entries import encode_compare
@@ -93,7 +94,7 @@ def _drop_rows(store: StoreState, peer: Peer) -> None:
     batch.put(CF_META, install_key(region.id), encode_install("rebuilt"))
     store.engine.write(batch)
     store.syncs.want()
-    peer.install = Install(None)
+    await_snapshot(peer)
 
 
 # ------------------------------------------------ the judgement

@@ -12,51 +12,29 @@ from random import Random
 from typing import Any, Final
 
 from flaredb.engine.base import Engine
-from flaredb.model.commands import Operation, Request
-from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.commands import Request
+from flaredb.model.ids import PeerId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import Region
 from flaredb.raft import Config, HardState, LeaseClock, Message, RawNode, ReadOnlyOption, Rest, StateRole
 from flaredb.store.config import StoreConfig
+from flaredb.store.hibernation.idleness import Idleness
 from flaredb.store.messages import ReceivedSnapshot
+from flaredb.store.placement.reports import Reports
 from flaredb.store.reads.queue import ReadCounts, ReadQueue, RoundNames
-from flaredb.store.replicas.stats import RegionStats
+from flaredb.store.replicas.notices import RemovalNotices
+from flaredb.store.replicas.stats import RegionStats, Traffic
+from flaredb.store.replication.contacts import Contacts
+from flaredb.store.replication.proposals import Proposals
 from flaredb.store.replication.raft_storage import RaftStorage
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.store.watches.history import History
+from flaredb.store.watches.history import History, load_history
 from flaredb.store.writes.long_write import BegunWrite
+from flaredb.store.writes.queue import WriteQueue
 
 _LEADER: Final = StateRole.Leader
-NOBODY: frozenset[int] = frozenset()
-NEVER: Final = -(1 << 62)
-"""Earlier than any tick."""
-
-
-@dataclass(slots=True)
-class Proposal:
-    """A log entry that this peer proposed, and the requests in it. They are answered when its index is applied."""
-
-    index: int
-    term: int
-    version: int
-    """The region's epoch version when the entry was proposed. It is compared again when the entry is applied."""
-
-    proposed_ms: int
-    operations: list[Operation]
-    requests: list[Request]
-    """In the order of their operations in ``operations``."""
-
-    size_bytes: int = 0
-    """Size of the writes among the requests."""
-
-    wall_ms: int = 0
-    """Unix time in the entry, if its operations depend on the time."""
-
-    txns: list[Pending] | None = None
-    """The commands of transactions in the entry, which has nothing else then. They keep their latches until it is
-    applied or replaced, whether or not their requests still wait."""
 
 
 @dataclass(slots=True)
@@ -116,21 +94,19 @@ class Replica:
     __slots__ = (
         "applied_index",
         "asked_pd_ms",
-        "has_pending",
         "heard_conf_ver",
         "history",
         "is_report_queued",
         "leader_id",
         "merges",
         "meta",
-        "next_report_ms",
         "region",
-        "reported_pending",
+        "reports",
         "stats",
         "synced_applied_index",
     )
 
-    def __init__(self, meta: PeerMeta, region: Region) -> None:
+    def __init__(self, meta: PeerMeta, region: Region, config: StoreConfig, now_ms: int) -> None:
         self.meta = meta
         self.region = region
         self.applied_index = 0
@@ -143,16 +119,13 @@ class Replica:
         """How many regions were merged into this one since the replica was loaded."""
         self.history: History | None = None
         """What is recorded for watches; None: the region is not watched."""
-        self.asked_pd_ms = 0
+        self.asked_pd_ms = now_ms
         """When PD was last asked whether this replica is still a member, or when the replica was loaded."""
-        self.next_report_ms = 0
         self.is_report_queued = False
         """True while HibernationSchedule has an entry for this replica."""
-        self.has_pending = False
-        """True if the last report to PD named replicas that lag, or members have changed since."""
-        self.reported_pending: tuple[PeerMeta, ...] = ()
-        """The lagging replicas that the last report to PD named."""
-        self.stats = RegionStats()
+        self.reports = Reports(now_ms)
+        since_ms = max(now_ms - config.raftstore.pd_heartbeat_tick_interval_ms, 0)
+        self.stats = RegionStats(traffic=Traffic(since_s=since_ms // 1000))
         """The same object for as long as the replica is on this store."""
 
     def take_facts(self, other: Replica) -> None:
@@ -197,7 +170,7 @@ class Replica:
 
 
 class Peer(Replica):
-    """A replica with its Raft node. State only; the steps that change it are in the folders of the features.
+    """A replica with its Raft node. Each part belongs to one feature, which alone changes it (docs/adr/0052).
 
     Invariants: ``unsynced`` ascends by sequence and Ready number; ``applied_index`` equals the storage's apply state;
     ``synced_applied_index <= applied_index``; requests in ``writes`` have passed the checks of checks.py; an empty
@@ -206,73 +179,66 @@ class Peer(Replica):
     """
 
     __slots__ = (
-        "accepted_by",
         "blocked_until",
-        "collected_bytes",
+        "contacts",
         "eager",
         "expiring_proposal",
-        "idle_ticks",
+        "idle",
         "install",
         "is_destroyed",
-        "last_heard_ms",
         "long_write",
-        "merged_into",
         "node",
         "parked",
         "parts",
         "proposals",
-        "proposed_bytes",
         "reads",
         "received_snapshot",
         "record_proposal",
-        "removed_by_member_tick",
-        "removed_by_pd_tick",
+        "removal",
         "replaced",
         "split",
         "storage",
-        "store_of",
         "transfer_was_running",
         "txns",
         "unsynced",
-        "wants_hibernate",
         "writes",
     )
 
     def __init__(
-        self, parts: PeerParts, meta: PeerMeta, region: Region, *, first_start: bool = False, rest: Rest | None = None
+        self,
+        parts: PeerParts,
+        meta: PeerMeta,
+        region: Region,
+        *,
+        first_start: bool = False,
+        eager: bool = False,
+        rest: Rest | None = None,
     ) -> None:
         """Load the replica ``meta`` of ``region``, or make an empty one. ``rest``: what its node was when it began to
         hibernate. Errors: StateCorrupted.
         """
-        super().__init__(meta, region)
+        super().__init__(meta, region, parts.config, parts.clock.now)
         self.parts = parts
         self.storage = RaftStorage(parts.engine, region, parts.config.log_cache_bytes_max, parts.outgoing_snapshots)
         self.applied_index = self.synced_applied_index = self.storage.apply_state.applied_index
         config = _raft_config(parts.config, meta.id, self.applied_index, first_start, parts.clock)
         if rest is None:
             self.node = RawNode(config, self.storage, parts.rng)
+            self.load_history()
         else:
             self.node = RawNode.rested(config, self.storage, parts.rng, rest)
-        self.store_of: dict[int, StoreId] = {meta.id: meta.store_id for meta in region.peers}
-        """The store of each peer to answer: members, and senders of messages that are not known here as members."""
-        self.last_heard_ms: dict[int, int] = {}
-        self.writes: list[Request] = []
-        """Writes to be proposed at the end of the step, or later if they are delayed (proposing.py)."""
-        self.collected_bytes = 0
-        """Size of ``writes``."""
-        self.proposals: dict[int, list[Proposal]] = {}
-        """By index, all above the applied index. There may be several for one index, from different terms."""
-        self.proposed_bytes = 0
-        """Size of the writes in ``proposals``, answered or not: their entries take memory until they are applied."""
+        self.contacts = Contacts(region)
+        self.idle = Idleness()
+        self.removal = RemovalNotices()
+        self.writes = WriteQueue()
+        self.proposals = Proposals()
         self.reads = ReadQueue(parts.counts)
         self.txns: RegionTxns | None = None
         """Made for the first command of a transaction."""
         self.parked: list[Request] = []
         """Requests that wait for a leader to be known."""
         self.unsynced: deque[Unsynced] = deque()
-        self.removed_by_member_tick = self.removed_by_pd_tick = NEVER
-        """Tick of the Raft node at which a member, and PD, said that this replica was removed (removal.py)."""
-        self.eager = False
+        self.eager = eager
         """True for the intended first leader of a new region: it campaigns at once."""
         self.split: SplitUnderWay | None = None
         self.record_proposal = (0, 0, 0)
@@ -285,9 +251,6 @@ class Peer(Replica):
         """The snapshot that Raft has accepted and whose Ready is about to be handled."""
         self.install: Install | None = None
         """Set from the first batch of a snapshot until all its rows are written."""
-        self.merged_into: tuple[RegionId, int] | None = None
-        """The region that has taken this one's range, and its version since then, by the word of a store where that is
-        applied (merging.py)."""
         self.replaced: tuple[Peer, ...] = ()
         """Replicas of merged regions whose range ``received_snapshot`` has. They end when it is installed."""
         self.blocked_until = 0
@@ -296,12 +259,6 @@ class Peer(Replica):
         self.long_write: BegunWrite | None = None
         """The write after ``applied_index``, if a part of it is applied."""
         self.is_destroyed = False
-        self.idle_ticks = 0
-        """Ticks of this leader since its region last had something to do."""
-        self.wants_hibernate = False
-        """This leader asks the others to hibernate."""
-        self.accepted_by: frozenset[int] = NOBODY
-        """Members that hibernate already."""
 
     @property
     def is_leader(self) -> bool:
@@ -332,21 +289,27 @@ class Peer(Replica):
         """Take the region as it is staged. Post: ``ReplicaTable.change_region`` follows once the batch is written."""
         self.region = self.storage.region = region
 
+    def set_members(self, region: Region) -> None:
+        """Take the own role and the others' stores from a region that is written. Pre: this replica is a member."""
+        meta = region.peer(self.meta.id)
+        assert meta is not None, f"peer {self.meta.id} is no member of region {region.id}"
+        self.meta = meta
+        self.contacts.set_members(region)
+
+    def jump_to(self, index: int) -> None:
+        """Go on from a snapshot: what was still to be applied is part of it. Its history comes with its rows."""
+        self.applied_index = index
+        self.blocked_until = 0
+        self.long_write = self.history = None
+
+    def load_history(self) -> None:
+        """Read from the engine what is recorded for watches. Errors: StateCorrupted."""
+        self.history = load_history(self.parts.engine, self.region.id, self.parts.clock.now)
+
     def hears_leader(self) -> bool:
         """False if the leader is unknown, or probably dead: two of its heartbeats in a row are missing."""
         raft = self.node.raft
         return raft.leader_id != 0 and raft.ticks_since_leader <= 2 * raft.heartbeat_timeout + 1
-
-    def mark_active(self) -> None:
-        """Mark the region as active again: it no longer asks to hibernate."""
-        self.idle_ticks = 0
-        self.wants_hibernate = False
-        self.accepted_by = NOBODY
-
-    def take_writes(self) -> list[Request]:
-        """Remove and return the writes that are not proposed yet."""
-        requests, self.writes, self.collected_bytes = self.writes, [], 0
-        return requests
 
     def take_txns(self) -> list[Request]:
         """Remove and return the requests of transactions that are not proposed, and the reads that wait for others."""
@@ -354,7 +317,7 @@ class Peer(Replica):
 
     def take_waiting(self) -> list[Request]:
         """Remove and return every request that is in no log entry. None of them has had an effect."""
-        requests = self.take_writes() + self.parked + self.reads.take_all() + self.take_txns()
+        requests = self.writes.take() + self.parked + self.reads.take_all() + self.take_txns()
         if self.split is not None and not self.split.is_proposed:
             requests.append(self.split.request)
         self.parked, self.split = [], None
@@ -364,18 +327,13 @@ class Peer(Replica):
         """Remove all proposals, or those up to an index, and return their requests. For entries that this replica will
         not apply one by one.
         """
-        indexes = [index for index in self.proposals if up_to_index is None or index <= up_to_index]
-        return [request for index in indexes for proposal in self.pop_proposals(index) for request in proposal.requests]
-
-    def pop_proposals(self, index: int) -> list[Proposal]:
-        """Remove and return the proposals for an index that is being applied."""
-        popped = self.proposals.pop(index, [])
-        for proposal in popped:
-            self.proposed_bytes -= proposal.size_bytes
-            if proposal.txns is not None:
-                assert self.txns is not None
-                self.txns.done += proposal.txns
-        return popped
+        indexes = [index for index in self.proposals.by_index if up_to_index is None or index <= up_to_index]
+        return [
+            request
+            for index in indexes
+            for proposal in self.proposals.pop(index, self.txns)
+            for request in proposal.requests
+        ]
 
     def status(self) -> dict[str, Any]:
         """What the status server shows of this replica."""

@@ -41,6 +41,16 @@ _REFUSALS = {
 # ------------------------------------------------ the removed replica
 
 
+def miss_leader(store: StoreState, peer: Peer) -> None:
+    """Ask PD about a replica that had no leader for long: it may have missed its own removal.
+
+    A removed learner would never find out otherwise, because it never asks the members for votes.
+    """
+    if store.now_ms - peer.asked_pd_ms >= store.config.raftstore.abnormal_leader_missing_duration_ms:
+        peer.asked_pd_ms = store.now_ms
+        store.emit(CheckRegion(peer.region.id, peer.region.start_key))
+
+
 def on_tombstone(store: StoreState, envelope: RaftEnvelope) -> None:
     """Handle the notice of a member that the replica here was removed."""
     peer = store.peers.get(envelope.region_id)
@@ -56,7 +66,7 @@ def _on_merged(store: StoreState, replica: Peer | Hibernated | None, envelope: R
         return
     peer = wake(store, replica)
     if not _hears_leader(store, peer):
-        peer.merged_into = (RegionId(envelope.message.index), envelope.message.commit)
+        peer.removal.merged_into = (RegionId(envelope.message.index), envelope.message.commit)
     on_member_says_removed(store, peer, envelope.from_store)
 
 
@@ -68,7 +78,7 @@ def on_member_says_removed(store: StoreState, replica: Peer | Hibernated, from_s
         reason = "the replica leads, or hears its leader"
         store.note("removal not believed", region_id=peer.region.id, store_id=from_store, reason=reason)
         return
-    peer.removed_by_member_tick = peer.node.raft.ticks
+    peer.removal.by_member_tick = peer.node.raft.ticks
     if _destroy_if_sure(store, peer) or store.now_ms - peer.asked_pd_ms < PD_QUESTION_MS_MIN:
         return
     peer.asked_pd_ms = store.now_ms
@@ -89,7 +99,7 @@ def on_region_checked(store: StoreState, checked: RegionChecked) -> None:
     peer = wake(store, replica)
     if _hears_leader(store, peer):
         return
-    peer.removed_by_pd_tick = peer.node.raft.ticks
+    peer.removal.by_pd_tick = peer.node.raft.ticks
     if not _destroy_if_sure(store, peer):
         _ask_members(store, peer, region)
 
@@ -110,7 +120,7 @@ def _hears_leader(store: StoreState, peer: Peer) -> bool:
 def is_surely_removed(peer: Peer) -> bool:
     """True if a member and PD have both said so since the replica last heard a leader."""
     raft = peer.node.raft
-    return min(peer.removed_by_member_tick, peer.removed_by_pd_tick) >= raft.ticks - raft.ticks_since_leader
+    return min(peer.removal.by_member_tick, peer.removal.by_pd_tick) >= raft.ticks - raft.ticks_since_leader
 
 
 def _destroy_if_sure(store: StoreState, peer: Peer) -> bool:
@@ -126,9 +136,9 @@ def _is_needed(store: StoreState, peer: Peer) -> bool:
 
     That one ends it, by its log or by a snapshot.
     """
-    if peer.merged_into is None:
+    if peer.removal.merged_into is None:
         return False
-    target_id, version = peer.merged_into
+    target_id, version = peer.removal.merged_into
     target = store.peers.get(target_id)
     return target is not None and target.region.epoch.version < version
 
@@ -140,9 +150,9 @@ def is_replaced_by(store: StoreState, region: Region, snapshot: Region) -> bool:
     """
     for _ in range(len(store.peers)):
         peer = store.awake.get(region.id)
-        if peer is None or peer.merged_into is None or not is_surely_removed(peer):
+        if peer is None or peer.removal.merged_into is None or not is_surely_removed(peer):
             return False
-        target_id, version = peer.merged_into
+        target_id, version = peer.removal.merged_into
         if target_id == snapshot.id:
             return snapshot.epoch.version >= version
         target = store.peers.get(target_id)
@@ -162,7 +172,11 @@ def _ask_members(store: StoreState, peer: Peer, current: Region) -> None:
     epoch = peer.region.epoch
     asked = dict.fromkeys((*current.peers, *peer.region.peers))
     if current.id != peer.region.id:
-        stores = (*peer.store_of.values(), *(meta.store_id for meta in current.peers), *store.liveness.silent_for(0))
+        stores = (
+            *peer.contacts.store_of.values(),
+            *(meta.store_id for meta in current.peers),
+            *store.liveness.silent_for(0),
+        )
         asked = dict.fromkeys((*peer.region.peers, *(PeerMeta(ANY_PEER, each) for each in stores)))
     for meta in asked:
         if meta.store_id != store.store_id:

@@ -38,7 +38,8 @@ from flaredb.raft import (
 )
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.replicas.bootstrap import write_region
-from flaredb.store.replicas.peer import Peer, Proposal
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.proposals import Proposal
 from flaredb.store.replication.roles import conf_state_of
 from flaredb.wire.entries import EntryCorrupted, decode_change_peers, encode_change_peers
 
@@ -150,7 +151,7 @@ def propose_change(peer: Peer, request: Request, now_ms: int) -> None:
     except ProposalDropped as error:
         raise StaleCommand() from error
     index = raft.raft_log.last_index()
-    peer.proposals.setdefault(index, []).append(Proposal(index, peer.term, region.epoch.version, now_ms, [], [request]))
+    peer.proposals.add(Proposal(index, peer.term, region.epoch.version, now_ms, [], [request]))
 
 
 def _raft_change(region: Region, change: ChangePeers) -> ConfChangeV2:
@@ -236,9 +237,5 @@ def apply_change(peer: Peer, entry: Entry, batch: WriteBatch, request: Request |
 def on_change_applied(applied: ChangeApplied, now_ms: int) -> None:
     """Bring the peer's own view up to date. Pre: what apply_change staged is written; it is still a member."""
     peer, after = applied.peer, applied.after
-    me = after.peer(peer.meta.id)
-    assert me is not None, "a removed replica is destroyed instead"
-    peer.meta = me
-    peer.store_of = {meta.id: meta.store_id for meta in after.peers}
-    known = peer.last_heard_ms
-    peer.last_heard_ms = {meta.id: known.get(meta.id, now_ms) for meta in after.peers}
+    peer.set_members(after)
+    peer.contacts.keep_members(after, now_ms)

@@ -25,6 +25,7 @@ from flaredb.store.replicas.removal import (
     send_tombstone_notice,
 )
 from flaredb.store.replication.sanity import contradiction, lost_entries, malformed, malformed_snapshot
+from flaredb.store.snapshots.install import accept_snapshot
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deadlocks import on_waits
 from flaredb.wire.envelopes import Beat, RaftEnvelope
@@ -109,19 +110,19 @@ def _take_beat(store: StoreState, beat: Beat) -> bool:
                 store.outbox.put(respond(peer, beat, beat.commit, hibernate=True))
             return True
         peer = wake(store, peer, beat.from_peer)
-    if beat.from_peer not in peer.last_heard_ms:
+    if beat.from_peer not in peer.contacts.last_heard_ms:
         return False
     if beat.is_answer:
         if not peer.node.hear_follower(beat.from_peer, beat.term, beat.index):
             return False
-        peer.last_heard_ms[beat.from_peer] = store.now_ms
+        peer.contacts.hear(beat.from_peer, store.now_ms)
         if beat.hibernate:
             on_accepted(store, peer, beat.from_peer)
     else:
         commit = peer.node.hear_leader(beat.from_peer, beat.term, beat.commit)
         if commit is None:
             return False
-        peer.last_heard_ms[beat.from_peer] = store.now_ms
+        peer.contacts.hear(beat.from_peer, store.now_ms)
         hibernate = beat.hibernate and accept_hibernate(store, peer, beat.commit)
         store.outbox.put(respond(peer, beat, commit, hibernate))
     return True
@@ -139,11 +140,11 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
         return
     if message.msg_type is _TIMEOUT_NOW and (peer.install is not None or steps_aside(store, peer.region)):
         return  # it could not serve as leader, so the transfer fails
-    if sender not in peer.store_of:
-        peer.store_of[sender] = envelope.from_store
+    if sender not in peer.contacts.store_of:
+        peer.contacts.learn(sender, envelope.from_store)
     if envelope.conf_ver > peer.heard_conf_ver:
         peer.heard_conf_ver = envelope.conf_ver
-    peer.last_heard_ms[sender] = store.now_ms
+    peer.contacts.hear(sender, store.now_ms)
     try:
         node.step(message)
     except RaftError as error:
@@ -244,15 +245,12 @@ def on_snapshot_received(store: StoreState, received: SnapshotReceived) -> None:
     if peer is not None:
         _step(store, peer, envelope)
         if peer.node.snap() is envelope.message.snapshot:
-            if peer.received_snapshot is not None:
-                store.files.discard(peer.received_snapshot.name)
-            peer.received_snapshot = received.file
             assert envelope.message.snapshot is not None, "checked by snapshot_refusal"
             region = decode_region(envelope.message.snapshot.data)
             store.replicas.reserve(region)
             overlapped = store.region_map.overlapping(region.start_key, region.end_key)
             merged = (other for other in overlapped if other.id != region.id and is_replaced_by(store, other, region))
-            peer.replaced = tuple(store.awake[other.id] for other in merged)
+            accept_snapshot(peer, received.file, tuple(store.awake[other.id] for other in merged), store.files)
             return
     store.files.discard(received.file.name)
     reason = refusal or "Raft has no use for it"

@@ -37,7 +37,7 @@ class Outbox:
         region, meta = peer.region, peer.meta
         region_id, peer_id, own_store_id = region.id, meta.id, meta.store_id
         conf_ver, version = region.epoch.conf_ver, region.epoch.version
-        by_store, store_of = self.by_store, peer.store_of
+        by_store, store_of = self.by_store, peer.contacts.store_of
         for message in messages:
             to_peer: PeerId = message.to  # type: ignore[assignment]  # Raft's ids are peer ids
             store_id = store_of.get(to_peer)
@@ -61,7 +61,7 @@ class Outbox:
                     message.term,
                     message.index,
                     message.commit,
-                    peer.wants_hibernate and not is_answer,
+                    peer.idle.wants_hibernate and not is_answer,
                 )
             else:
                 envelope = RaftEnvelope(region_id, peer_id, own_store_id, to_peer, store_id, conf_ver, version, message)

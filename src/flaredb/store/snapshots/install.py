@@ -32,7 +32,6 @@ from flaredb.store.messages import ReceivedSnapshot, SnapshotFiles
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.rows import wipe_range
-from flaredb.store.watches.history import load_history
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import HISTORY_ROWS, decode_chunk, is_row_of
 from flaredb.wire.states import decode_install, decode_region, encode_install
@@ -49,6 +48,25 @@ class InstallBegun:
     after: Region
     replaced: tuple[Peer, ...]
     """Replicas of merged regions whose range the snapshot has. They are destroyed in the same batch."""
+
+
+def accept_snapshot(peer: Peer, file: ReceivedSnapshot, replaced: tuple[Peer, ...], files: SnapshotFiles) -> None:
+    """Keep the rows of the snapshot that Raft has accepted until its Ready. An earlier one of this step is deleted."""
+    if peer.received_snapshot is not None:
+        files.discard(peer.received_snapshot.name)
+    peer.received_snapshot, peer.replaced = file, replaced
+
+
+def take_received(peer: Peer) -> ReceivedSnapshot:
+    """Remove and return the rows of the snapshot whose first batch is written."""
+    file, peer.received_snapshot = peer.received_snapshot, None
+    assert file is not None, "begin_install needs its rows"
+    return file
+
+
+def await_snapshot(peer: Peer) -> None:
+    """Let a replica that lacks rows apply and serve nothing, and ask its leader for a snapshot."""
+    peer.install = Install(None)
 
 
 def begin_install(peer: Peer, snapshot: Snapshot, batch: WriteBatch) -> InstallBegun:
@@ -68,10 +86,7 @@ def begin_install(peer: Peer, snapshot: Snapshot, batch: WriteBatch) -> InstallB
     write_region(after, batch)
     batch.put(CF_META, install_key(after.id), encode_install(file.name))
     peer.set_region(after)
-    peer.applied_index = snapshot.metadata.index
-    peer.blocked_until = 0
-    peer.long_write = None
-    peer.history = None  # until the snapshot's is written
+    peer.jump_to(snapshot.metadata.index)
     return InstallBegun(peer, before, after, replaced)
 
 
@@ -127,7 +142,7 @@ class SnapshotInstaller:
         """
         peer = self._queue[0]
         self.drop(peer)
-        peer.install = Install(None)
+        await_snapshot(peer)
         return peer
 
     def run_slice(self) -> Peer | None:
@@ -155,7 +170,7 @@ class SnapshotInstaller:
         if not done:
             return None
         peer.stats.reset(install.size_bytes, install.keys, install.has_expiring)
-        peer.history = load_history(self._engine, peer.region.id, peer.parts.clock.now)
+        peer.load_history()
         self.drop(peer)
         return peer
 

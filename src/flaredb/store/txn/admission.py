@@ -41,7 +41,7 @@ def answer_as_read(peer: Peer, request: Request, deadline_ms: int) -> None:
     """Answer a command that writes nothing. The answer is sent once it is certain, as for a read, that this store still
     led."""
     request.deadline_ms = deadline_ms
-    peer.reads.waiting.append(request)
+    peer.reads.add(request)
 
 
 def future_read(command: ReadCommand, newest_ts: int) -> ReadAnswer:

@@ -22,7 +22,8 @@ from flaredb.raft import ProposalDropped
 from flaredb.store.admission import hold
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.messages import AskTimestamp
-from flaredb.store.replicas.peer import Peer, Proposal
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.proposals import Proposal
 from flaredb.store.state import StoreState
 from flaredb.store.txn.admission import answer_as_read
 from flaredb.store.txn.deadlocks import wait_begins, waits_ended
@@ -200,8 +201,7 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
     index = peer.node.raft.raft_log.last_index()
     requests = [pending.request for pending in batch if pending.walk is None]
     proposal = Proposal(index, peer.term, version, store.now_ms, operations, requests, size_bytes, txns=batch)
-    peer.proposals.setdefault(index, []).append(proposal)
-    peer.proposed_bytes += size_bytes
+    peer.proposals.add(proposal)
 
 
 def _delete(store: StoreState, peer: Peer, txns: RegionTxns) -> None:

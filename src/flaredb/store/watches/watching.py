@@ -20,6 +20,7 @@ from flaredb.model.watch import Changes, Entry, Position, Watch, position_at
 from flaredb.store.checks import check
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.reads.rounds import await_entry
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.watches.changes import Collector, why_lost
@@ -62,7 +63,7 @@ def run_watch(store: StoreState, peer: Peer, request: Request) -> None:
         reason = f"{store.watches.count} watches wait in store {store.store_id}, all that raftstore.max-watches allows"
         store.answer(request, ServerIsBusy(reason, BUSY_BACKOFF_MS))
     else:
-        store.waiting_requests -= 1
+        store.uncount_request()
         store.watches.add(request, watch, store.now_ms + watch.wait_ms)
 
 
@@ -89,7 +90,7 @@ def _start_recording(store: StoreState, peer: Peer, request: Request) -> None:
             return
         peer.record_proposal = (index, peer.term, wanted)
         store.touched.add(peer.region.id)
-    peer.reads.confirmed.append((index, [request]))
+    await_entry(peer, index, request)
 
 
 def _read(store: StoreState, peer: Peer, watch: Watch, after: Position, now: Position) -> Changes | None:

@@ -38,7 +38,7 @@ def propose(store: StoreState) -> None:
         peer = store.awake.get(region_id)
         if peer is None:
             continue
-        if peer.writes and not _is_delayed(store, peer):
+        if peer.writes.requests and not _is_delayed(store, peer):
             _propose_writes(store, peer)
         if peer.txns is not None and peer.txns.has_work():
             if is_held:
@@ -67,8 +67,8 @@ def _is_delayed(store: StoreState, peer: Peer) -> bool:
     config = store.config
     if (
         store.waiting_requests < config.coalesce_requests_min
-        or len(peer.writes) >= config.coalesce_writes_max
-        or peer.collected_bytes >= config.coalesce_bytes_max
+        or len(peer.writes.requests) >= config.coalesce_writes_max
+        or peer.writes.size_bytes >= config.coalesce_bytes_max
         or not peer.is_leader
         or not _is_entry_under_way(peer)
     ):
@@ -83,10 +83,10 @@ def _is_entry_under_way(peer: Peer) -> bool:
 
 def _propose_writes(store: StoreState, peer: Peer) -> None:
     if store.delays.delayed and store.delays.end(peer):
-        for request in peer.take_writes():
+        for request in peer.writes.take():
             admit(store, request)
-    if any(request.only_in_term and request.term != peer.term for request in peer.writes):
-        for request in peer.take_writes():  # the leader has changed, and changed back, within this step
+    if any(request.only_in_term and request.term != peer.term for request in peer.writes.requests):
+        for request in peer.writes.take():  # the leader has changed, and changed back, within this step
             admit(store, request)
     if not store.time.is_known:
         _hold_timed(store, peer)
@@ -97,7 +97,7 @@ def _propose_writes(store: StoreState, peer: Peer) -> None:
 def _hold_timed(store: StoreState, peer: Peer) -> None:
     """Take out the writes that have to wait until the time is known."""
     may_expire = peer.stats.has_expiring or may_have_expiring(peer)
-    for request in peer.take_writes():
+    for request in peer.writes.take():
         if depends_on_time(request.command, may_expire):
             store.time.hold(store, request)
         else:

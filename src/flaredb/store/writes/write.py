@@ -20,7 +20,8 @@ from flaredb.model.limits import ENTRY_ROOM_BYTES, MIB
 from flaredb.raft import ProposalDropped
 from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
 from flaredb.store.expiry.timekeeping import prolonged
-from flaredb.store.replicas.peer import Peer, Proposal
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.proposals import Proposal
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 from flaredb.wire.long_writes import encode_long_write
 
@@ -43,8 +44,7 @@ def collect_write(config: StoreConfig, peer: Peer, request: Request) -> None:
     assert isinstance(command, (Write, LongWrite))
     size_bytes = entry_size_bytes(command)
     check_room(config, peer, size_bytes, _expected_size_bytes(command) if size_bytes > MIB else 0)
-    peer.collected_bytes += size_bytes
-    peer.writes.append(request)
+    peer.writes.add(request, size_bytes)
 
 
 def _expected_size_bytes(command: Write | LongWrite) -> int:
@@ -63,7 +63,7 @@ def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes:
     entry_bytes_max = limits.raft_entry_max_size_bytes
     if size_bytes - min(expected_bytes, entry_bytes_max) > entry_bytes_max + ENTRY_ROOM_BYTES:
         raise RaftEntryTooLarge(peer.region.id, size_bytes, entry_bytes_max)
-    waiting_bytes = peer.collected_bytes + peer.proposed_bytes
+    waiting_bytes = peer.writes.size_bytes + peer.proposals.size_bytes
     if waiting_bytes and waiting_bytes + size_bytes > limits.region_max_waiting_writes_size_bytes:
         raise ServerIsBusy(
             f"{waiting_bytes} bytes of writes of region {peer.region.id} wait to be applied; with {size_bytes} more "
@@ -81,7 +81,7 @@ def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes:
 
 def propose_writes(config: StoreConfig, peer: Peer, now_ms: int, wall_ms: int, doubt_ms: int) -> list[Request]:
     """Propose the queued writes. Returns those that Raft dropped; they can be tried again once a leader is known."""
-    requests = peer.take_writes()
+    requests = peer.writes.take()
     batch: list[Request] = []
     size_bytes = 0
     is_long = False
@@ -141,6 +141,5 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
     if lets_expire:
         peer.expiring_proposal = (peer.term, index)
     proposal = Proposal(index, peer.term, version, now_ms, operations, requests, size_bytes, wall_ms)
-    peer.proposals.setdefault(index, []).append(proposal)
-    peer.proposed_bytes += size_bytes
+    peer.proposals.add(proposal)
     return True

@@ -1,0 +1,74 @@
+"""The log entries that a replica has proposed and not applied yet, with the requests that wait for them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from flaredb.model.commands import Operation, Request
+from flaredb.store.txn.latches import Pending
+from flaredb.store.txn.region_txns import RegionTxns
+
+
+@dataclass(slots=True)
+class Proposal:
+    """A log entry that this peer proposed, and the requests in it. They are answered when its index is applied."""
+
+    index: int
+    term: int
+    version: int
+    """The region's epoch version when the entry was proposed. It is compared again when the entry is applied."""
+
+    proposed_ms: int
+    operations: list[Operation]
+    requests: list[Request]
+    """In the order of their operations in ``operations``."""
+
+    size_bytes: int = 0
+    """Size of the writes among the requests."""
+
+    wall_ms: int = 0
+    """Unix time in the entry, if its operations depend on the time."""
+
+    txns: list[Pending] | None = None
+    """The commands of transactions in the entry, which has nothing else then. They keep their latches until it is
+    applied or replaced, whether or not their requests still wait."""
+
+
+class Proposals:
+    """Invariant: all indexes are above the applied index."""
+
+    __slots__ = ("by_index", "size_bytes")
+
+    def __init__(self) -> None:
+        self.by_index: dict[int, list[Proposal]] = {}
+        """There may be several for one index, from different terms."""
+        self.size_bytes = 0
+        """Size of the writes, answered or not: their entries take memory until they are applied."""
+
+    def __len__(self) -> int:
+        return len(self.by_index)
+
+    def add(self, proposal: Proposal) -> None:
+        """Add a proposal that Raft has taken."""
+        self.by_index.setdefault(proposal.index, []).append(proposal)
+        self.size_bytes += proposal.size_bytes
+
+    def pop(self, index: int, txns: RegionTxns | None) -> list[Proposal]:
+        """Remove and return the proposals for an index that is being applied. ``txns`` gets its commands back."""
+        popped = self.by_index.pop(index, [])
+        for proposal in popped:
+            self.size_bytes -= proposal.size_bytes
+            if proposal.txns is not None:
+                assert txns is not None
+                txns.done += proposal.txns
+        return popped
+
+    def take_late(self, proposed_ms: int) -> list[Request]:
+        """Remove and return the requests that were proposed until then. Their entries may still be applied."""
+        late: list[Request] = []
+        for proposals in self.by_index.values():
+            for proposal in proposals:
+                if proposal.proposed_ms <= proposed_ms:
+                    late += proposal.requests
+                    proposal.requests = []
+        return late

@@ -1,0 +1,28 @@
+"""The raw writes of one region that are checked, and not in its log yet."""
+
+from __future__ import annotations
+
+from flaredb.model.commands import Request
+
+
+class WriteQueue:
+    """They are proposed at the end of the step, or later if they are delayed (proposing.py)."""
+
+    __slots__ = ("requests", "size_bytes")
+
+    def __init__(self) -> None:
+        self.requests: list[Request] = []
+        self.size_bytes = 0
+
+    def __len__(self) -> int:
+        return len(self.requests)
+
+    def add(self, request: Request, size_bytes: int) -> None:
+        """Queue a write that takes so much of a log entry."""
+        self.requests.append(request)
+        self.size_bytes += size_bytes
+
+    def take(self) -> list[Request]:
+        """Remove and return all writes."""
+        requests, self.requests, self.size_bytes = self.requests, [], 0
+        return requests
