@@ -151,11 +151,11 @@ class PdMember:
             return 0
         if self._term:
             self.store.set_time(now_ms)
-            silence_ms = min(peer.node.raft.quorum_silence(), now_ms - self._elected_at_ms)
+            silence_ms = min(peer.node.quorum_silence(), now_ms - self._elected_at_ms)
             return self.me.id if silence_ms < self._election_ms else 0
         if peer.is_leader or not peer.hears_leader():
             return 0
-        leader_id = int(peer.node.raft.leader_id)
+        leader_id = int(peer.node.leader_id)
         return 0 if leader_id in self._unreached else leader_id
 
     def backup_rows(self) -> list[tuple[bytes, bytes]]:
@@ -167,8 +167,8 @@ class PdMember:
         peer = self._peer()
         if peer is None:
             return {self.me.id}
-        progress = peer.node.raft.prs.progress if peer.is_leader else {}
-        leader_id = int(peer.node.raft.leader_id) if peer.hears_leader() else self.me.id
+        progress = peer.node.progress if peer.is_leader else {}
+        leader_id = int(peer.node.leader_id) if peer.hears_leader() else self.me.id
         return {self.me.id, leader_id, *(member_id for member_id, pr in progress.items() if pr.is_alive())}
 
     def slow_ids(self) -> set[int]:
@@ -339,7 +339,7 @@ class PdMember:
         assert peer is not None, "a leader has a replica"
         inputs, self._core_inputs = self._take_member_calls(peer, self._core_inputs), []
         self.store.set_time(now_ms)
-        is_sure = peer.node.raft.in_lease()
+        is_sure = peer.node.in_lease()
         for effect in core.step(now_ms, wall_ms, inputs, must_confirm=not is_sure):
             if isinstance(effect, pd.Sync):
                 self._confirm(effect.sequence)

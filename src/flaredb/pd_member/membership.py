@@ -199,8 +199,8 @@ class Membership:
         self.inputs.append(RequestsReceived([request]))
 
     def _has_caught_up(self, peer: Peer, meta: PeerMeta) -> bool:
-        progress = peer.node.raft.prs.progress.get(meta.id)
-        return progress is not None and progress.is_alive() and progress.matched >= peer.node.raft.raft_log.committed
+        progress = peer.node.progress.get(meta.id)
+        return progress is not None and progress.is_alive() and progress.matched >= peer.node.committed
 
     def _find(self, member_id: int) -> MemberRecord | None:
         return next((record for record in read_members(self._engine) if record.id == member_id), None)

@@ -20,6 +20,7 @@ from . import leader, quiet
 from .confchange_codec import encode
 from .config import Config
 from .errors import RaftInvariantError, StepLocalMsg, StepPeerNotFound
+from .node_view import NodeView
 from .progress import ProgressState
 from .quiet import Rest
 from .raft import Raft
@@ -130,7 +131,7 @@ class _ReadyRecord:
     snap_index: int
 
 
-class RawNode:
+class RawNode(NodeView):
     """One replica of one group. Not thread-safe; call nothing between `ready()` and its `advance*` but
     `apply_conf_change`.
 
@@ -150,7 +151,6 @@ class RawNode:
         "_records",
         "_since_index",
         "_unsynced_vote",
-        "raft",
     )
 
     def __init__(
@@ -321,6 +321,14 @@ class RawNode:
         Errors: RequestSnapshotDropped.
         """
         self.raft.request_snapshot()
+
+    def void_lease(self) -> None:
+        """End the lease, until a quorum answers heartbeats that are yet to be sent."""
+        self.raft.void_lease()
+
+    def commit_to(self, index: int) -> None:
+        """Take entries as committed that are known to be so from outside the group. Pre: the log has them."""
+        self.raft.raft_log.commit_to(index)
 
     def report_unreachable(self, id: int) -> None:
         """The last message to a member was probably lost."""
@@ -498,16 +506,6 @@ class RawNode:
     def is_vote_persisted(self) -> bool:
         """True if term and vote of all Readys so far survive a crash."""
         return not self._unsynced_vote
-
-    @property
-    def is_electing(self) -> bool:
-        """True if this term has no known leader, and this node has not given up on it yet."""
-        return not self.raft.leader_id and self.raft.state is not StateRole.PreCandidate
-
-    @property
-    def is_transferring(self) -> bool:
-        """True while this leader hands over to another member."""
-        return self.raft.lead_transferee is not None
 
     def status(self) -> Status:
         """The node's state now."""

@@ -53,10 +53,9 @@ def check_hibernated(replica: Hibernated) -> None:
 
 def check_peer(peer: Peer) -> None:
     """Assert every invariant of one peer but that of its members."""
-    log = peer.node.raft.raft_log
     state = peer.storage.apply_state
     name = f"region {peer.region.id}"
-    assert state.truncated_index <= peer.applied_index <= log.committed, f"{name}: applied {peer.applied_index}"
+    assert state.truncated_index <= peer.applied_index <= peer.node.committed, f"{name}: applied {peer.applied_index}"
     assert peer.applied_index == state.applied_index, f"{name}: applied index in memory and staged differ"
     assert peer.synced_applied_index <= peer.applied_index, f"{name}: synced beyond applied"
     numbers = [entry.ready_number for entry in peer.unsynced]
@@ -77,5 +76,5 @@ def check_members(peer: Peer) -> None:
     """Assert that Raft counts the members that the region names. Neither changes without being replaced."""
     if peer.is_initialised:
         state_now = conf_state_of(peer.region)
-        raft_now = peer.node.raft.prs.conf.to_conf_state()
+        raft_now = peer.node.conf_state()
         assert raft_now.equivalent(state_now), f"region {peer.region.id}: members {state_now}, Raft has {raft_now}"

@@ -407,7 +407,7 @@ class Store(StoreState):
             now_ms += lost_ms
             self.note("the monotonic clock went back", level="ERROR", by_ms=lost_ms - 1)
             for peer in led_awake(self):
-                peer.node.raft.void_lease()
+                peer.node.void_lease()
         self.now_ms = self.outgoing_snapshots.now_ms = self.lease_clock.now = now_ms
 
     def _tick_if_due(self) -> None:

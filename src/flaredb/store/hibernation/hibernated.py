@@ -26,7 +26,7 @@ class Hibernated(Replica):
         self.take_facts(peer)
         self.rest = peer.node.rest()
         """The state from which the Raft node is created again."""
-        self.vote = peer.node.raft.vote
+        self.vote = peer.node.vote
         self.truncated_index = peer.storage.apply_state.truncated_index
         self.kept = peer if keeps_node else None
         """Set for a leader with members on silent stores: how far those are, and since when they are silent."""

@@ -47,10 +47,10 @@ def count_idle(store: StoreState, peer: Peer) -> None:
 
 def accept_hibernate(store: StoreState, peer: Peer, commit: int) -> bool:
     """Hibernate if this follower can: its leader wants to, and is at commit index ``commit``. False if it cannot."""
-    raft = peer.node.raft
-    if raft.raft_log.tail_index != commit or peer.is_leader or not _can_hibernate(store, peer):
+    node = peer.node
+    if node.last_index != commit or peer.is_leader or not _can_hibernate(store, peer):
         return False
-    if store.liveness.is_silent(peer.contacts.store_of.get(raft.leader_id)):
+    if store.liveness.is_silent(peer.contacts.store_of.get(node.leader_id)):
         return False
     _hibernate(store, peer)
     return True
@@ -134,7 +134,7 @@ def wake(store: StoreState, replica: Peer | Hibernated, from_peer: int = 0) -> P
         count_as_heard(store, peer)
         peer.node.resume(0, [meta.id for meta in peer.region.peers if _is_away(store, meta.store_id)])
         return peer
-    leader_id = peer.node.raft.leader_id
+    leader_id = peer.node.leader_id
     leader_store = peer.contacts.store_of.get(leader_id)
     peer.node.resume(liveness.silent_ticks(leader_store))
     if leader_id != from_peer and leader_store is not None and not liveness.is_silent(leader_store):
@@ -144,10 +144,10 @@ def wake(store: StoreState, replica: Peer | Hibernated, from_peer: int = 0) -> P
 
 def _unsolicited_response(peer: Peer, leader_id: int, leader_store: StoreId) -> Beat:
     """A heartbeat response that tells the leader that this follower is awake."""
-    epoch, meta, raft = peer.region.epoch, peer.meta, peer.node.raft
+    epoch, meta, node = peer.region.epoch, peer.meta, peer.node
     to = (PeerId(leader_id), leader_store)
-    commit = raft.raft_log.committed
-    return Beat(peer.region.id, meta.id, meta.store_id, *to, epoch.conf_ver, epoch.version, True, raft.term, 0, commit)
+    commit = node.committed
+    return Beat(peer.region.id, meta.id, meta.store_id, *to, epoch.conf_ver, epoch.version, True, node.term, 0, commit)
 
 
 def respond(replica: Peer | Hibernated, beat: Beat, commit: int, hibernate: bool) -> Beat:

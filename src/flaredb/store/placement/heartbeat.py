@@ -13,7 +13,7 @@ from flaredb.store.replicas.peer import Peer
 
 def pending_peers(peer: Peer) -> tuple[PeerMeta, ...]:
     """Other replicas that need a snapshot, or have not answered the leader yet."""
-    progress = peer.node.raft.prs.progress
+    progress = peer.node.progress
     truncated_index = peer.storage.apply_state.truncated_index
     return tuple(
         meta

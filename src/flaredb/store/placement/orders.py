@@ -59,7 +59,7 @@ def leads_others(peer: Peer | Hibernated) -> bool:
 def hand_over(store: StoreState) -> None:
     """Ask another replica of every region led here to lead it. Repeated at every tick until none is left."""
     for peer in store.awake.values():
-        if leads_others(peer) and peer.node.raft.lead_transferee is None:
+        if leads_others(peer) and not peer.node.is_transferring:
             others = [meta for meta in peer.region.peers if meta.id != peer.meta.id]
             if transfer_leader(peer, [meta for meta in others if not store.speed.avoids(meta.store_id)]) is not None:
                 transfer_leader(peer, others)

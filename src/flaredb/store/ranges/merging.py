@@ -131,12 +131,12 @@ def _close_or_refuse(
 
 def _can_close(store: StoreState, source: Peer) -> bool:
     """True if every replica has the whole log on its disk, so that none needs the source's leader any more."""
-    raft, last = source.node.raft, source.last_index
-    progress = raft.prs.progress
+    node, last = source.node, source.last_index
+    progress = node.progress
     return (
         last == source.applied_index
-        and raft.commit_to_current_term()
-        and not raft.has_pending_conf()
+        and node.commit_to_current_term()
+        and not node.has_pending_conf()
         and source.region.merge is None
         and source.history is None
         and source.region.id not in store.syncs.unsaved_changes
@@ -195,13 +195,13 @@ def take_source(store: StoreState, target: Peer, merge: Merge, index: int) -> Pe
         raise SourceNotReady
     if source is None or source.install is not None or source.last_index < index:
         if source is not None:
-            source.removal.prove_merge(target.region.id, merged_version(target.region, merge), source.node.raft.ticks)
+            source.removal.prove_merge(target.region.id, merged_version(target.region, merge), source.node.ticks)
         await_snapshot(target)
         store.note(ROWS_LACKING, "ERROR", region_id=target.region.id)
         raise SourceNotReady
     if source.applied_index < index:
         # The merge proves that these entries are committed, though the source may have no leader to say so.
-        source.node.raft.raft_log.commit_to(index)
+        source.node.commit_to(index)
         store.touched.add(source.region.id)
         raise SourceNotReady
     return source
@@ -229,7 +229,7 @@ def finish_merge(store: StoreState, applied: MergeApplied) -> None:
     store.replicas.change_region(before, after)
     store.merges.forget(after.id)
     peer.merges += 1
-    peer.node.raft.void_lease()
+    peer.node.void_lease()
     store.touched.add(after.id)
     if peer.is_leader:
         peer.node.ping()

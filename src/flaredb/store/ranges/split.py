@@ -170,7 +170,7 @@ def _propose_split(store: StoreState, peer: Peer, ids: Sequence[SplitIds]) -> No
         peer.node.propose(b"", payload)
     except ProposalDropped as error:
         raise StaleCommand() from error
-    index = peer.node.raft.raft_log.last_index()
+    index = peer.last_index
     proposal = Proposal(index, peer.term, region.epoch.version, store.now_ms, [], [request])
     peer.proposals.add(proposal)
     peer.split.is_proposed = True
@@ -268,7 +268,7 @@ def finish_split(store: StoreState, applied: SplitApplied) -> None:
         peer.stats.split_from(parent.stats, share)
         peer.stats.allow_check(store.config.coprocessor.region_split_size_bytes)
     # The ranges of the parent's replicas differ until all have applied the split.
-    parent.node.raft.void_lease()
+    parent.node.void_lease()
     # Let the followers apply the split now, not after the next write or heartbeat: the new regions need their votes.
     parent.node.ping()
     store.touched.add(parent.region.id)

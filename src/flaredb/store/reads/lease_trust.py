@@ -23,5 +23,5 @@ def update_lease_trust(store: StoreState) -> None:
         store.note(text, level="ERROR", faster_than_here=fast)
         return
     for peer in store.awake.values():
-        peer.node.raft.void_lease()
+        peer.node.void_lease()
     store.note("clocks agree again: reads by lease are back")

@@ -21,11 +21,11 @@ from flaredb.store.replicas.peer import Peer
 def confirm_by_lease(peer: Peer) -> None:
     """Confirm the waiting reads if this peer leads with a valid lease. They run once all committed entries are
     applied."""
-    reads, raft = peer.reads, peer.node.raft
-    if not reads.waiting or not raft.in_lease() or not raft.commit_to_current_term():
+    reads, node = peer.reads, peer.node
+    if not reads.waiting or not node.in_lease() or not node.commit_to_current_term():
         return
     reads.counts.by_lease += len(reads.waiting)
-    reads.confirmed.append((raft.raft_log.committed, reads.waiting))
+    reads.confirmed.append((node.committed, reads.waiting))
     reads.waiting = []
 
 
@@ -34,11 +34,11 @@ def start_round(peer: Peer, now_ms: int) -> bool:
     reads = peer.reads
     if not reads.waiting or reads.round is not None:
         return False
-    raft = peer.node.raft
+    node = peer.node
     if peer.is_leader:
-        if not raft.commit_to_current_term():
+        if not node.commit_to_current_term():
             return False
-    elif not raft.leader_id:
+    elif not node.leader_id:
         return False
     reads.round = Round(peer.parts.round_names.next(), now_ms, reads.waiting)
     reads.waiting = []

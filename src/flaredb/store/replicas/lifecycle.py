@@ -146,9 +146,9 @@ def stage_merged(source: Peer, target: Region, batch: WriteBatch) -> None:
 
 def _committed(peer: Peer) -> tuple[int, int]:
     """(index, term) of the last entry that the replica knows to be committed; zeros if its log does not have it."""
-    log = peer.node.raft.raft_log
+    committed = peer.node.committed
     try:
-        return log.committed, log.term(log.committed)
+        return committed, peer.node.term_of(committed)
     except StorageError:
         return 0, 0
 

@@ -282,7 +282,7 @@ class Peer(Replica):
 
     def leader(self) -> PeerMeta | None:
         """The leader that this peer believes in."""
-        leader_id = self.node.raft.leader_id
+        leader_id = self.node.leader_id
         return self.region.peer(PeerId(leader_id)) if leader_id else None
 
     def set_region(self, region: Region) -> None:

@@ -80,7 +80,7 @@ def replica_state(store: StoreState, replica: Peer | Hibernated) -> ReplicaState
         has_leader = leader is not None and not store.liveness.is_silent(leader.store_id)
         is_whole = True
     else:
-        last_term = replica.node.raft.raft_log.last_term()
+        last_term = replica.node.last_term
         has_leader = replica.is_leader or replica.hears_leader()
         is_whole = replica.is_initialised and replica.install is None
     return ReplicaState(

@@ -78,7 +78,7 @@ def on_member_says_removed(store: StoreState, replica: Peer | Hibernated, from_s
         reason = "the replica leads, or hears its leader"
         store.note("removal not believed", region_id=peer.region.id, store_id=from_store, reason=reason)
         return
-    peer.removal.by_member_tick = peer.node.raft.ticks
+    peer.removal.by_member_tick = peer.node.ticks
     if _destroy_if_sure(store, peer) or store.now_ms - peer.asked_pd_ms < PD_QUESTION_MS_MIN:
         return
     peer.asked_pd_ms = store.now_ms
@@ -99,7 +99,7 @@ def on_region_checked(store: StoreState, checked: RegionChecked) -> None:
     peer = wake(store, replica)
     if _hears_leader(store, peer):
         return
-    peer.removal.by_pd_tick = peer.node.raft.ticks
+    peer.removal.by_pd_tick = peer.node.ticks
     if not _destroy_if_sure(store, peer):
         _ask_members(store, peer, region)
 
@@ -114,13 +114,13 @@ def _was_merged(region: Region, successor: Region) -> bool:
 
 
 def _hears_leader(store: StoreState, peer: Peer) -> bool:
-    return peer.is_leader or peer.node.raft.ticks_since_leader < store.config.raftstore.election_timeout_ticks_min
+    return peer.is_leader or peer.node.ticks_since_leader < store.config.raftstore.election_timeout_ticks_min
 
 
 def is_surely_removed(peer: Peer) -> bool:
     """True if a member and PD have both said so since the replica last heard a leader."""
-    raft = peer.node.raft
-    return min(peer.removal.by_member_tick, peer.removal.by_pd_tick) >= raft.ticks - raft.ticks_since_leader
+    node = peer.node
+    return min(peer.removal.by_member_tick, peer.removal.by_pd_tick) >= node.ticks - node.ticks_since_leader
 
 
 def _destroy_if_sure(store: StoreState, peer: Peer) -> bool:

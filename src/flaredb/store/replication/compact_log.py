@@ -19,7 +19,7 @@ from flaredb.wire.entries import encode_compact_log
 
 def compactable_index(config: StoreConfig, peer: Peer) -> int:
     """Last index that can be dropped: what all replicas have, or more if the log exceeds its limits."""
-    progress = peer.node.raft.prs.progress
+    progress = peer.node.progress
     applied = peer.synced_applied_index
     if _is_too_long(config, peer):
         waited_for = [pr.pending_snapshot for pr in progress.values() if pr.state is ProgressState.Snapshot]

@@ -135,10 +135,10 @@ def propose_change(peer: Peer, request: Request, now_ms: int) -> None:
     """
     command = request.command
     assert isinstance(command, ChangeMembers)
-    region, raft = peer.region, peer.node.raft
+    region, node = peer.region, peer.node
     if region.merge is not None:
         raise ServerIsBusy(f"region {region.id} is being merged", BUSY_BACKOFF_MS)
-    if raft.has_pending_conf():
+    if node.has_pending_conf():
         raise ServerIsBusy(f"another membership change of region {region.id} is under way", BUSY_BACKOFF_MS)
     after = change_region(region, command.change)
     _check_leader_stays(peer, after)
@@ -150,7 +150,7 @@ def propose_change(peer: Peer, request: Request, now_ms: int) -> None:
         raise ChangeRefused(region.id, str(error)) from error
     except ProposalDropped as error:
         raise StaleCommand() from error
-    index = raft.raft_log.last_index()
+    index = node.last_index
     peer.proposals.add(Proposal(index, peer.term, region.epoch.version, now_ms, [], [request]))
 
 
@@ -197,7 +197,7 @@ def _check_quorum_lives(peer: Peer, after: Region) -> None:
 def _can_follow(peer: Peer, meta: PeerMeta) -> bool:
     if meta.id == peer.meta.id:
         return True
-    progress: Progress | None = peer.node.raft.prs.progress.get(meta.id)
+    progress: Progress | None = peer.node.progress.get(meta.id)
     return progress is not None and progress.is_alive() and progress.matched >= peer.storage.apply_state.truncated_index
 
 

@@ -130,9 +130,9 @@ def _take_beat(store: StoreState, beat: Beat) -> bool:
 
 def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
     node, message, sender = peer.node, envelope.message, envelope.from_peer
-    reason = contradiction(node.raft, message)
+    reason = contradiction(node, message)
     if reason is not None:
-        _contradict(store, envelope, reason, lost_entries(node.raft, message))
+        _contradict(store, envelope, reason, lost_entries(node, message))
         return
     if store.syncs.unsynced_bytes > store.config.raftstore.max_unsynced_size_bytes and _brings_entries(message):
         # As if the network had lost it: its leader sends it again, one at a time, until the disk has caught up.

@@ -21,7 +21,7 @@ def on_unreached(store: StoreState, store_id: StoreId) -> None:
     """
     for peer in led_awake(store):
         for meta in peer.region.peers:
-            if meta.store_id == store_id and meta.id in peer.node.raft.prs.progress:
+            if meta.store_id == store_id and meta.id in peer.node.progress:
                 peer.node.report_unreachable(meta.id)
                 store.touched.add(peer.region.id)
 
@@ -29,14 +29,14 @@ def on_unreached(store: StoreState, store_id: StoreId) -> None:
 def on_reached(store: StoreState, store_id: StoreId) -> None:
     """Let the intended first leader of a new region campaign again, because another replica is reachable now."""
     for peer in store.awake.values():
-        if peer.eager and not peer.node.raft.leader_id and store_id in peer.contacts.store_of.values():
+        if peer.eager and not peer.node.leader_id and store_id in peer.contacts.store_of.values():
             peer.node.campaign()
             store.touched.add(peer.region.id)
 
 
 def on_soft_state(store: StoreState, peer: Peer) -> None:
     """React to a new leader: check the waiting requests again, and report to PD if this replica leads now."""
-    leader_id = peer.node.raft.leader_id
+    leader_id = peer.node.leader_id
     if leader_id == peer.leader_id:
         return
     peer.leader_id = leader_id

@@ -13,8 +13,7 @@ from flaredb.raft import (
     EntryType,
     Message,
     MessageType,
-    Raft,
-    StateRole,
+    RawNode,
     decode_conf_change_v2,
 )
 from flaredb.store.replication.roles import conf_state_of
@@ -29,7 +28,6 @@ _APPEND = MessageType.MsgAppend
 _HEARTBEAT = MessageType.MsgHeartbeat
 _APPEND_RESPONSE = MessageType.MsgAppendResponse
 _READ_INDEX = MessageType.MsgReadIndex
-_LEADER = StateRole.Leader
 _NORMAL = EntryType.EntryNormal
 _NEVER_SENT = frozenset({MessageType.MsgPropose, MessageType.MsgSnapshot})
 """Proposals are not forwarded, and snapshots arrive on connections of their own, with their rows."""
@@ -69,25 +67,25 @@ def _votes(peer: Peer) -> bool:
     return peer.role in (PeerRole.VOTER, PeerRole.INCOMING_VOTER)
 
 
-def lost_entries(raft: Raft, message: Message) -> int:
+def lost_entries(node: RawNode, message: Message) -> int:
     """How many entries a leader relies on that are missing here. After a restart that means a loss of synced writes."""
-    relies = message.msg_type is _HEARTBEAT and message.term >= raft.term
-    return max(message.commit - raft.raft_log.tail_index, 0) if relies else 0
+    relies = message.msg_type is _HEARTBEAT and message.term >= node.term
+    return max(message.commit - node.last_index, 0) if relies else 0
 
 
-def contradiction(raft: Raft, message: Message) -> str | None:
+def contradiction(node: RawNode, message: Message) -> str | None:
     """Why the message contradicts the state of this replica, or None if it does not.
 
     For example, a leader may rely on entries that this replica has lost or never had.
     """
-    if message.term > raft.term + TERM_JUMP_MAX:
-        return f"term {message.term} is out of reach of term {raft.term}"
+    if message.term > node.term + TERM_JUMP_MAX:
+        return f"term {message.term} is out of reach of term {node.term}"
     kind = message.msg_type
-    tail_index = raft.raft_log.tail_index
+    tail_index = node.last_index
     if kind is _HEARTBEAT:
-        if message.commit > tail_index and message.term >= raft.term:
+        if message.commit > tail_index and message.term >= node.term:
             return f"the leader takes entry {message.commit} for stored here, the log ends at {tail_index}"
-    elif kind is _APPEND_RESPONSE and message.term == raft.term and raft.state is _LEADER:
+    elif kind is _APPEND_RESPONSE and message.term == node.term and node.is_leader:
         # Only a leader: one that crashed may have lost entries of its term that others have, and hear of them late.
         if message.request_snapshot > tail_index or (not message.reject and message.index > tail_index):
             return f"a replica acknowledges what does not exist, the log ends at {tail_index}"

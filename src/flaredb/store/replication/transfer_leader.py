@@ -20,9 +20,9 @@ LAG_ENTRIES_MAX = 1_024
 
 def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
     """Why leadership is not handed to ``transferee`` now; None if it may be. Pre: the peer leads."""
-    raft = peer.node.raft
+    node = peer.node
     member = peer.region.peer(transferee.id)
-    progress: Progress | None = raft.prs.progress.get(transferee.id)
+    progress: Progress | None = node.progress.get(transferee.id)
     if member is None or progress is None:
         return f"peer {transferee.id} is no member of region {peer.region.id}"
     if member.role in (PeerRole.LEARNER, PeerRole.DEMOTING_VOTER):
@@ -31,9 +31,9 @@ def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
         return f"peer {transferee.id} on store {transferee.store_id} has not been heard of lately"
     if progress.state is ProgressState.Snapshot or progress.pending_request_snapshot:
         return f"peer {transferee.id} waits for a snapshot"
-    if progress.matched < raft.pending_conf_index:
+    if progress.matched < node.pending_conf_index:
         return f"peer {transferee.id} does not have the membership change under way"
-    lag = raft.raft_log.last_index() - progress.matched
+    lag = node.last_index - progress.matched
     if lag > LAG_ENTRIES_MAX:
         return f"peer {transferee.id} is {lag} entries behind, more than {LAG_ENTRIES_MAX}"
     return None
@@ -41,7 +41,7 @@ def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
 
 def transfer_leader(peer: Peer, transferees: Iterable[PeerMeta]) -> str | None:
     """Hand over to the transferee with the longest log. Returns None once the transfer has begun, or why it has not."""
-    progress = peer.node.raft.prs.progress
+    progress = peer.node.progress
     reasons: list[str] = []
     best: PeerMeta | None = None
     for transferee in transferees:

@@ -232,6 +232,6 @@ def wipe_unfinished(peer: Peer, name: str, engine: Engine, files: SnapshotFiles)
 
 def ask_again(peer: Peer) -> None:
     """Ask the leader, once it is known, for another snapshot. Raft repeats the request at every heartbeat."""
-    if not peer.node.raft.pending_request_snapshot:
+    if not peer.node.wants_snapshot:
         with suppress(RequestSnapshotDropped):
             peer.node.request_snapshot()

@@ -95,7 +95,7 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
 
 def _can_decide(peer: Peer) -> bool:
     """True if this replica leads and its engine has everything that earlier leaders have committed."""
-    return peer.is_leader and peer.node.raft.apply_to_current_term()
+    return peer.is_leader and peer.node.apply_to_current_term()
 
 
 def settle(store: StoreState, peer: Peer) -> bool:
@@ -198,7 +198,7 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
         return
     for pending in batch:
         txns.proposed(pending)
-    index = peer.node.raft.raft_log.last_index()
+    index = peer.last_index
     requests = [pending.request for pending in batch if pending.walk is None]
     proposal = Proposal(index, peer.term, version, store.now_ms, operations, requests, size_bytes, txns=batch)
     peer.proposals.add(proposal)

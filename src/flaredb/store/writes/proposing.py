@@ -77,8 +77,7 @@ def _is_delayed(store: StoreState, peer: Peer) -> bool:
 
 
 def _is_entry_under_way(peer: Peer) -> bool:
-    log = peer.node.raft.raft_log
-    return log.committed < log.tail_index
+    return peer.node.committed < peer.last_index
 
 
 def _propose_writes(store: StoreState, peer: Peer) -> None:

@@ -70,7 +70,7 @@ def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes:
             f"they exceed raftstore.region-max-waiting-writes-size = {limits.region_max_waiting_writes_size_bytes}",
             BUSY_BACKOFF_MS,
         )
-    unapplied = peer.node.raft.raft_log.tail_index - peer.applied_index
+    unapplied = peer.last_index - peer.applied_index
     if unapplied >= limits.region_max_unapplied_entries:
         raise ServerIsBusy(
             f"{unapplied} entries of region {peer.region.id} wait to be applied, which is all that "
@@ -105,7 +105,7 @@ def may_have_expiring(peer: Peer) -> bool:
     """True if an entry that is not applied yet may let a row expire: one of this leader's, or any of an earlier one."""
     term, index = peer.expiring_proposal
     if term != peer.term:
-        index = peer.node.raft.raft_log.last_index()
+        index = peer.last_index
         peer.expiring_proposal = (peer.term, index)
     return index > peer.applied_index
 
@@ -137,7 +137,7 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
         peer.node.propose(b"", payload)
     except ProposalDropped:
         return False
-    index = peer.node.raft.raft_log.last_index()
+    index = peer.last_index
     if lets_expire:
         peer.expiring_proposal = (peer.term, index)
     proposal = Proposal(index, peer.term, version, now_ms, operations, requests, size_bytes, wall_ms)
