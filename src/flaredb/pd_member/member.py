@@ -150,8 +150,9 @@ class PdMember:
         if peer is None:
             return 0
         if self._term:
-            self.store.set_time(now_ms)
-            silence_ms = min(peer.node.quorum_silence(), now_ms - self._elected_at_ms)
+            silence_ms = min(
+                peer.node.quorum_silence() + self.store.ms_since_step(now_ms), now_ms - self._elected_at_ms
+            )
             return self.me.id if silence_ms < self._election_ms else 0
         if peer.is_leader or not peer.hears_leader():
             return 0

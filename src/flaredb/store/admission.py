@@ -67,7 +67,7 @@ def take_request(store: StoreState, request: Request) -> None:
         request.deadline_ms = store.now_ms + store.config.read_timeout_ms
         if store.read_times.must_ask(RegionId(0), 0, store.now_ms):
             store.emit(AskTimestamp(RegionId(0), 0))
-        store.read_times.early.append(request)
+        store.read_times.hold(request)
         return
     admit(store, request)
 

@@ -70,7 +70,7 @@ def undetermined(request: Request, region_id: RegionId, waited_ms: int | None = 
 
 
 class StoreState:
-    """Everything that operations read and change.
+    """The owners of the store's state. Anyone reads it; each part is changed by its owner only (docs/adr/0052).
 
     Invariants (invariants.py): the region map holds exactly the regions of initialised peers; ranges never overlap;
     every request taken is answered exactly once.
@@ -212,7 +212,10 @@ class StoreState:
         self.waiting_requests -= 1
         if type(request.command) in WRITES:
             self.waiting_write_bytes -= request.command.size_bytes  # type: ignore[union-attr]
-        self.reply(request, result)
+        if request.token is None or isinstance(result, RegionError):
+            self.reply(request, result)
+        else:
+            self._answers.append((request.token, result))
 
     def uncount_request(self) -> None:
         """Stop counting a read as waiting, because it has a limit of its own from now on. ``reply`` answers it."""

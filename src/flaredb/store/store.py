@@ -192,8 +192,10 @@ class Store(StoreState):
                     self._deliver_early()
             if self.hibernation.to_wake or self.liveness.has_changes:
                 wake_affected(self)
-            self._tick_if_due()
-            self._expire_if_due()
+            if self.now_ms >= self._next_tick_ms:
+                self._tick_all()
+            if self.waiting_requests and self.now_ms >= self._next_expiry_ms:
+                self._expire()
             self.wall_ms = self.time.settle(self)
             propose(self)
             if self.installer:
@@ -250,6 +252,10 @@ class Store(StoreState):
             or self._upkeep.has_work()
             or len(self.installer) > 0
         )
+
+    def ms_since_step(self, now_ms: int) -> int:
+        """How far the store's time is behind the monotonic clock."""
+        return max(now_ms + self._lost_ms - self.now_ms, 0)
 
     @property
     def handled(self) -> Sequence[RegionId]:
@@ -410,12 +416,10 @@ class Store(StoreState):
                 peer.node.void_lease()
         self.now_ms = self.outgoing_snapshots.now_ms = self.lease_clock.now = now_ms
 
-    def _tick_if_due(self) -> None:
-        """Tick all awake replicas if it is time. There is at most one tick per step, so that after a pause the waiting
+    def _tick_all(self) -> None:
+        """Tick all awake replicas. There is at most one tick per step, so that after a pause the waiting
         messages are read before an election can start.
         """
-        if self.now_ms < self._next_tick_ms:
-            return
         self._next_tick_ms = self.now_ms + self.config.raftstore.raft_base_tick_interval_ms
         self._tick_stores()
         for peer in list(self.awake.values()):
@@ -484,10 +488,8 @@ class Store(StoreState):
         if self.config.raftstore.hibernate_regions:
             count_idle(self, peer)
 
-    def _expire_if_due(self) -> None:
+    def _expire(self) -> None:
         """Refuse requests that have waited too long. Runs every EXPIRY_INTERVAL_MS while any request waits."""
-        if not self.waiting_requests or self.now_ms < self._next_expiry_ms:
-            return
         self._next_expiry_ms = self.now_ms + EXPIRY_INTERVAL_MS
         for peer in self.awake.values():
             if not may_expire(peer):
@@ -541,7 +543,8 @@ class Store(StoreState):
                 self.touched.add(peer.region.id)
         for outcome in step.applier.outcomes:
             finish(self, outcome, step.sequence)
-        self._deliver_early()
+        if self.early.released:
+            self._deliver_early()
         for peer, request in step.applier.refused:
             self.answer(request, epoch_not_match(peer.region, request.version, self.region_map))
         if self.watches.regions:

@@ -25,7 +25,8 @@ class Upkeep:
 
     def run(self, store: StoreState) -> None:
         """Run one slice of each. Pre: the step's batch is written."""
-        _run_split_checks(store)
+        if store.split_checks.has_work():
+            _run_split_checks(store)
         self._sweeps.run(store)
         self._garbage.run(store)
 

@@ -90,7 +90,7 @@ def _can_see_versions(store: StoreState, peer: Peer, request: Request, command: 
         if times.must_ask(peer.region.id, peer.leadership, store.now_ms):
             store.emit(AskTimestamp(peer.region.id, peer.leadership))
         request.deadline_ms = store.now_ms + store.config.read_timeout_ms
-        times.early.append(request)
+        times.hold(request)
         return False
     refusal = refuse_old(command, times.safe_point)
     if refusal is not None:

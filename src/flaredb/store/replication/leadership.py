@@ -12,6 +12,7 @@ from flaredb.store.state import StoreState
 
 
 def led_awake(store: StoreState) -> list[Peer]:
+    """The leaders here that do not hibernate."""
     return [peer for peer in store.awake.values() if peer.is_leader]
 
 

@@ -44,6 +44,10 @@ class ReadTimes:
         """False if an earlier leader may have removed versions below a safe point that this store does not know."""
         return self._checked.get(region_id) == term
 
+    def hold(self, request: Request) -> None:
+        """Let a request wait for PD's next timestamp."""
+        self.early.append(request)
+
     def must_ask(self, region_id: RegionId, term: int, now_ms: int) -> bool:
         """True if PD is to be asked now, because it was not in this term, or did not answer."""
         asked_term, asked_ms = self._asked.get(region_id, (-1, 0))

@@ -1,0 +1,168 @@
+"""Each part of a store's state has one owner (docs/adr/0052).
+
+A write is an assignment, a deletion, or a call of a container's changing method. Fields are recognised by their names;
+a container that is changed through a local variable is not seen.
+"""
+
+from __future__ import annotations
+
+import ast
+from collections import defaultdict
+from functools import cache
+
+from tests.tidy.sources import PACKAGE, of_rooms, parsed, place
+
+STORE = PACKAGE / "store"
+
+WRITERS = {
+    "admission.py": "busy_counts early parked unstarted waiting_requests waiting_write_bytes",
+    "applier.py": "applied_index long_write",
+    "hibernation/schedule.py": "is_report_queued",
+    "hibernation/sleep.py": "accepted_by ticks wants_hibernate",
+    "ranges/merging.py": "merges",
+    "ranges/split.py": "split",
+    "reads/executor.py": "bytes_read keys_read",
+    "reads/lease_trust.py": "lease_suspensions",
+    "reads/rounds.py": "by_lease by_round confirmed round waiting",
+    "ready.py": "blocked_until synced_applied_index unsynced",
+    "replicas/lifecycle.py": "is_destroyed",
+    "replicas/removal.py": "asked_pd_ms by_member_tick by_pd_tick merged_into",
+    "replication/incoming.py": "heard_conf_ver",
+    "replication/leadership.py": "eager leader_id transfer_was_running",
+    "snapshots/install.py": "install received_snapshot replaced",
+    "store.py": "by_store is_closing is_leaving is_started now_ms safe_point sizes snapshots wall_ms",
+    "txn/admission.py": "txns",
+    "watches/record.py": "history",
+    "watches/watching.py": "record_proposal",
+    "writes/rows.py": "unsampled unsampled_bytes",
+    "writes/write.py": "expiring_proposal",
+}
+"""module -> the fields that it writes although another module declares them."""
+
+SHARED = {
+    "touched": "the step's work list: whoever gives a region something to do adds it",
+}
+
+OTHER_OBJECTS = {"_pending", "install", "last", "pending", "round", "txns"}
+"""Names of objects that are not checked, but have fields with the same names."""
+
+READ_RAFT_DIRECTLY = {"store.py": "the tick loop", "replicas/peer.py": "role and term, which every request reads"}
+
+CHANGING = {"add", "append", "appendleft", "clear", "discard", "extend", "insert"}
+CHANGING |= {"pop", "popitem", "popleft", "remove", "setdefault", "update"}
+
+
+def _name(file):
+    return str(file.relative_to(STORE if STORE in file.parents else PACKAGE))
+
+
+@cache
+def _classes():
+    return {
+        node.name: (file, node)
+        for file in of_rooms("store")
+        for node in parsed(file).body
+        if isinstance(node, ast.ClassDef)
+    }
+
+
+def _declared(definition):
+    """(field, the class of store/ that is made for it or None) of a class."""
+    for node in definition.body:
+        if isinstance(node, ast.AnnAssign):
+            yield node.target.id, None
+        elif isinstance(node, ast.FunctionDef) and node.name == "__init__":
+            for each in ast.walk(node):
+                for target in _targets(each):
+                    if isinstance(target, ast.Attribute) and ast.unparse(target.value) == "self":
+                        made = ast.unparse(each.value.func) if isinstance(each.value, ast.Call) else None
+                        yield target.attr, made if made in _classes() else None
+
+
+@cache
+def _fields():
+    """The modules that declare each field of the state and of its parts, and which fields are such parts."""
+    homes, parts = defaultdict(set), {"files"}
+    names = ["StoreState", "Replica", "Peer"]
+    for name in names:
+        file, definition = _classes()[name]
+        for field, made in _declared(definition):
+            homes[field].add(file)
+            if made and made != "RegionMap":  # a container of the replica table
+                parts.add(field)
+                names.append(made)
+    return homes, parts
+
+
+def _targets(node):
+    if isinstance(node, ast.AugAssign | ast.AnnAssign):
+        return [node.target]
+    if isinstance(node, ast.Assign | ast.Delete):
+        return [each for target in node.targets for each in getattr(target, "elts", [target])]
+    return []
+
+
+def _writes(tree):
+    """The attributes that are written. Calling a method of a part is no write: that asks the owner."""
+    _, parts = _fields()
+    for node in ast.walk(tree):
+        targets = _targets(node)
+        if isinstance(node, ast.Call) and getattr(node.func, "attr", "") in CHANGING:
+            targets = [] if getattr(node.func.value, "attr", "") in parts else [node.func.value]
+        for target in targets:
+            written = target.value if isinstance(target, ast.Subscript) else target
+            if isinstance(written, ast.Attribute):
+                yield written
+
+
+def _foreign_writes(file):
+    """Writes to fields of the state that this module does not declare."""
+    homes, _ = _fields()
+    own = {field for home, definition in _classes().values() if home == file for field, _ in _declared(definition)}
+    for written in _writes(parsed(file)):
+        holder = ast.unparse(written.value)
+        if holder.rpartition(".")[2] in OTHER_OBJECTS:
+            continue
+        is_own = written.attr in own and holder.partition(".")[0] not in ("store", "peer", "replica")
+        if written.attr in homes and file not in homes[written.attr] and not is_own:
+            yield written
+
+
+def test_fields_are_written_by_their_owners_only():
+    found = {
+        (_name(file), written.attr): place(file, written.lineno)
+        for file in of_rooms("store")
+        if file.name != "offline.py"  # its store does not run
+        for written in _foreign_writes(file)
+        if written.attr not in SHARED
+    }
+    allowed = {(module, field) for module, fields in WRITERS.items() for field in fields.split()}
+    strangers = [f"{where} {write[1]}" for write, where in found.items() if write not in allowed]
+    assert not strangers, "\n".join(["call a method of the field's owner instead:", *strangers])
+    assert not allowed - found.keys(), "not written there any more"
+
+
+def test_no_field_has_two_writers_beside_its_class():
+    fields = " ".join(WRITERS.values()).split()
+    assert not {field for field in fields if fields.count(field) > 1}
+
+
+def test_the_core_is_not_written_from_outside():
+    found = {
+        (_name(file), written.attr)
+        for file in of_rooms("server", "pd_member", "sim")
+        for written in _writes(parsed(file))
+        if written.attr in _fields()[0]
+        and {"store", "_store", "peer", "replica"} & {*ast.unparse(written.value).split(".")}
+    }
+    assert {field for _, field in found} == {"clients", "check_txns"}, f"only these are set, at the start: {found}"
+
+
+def test_raft_is_used_through_raw_node():
+    assert not [
+        place(file, node.lineno)
+        for file in of_rooms("store", "pd_member", "server")
+        if _name(file) not in READ_RAFT_DIRECTLY
+        for node in ast.walk(parsed(file))
+        if isinstance(node, ast.Attribute) and node.attr == "raft"
+    ]
