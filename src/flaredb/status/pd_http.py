@@ -17,12 +17,13 @@ from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.status import pd_answers as answers
 from flaredb.status.not_pd import describe_strangers
-from flaredb.status.responsive import responsive_first
+from flaredb.status.responsive import responsive_first, unless_frozen
 
 API = "/pd/api/v1"
 DEFAULT_PORT = 2379
 EXAMPLE = "http://127.0.0.1:2379"
 TIMEOUT_S = 20.0
+_PING = f"{API}/ping"
 _NO_SUCH_PAGE = (404, 405, 501)
 _CLIENT_SCHEMES = ("flaredb://", "tikv://")
 _T = TypeVar("_T")
@@ -190,7 +191,7 @@ class Pd:
 
     def _ask(self, method: str, path: str, body: Any = None) -> Any:
         reasons = []
-        self._order = responsive_first(self._order, f"{API}/ping", self.tls)
+        self._order = responsive_first(self._order, _PING, self.tls)
         for place in self._order:
             connection = http_connection(place, self._timeout_s, self.tls)
             try:
@@ -200,7 +201,8 @@ class Pd:
                 reasons.append(f"{place} ({error.strerror or error})")
                 continue
             try:
-                answer, date = _exchange(connection, method, path, body)
+                with unless_frozen(connection.sock, place, self._order, _PING, self.tls):
+                    answer, date = _exchange(connection, method, path, body)
                 self._note_date(date)
                 return answer
             except PdRefused as refused:

@@ -1,0 +1,53 @@
+"""Commands pass a frozen member of PD, and never send an order twice."""
+
+import threading
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from flaredb.status import responsive
+from flaredb.status.pd_http import Pd, PdUnreachable
+from tests.patience import HANG_S
+
+
+class Member(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.asked.append(self.command)
+        if len(self.server.asked) > self.server.freezes_after:
+            self.server.ended.wait()
+            return
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b'"done"')
+
+    do_POST = do_GET  # noqa: N815
+
+
+@pytest.fixture
+def members(monkeypatch):
+    monkeypatch.setattr(responsive, "PATIENCE_S", 0.05)
+    with ExitStack() as stack:
+        servers = [stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Member)) for _ in range(2)]
+        for server in servers:
+            server.asked, server.freezes_after, server.ended = [], float("inf"), threading.Event()
+            threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+            stack.callback(server.shutdown)
+            stack.callback(server.ended.set)
+        yield Pd(",".join(f"127.0.0.1:{server.server_port}" for server in servers), HANG_S), *servers
+
+
+def test_an_order_is_not_sent_to_a_frozen_member(members):
+    pd, first, _ = members
+    first.freezes_after = 0
+    assert pd.post("/operators") == "done"
+    assert "POST" not in first.asked
+
+
+def test_an_order_whose_member_freezes_is_reported_and_not_repeated(members):
+    pd, first, second = members
+    first.freezes_after = 1
+    with pytest.raises(PdUnreachable, match=r"closed connection.*whether the order was carried out"):
+        pd.post("/operators")
+    assert "POST" not in second.asked
