@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import queue
 import socket
 import threading
 from collections.abc import Iterator
@@ -12,18 +13,42 @@ from flaredb.model.address import Address
 from flaredb.security.dialling import http_connection
 from flaredb.security.tls import Tls
 
-PING_S = 1.0
-PATIENCE_S = 2.0
+STAGGER_S = 0.5
+"""If a member has not responded to a ping after this time, the next one is pinged as well."""
+
+PING_S = 3.0
+"""Generous, because a member loads its HTTP library at the first request."""
+
+PATIENCE_S = 2.5
 """After so long without its response, a member is pinged again."""
 
 
 def responsive_first(places: list[Address], ping_path: str, tls: Tls) -> list[Address]:
     """The addresses, from the first that responds to a ping in time. Unchanged if none does, or there is no choice."""
-    for number, place in enumerate(places if len(places) > 1 else ()):
-        with suppress(OSError, http.client.HTTPException), closing(http_connection(place, PING_S, tls)) as connection:
-            connection.request("GET", ping_path, headers={"Connection": "close"})
-            connection.getresponse().close()
-            return places[number:] + places[:number]
+    if len(places) == 1:
+        return places
+    outcomes: queue.SimpleQueue[int | None] = queue.SimpleQueue()
+
+    def ping(number: int) -> None:
+        responder = None
+        try:
+            with suppress(OSError, http.client.HTTPException), closing(connections[number]) as connection:
+                connection.request("GET", ping_path, headers={"Connection": "close"})
+                connection.getresponse().close()
+                responder = number
+        finally:
+            outcomes.put(responder)
+
+    connections = [http_connection(place, PING_S, tls) for place in places]
+    begun = failed = 0
+    while failed < len(places):
+        if begun < len(places):
+            threading.Thread(target=ping, args=(begun,), name="flaredb-ping", daemon=True).start()
+            begun += 1
+        with suppress(queue.Empty):
+            if (first := outcomes.get(timeout=STAGGER_S)) is not None:
+                return places[first:] + places[:first]
+            failed += 1
     return places
 
 
