@@ -57,3 +57,17 @@ def test_a_new_leader_refuses_a_prewrite_whose_rollback_record_was_collected() -
     rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
     rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
     assert [type(error) for error in rig.do(prewrite(late, KEY)).errors] == [Abort]
+
+
+def test_a_new_leader_collects_what_the_old_one_has_left() -> None:
+    """An idle cluster gets no further safe point."""
+    rig = Rig()
+    rig.put(KEY, value=b"old")
+    rig.put(KEY, value=b"new")
+    before = rig.leader
+    for node in rig.live():
+        if node is not before:
+            node.inbox.append(SafePointRaised(rig.take_ts()))
+    rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
+    rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
+    rig.run_until(lambda: not rig.rows(rig.leader.id, "txn-history"), 15_000)
