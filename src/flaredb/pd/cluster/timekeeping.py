@@ -52,6 +52,7 @@ class Timekeeper:
             self._next_stores_ms = now_ms + STORES_INTERVAL_MS
             self._expect_stores(clock)
         passed_ms = 0 if self._now_ms is None else min(now_ms - self._now_ms, GAP_MS_MAX)
+        is_new_cluster = not self._last_ms
         before_ms, was_confirmed = self.time_ms, self.is_confirmed
         self.is_confirmed = clock.is_agreed or (clock.is_known and clock.has_heard_most)
         if self.is_confirmed:
@@ -63,7 +64,7 @@ class Timekeeper:
             self.time_ms = wall_ms if wall_ms <= self._last_ms + PLAUSIBLE_MS else self._last_ms
         self.should_wait = not self.is_confirmed and self.time_ms != wall_ms and self._unconfirmed_ms < PATIENCE_MS
         has_leapt = self.time_ms - before_ms - passed_ms > 2 * TOLERANCE_MS
-        if self._now_ms is None or has_leapt or passed_ms == GAP_MS_MAX:
+        if not is_new_cluster and (self._now_ms is None or has_leapt or passed_ms == GAP_MS_MAX):
             self._gc.pause(now_ms, before_ms, self.time_ms, is_leap=was_confirmed and before_ms > 0 and has_leapt)
         self._now_ms = now_ms
 
