@@ -14,14 +14,14 @@ from flaredb.store.expiry.timekeeping import Timekeeping
 from .mutants import Mutant
 from .shapes import with_expiry, with_faults
 
-WRONG_CLOCKS = with_expiry(with_faults(wrong_clock_ms=500))
+WRONG_CLOCKS = with_expiry(with_faults(wrong_clock_ms=500, order_ms=0))
 
 
 def calm_gc(life_ms):
     def shape(options):
         schedule = structs.replace(options.pd.schedule, gc_life_time_ms=life_ms)
         return replace(
-            with_faults(wrong_clock_ms=500)(options),
+            with_faults(wrong_clock_ms=500, order_ms=0)(options),
             workload=Workload(writers=1, pinned=0, think_ms=500, transactional=1, collects_garbage=True),
             pd=replace(options.pd, schedule=schedule),
             weather=Weather(),
@@ -29,6 +29,9 @@ def calm_gc(life_ms):
         )
 
     return shape
+
+
+QUICK_GC = calm_gc(1_000)
 
 
 def _store_trusts_its_clock():
@@ -56,9 +59,9 @@ def _pd_overrules_client():
 
 CLOCK_MUTANTS = (
     Mutant("expiry by the leader's clock", _store_trusts_its_clock, 10, "judges expiry", WRONG_CLOCKS, seconds=8),
-    Mutant("timestamps by PD's clock", _pd_trusts_its_clock, 25, "ms ahead", calm_gc(1_000), seconds=8),
+    Mutant("timestamps by PD's clock", _pd_trusts_its_clock, 25, "ms ahead", QUICK_GC, seconds=8),
     Mutant(
         "an idle snapshot without a barrier", _idle_snapshot_has_no_barrier, 10, "open snapshot", calm_gc(4_000), 16
     ),
-    Mutant("PD overrules a client's GC", _pd_overrules_client, 5, "garbage itself", calm_gc(1_000), seconds=10),
+    Mutant("PD overrules a client's GC", _pd_overrules_client, 5, "garbage itself", QUICK_GC, seconds=10),
 )

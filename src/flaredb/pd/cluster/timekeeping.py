@@ -89,6 +89,7 @@ class Timekeeper:
         reported_ms = self._reported_ms.get(stats.store_id)
         sends_reports = reported_ms is not None and (self._now_ms or 0) - reported_ms < HEARTBEAT_FRESH_MS
         if self.clock is not None and 0 < stats.interval_end_s < 1 << 40 and not sends_reports:
+            self._expect_stores(self.clock)
             made_ms = stats.interval_end_s * 1_000
             self.clock.hear_roughly(("store", stats.store_id), made_ms, made_ms + GAP_MS_MAX, HEARTBEAT_FRESH_MS)
 
