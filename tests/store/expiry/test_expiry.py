@@ -136,7 +136,7 @@ def test_a_swap_takes_an_expired_row_for_absent(rig: Rig) -> None:
     assert rig.get(WHOLE, b"k") == b"mine"
 
 
-def test_all_replicas_decide_by_the_leaders_clock() -> None:
+def test_all_replicas_decide_by_the_middle_clock() -> None:
     class Skewed(Rig):
         """Stores whose clocks are a minute apart."""
 
@@ -153,9 +153,8 @@ def test_all_replicas_decide_by_the_leaders_clock() -> None:
     rig.run_for(500)
     assert rig.rows(1) == rig.rows(2) == rig.rows(3)
     assert rig.rows(1, "expiry") == rig.rows(2, "expiry") == rig.rows(3, "expiry")
-    leader = rig.await_leader(1)
     expiry_ms = decode_expiry(dict(rig.rows(1, "expiry"))[b"a"])
-    assert 0 <= expiry_ms - rig.now_ms - 60_000 * leader.id <= 2 * TTL_MS
+    assert 0 <= expiry_ms - rig.now_ms - 60_000 * 2 <= 2 * TTL_MS
 
 
 def test_expired_rows_leave_the_disk_of_every_replica(rig: Rig) -> None:
