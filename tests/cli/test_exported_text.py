@@ -71,13 +71,20 @@ def test_exports_of_version_0_1_with_rows_that_look_like_something_else(rig):
 @pytest.mark.parametrize("text", ["=2*3", "+A1", "-2+A1", "@SUM(A1)", "\t=A1", '"=A1"', "x;=A1"])
 def test_no_cell_is_a_formula(text, rig):
     rig.db.put_many({text.encode(): text.encode(), b"o": compact({text: text})})
-    tables = [(rig.kv(*words).out, "\t") for words in (["scan"], ["get", "o", "hex:" + text.encode().hex()])]
+    tables = []
     for more in ([], ["--objects", "--prefix", "o"]):
         tables += [(rig.kv("export", "-", "--format", "csv", *more).out, mark) for mark in ",;"]
     for table, mark in tables:
         cells = [cell for row in csv.reader(io.StringIO(table), delimiter=mark) for cell in row]
         assert cells
         assert not [cell for cell in cells if cell.lstrip().startswith(tuple("=+-@"))]
+
+
+@pytest.mark.parametrize("text", ["+49 30 123", "@ada", "=x", '"-a"'])
+def test_scripts_read_tsv_as_version_0_1_printed_it(text, rig):
+    rig.db.put_many({text.encode(): text.encode(), b"z": b"1"})
+    for words in (["scan"], ["scan", "-o", "tsv"], ["get", text, "z"]):
+        assert rig.kv(*words).out == f"key\tvalue\n{text}\t{text}\nz\t1\n"
 
 
 def test_numbers_and_our_own_words_stay(rig):

@@ -14,9 +14,6 @@ _NUMBER = re.compile(r"[-+]\d*+[.,]?\d*+(?:[eE][-+]?\d+)?")
 _LATER_FORMULA = re.compile(r'[;\t]"?[-=+@]')
 """In many countries spreadsheets split a csv at semicolons, so a cell can begin there."""
 
-_OWN_WORD = re.compile(r"\+inf|-[-\w ./%]*")
-"""Open bounds, names of flags and negative amounts in tables. Keys and values like these are literals already."""
-
 
 def is_active(text: str) -> bool:
     """Whether a spreadsheet or a terminal may do more with this cell of a csv than show it."""
@@ -28,13 +25,6 @@ def is_active(text: str) -> bool:
 def literal(raw: bytes) -> str:
     """A bytes literal that is not active."""
     return format_key(raw).replace(";", r"\x3b")
-
-
-def tsv_cell(text: str) -> str:
-    """A cell on one line; a bytes literal if it would be a formula."""
-    if _starts_formula(text) and not _OWN_WORD.fullmatch(text):
-        return literal(text.encode(errors="backslashreplace"))
-    return text.replace("\t", " ").replace("\n", " ")
 
 
 def _starts_formula(text: str) -> bool:

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from flaredb.cli.cells import tsv_cell
 from flaredb.cli.terminal import echo, open_console
 
 FORMS = ("table", "tsv", "json", "jsonl")
@@ -107,8 +106,8 @@ def _print_tsv(view: Table | Facts) -> None:
 
 
 def tsv_line(cells: Sequence[str]) -> str:
-    """Join cells with tabs into one line, in which a spreadsheet finds no formula."""
-    return "\t".join(map(tsv_cell, cells))
+    """Join cells with tabs into one line. Scripts read these, so formulas are not escaped as in an export."""
+    return "\t".join(cell.replace("\t", " ").replace("\n", " ") for cell in cells)
 
 
 def _print_prose(text: str) -> None:
