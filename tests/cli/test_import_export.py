@@ -157,7 +157,7 @@ def test_a_dry_run_writes_nothing(rig: Rig) -> None:
 
 
 BAD_LINES = [
-    ("csv", b"a,1\nb\n", "line 2: 1 columns, not 2 (key, value)"),
+    ("csv", b"a,1\nb\n", "line 2: 1 column, not 2 (key, value)"),
     ("csv", b"value,key\n1,a\n2,hex:0\n", 'line 3: "hex:0" is not a key: after hex:'),
     ("csv", b"a,hex:0\n", 'line 1: "hex:0" is not a value: after hex:'),
     ("csv", b'a,"1\n2"\nb,"x\n', "line 3: this is no csv"),
@@ -191,7 +191,7 @@ def test_an_import_stops_at_a_bad_line_and_goes_on_from_there(rig: Rig, tmp_path
     ran = rig.kv("import", str(file))
     assert (ran.code, ran.out) == (1, "")
     first, second, third = ran.err.splitlines()
-    assert first == f"flaredb: {file}, line 1,502: 1 columns, not 2 (key, value)"
+    assert first == f"flaredb: {file}, line 1,502: 1 column, not 2 (key, value)"
     assert second == (
         "flaredb: every pair up to line 1,501 is written; correct the file and go on with --skip 1501, "
         "or leave out line 1,502 by --skip 1502"

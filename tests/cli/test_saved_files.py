@@ -24,6 +24,37 @@ def imported(rig, data, options="", form="csv"):
     return rig.kv("import", "-", "--format", form, *options.split())
 
 
+@pytest.mark.parametrize("value", [b'"json"', b'"x" she said', b'"open'])
+def test_a_file_whose_quotes_are_text(value, rig):
+    data = b"key\tvalue\na\t%s\nb\t2\n" % value
+    assert "--no-quotes" in imported(rig, data, "--dry-run").err
+    assert imported(rig, data, "--no-quotes").err == ""
+    assert dict(rig.db.scan()) == {b"a": value, b"b": b"2"}
+    imported(rig, data, "--no-quotes --key-column key")
+    assert json.loads(rig.db[b"a"])["value"] == value.decode()
+
+
+@pytest.mark.parametrize(
+    ("data", "form", "advice"),
+    [
+        ('{"key": "a", "value": "1"}\n', "csv", "--format jsonl"),
+        ('\n{"sku":7,"n":1}\n', "csv", "--format jsonl"),
+        ('[{"key": "a", "value": "1"}]\n', "csv", "jq -c"),
+        ('[{"key": "a", "value": "1"}]\n', "jsonl", "jq -c"),
+        ('[\n  {"key": "a", "value": "1"}\n]\n', "jsonl", "jq -c"),
+    ],
+)
+def test_json_in_another_format_is_refused(data, form, advice, rig):
+    for options in ("", SKU):
+        ran = imported(rig, data, options, form)
+        assert (ran.code, advice in ran.err, "--skip 0" in ran.err, list(rig.db.scan())) == (1, True, False, [])
+
+
+def test_a_key_may_be_json(rig):
+    imported(rig, '{"a":1},2\n')
+    assert dict(rig.db.scan()) == {b'{"a":1}': b"2"}
+
+
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r", "\r\r\n"])
 def test_byte_order_marks_and_line_ends(encoding, end, rig):

@@ -20,9 +20,11 @@ EXPIRES = "flaredb_expires"
 FIELDS = frozenset(("key", "value", "key_hex", "value_hex", KIND, EXPIRES))
 DELIMITERS = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}
 ESCAPED = 'escaped:"'
+SPLIT_ARRAY = "put each item of the array on its own line, as jq -c '.[]' does"
 SEP_LINE = re.compile(r'\ufeff?"?sep=([^\w"\r\n])"?[,;\s]*', re.IGNORECASE)
 
 _NAME = re.compile(r"\s*(?:#.*|[^\W\d][\w ()./%$€-]{0,60})?")
+_JSON_START = re.compile(r'[\s\[]*\{\s*"')
 _UNDECODED = re.compile("[\udc80-\udcff]")
 
 Note = Callable[[str, int, str], None]
@@ -42,6 +44,13 @@ class Reading:
     skip: int
     is_plain: bool
     note: Note
+    has_quotes: bool = True
+    """False: a quote is text like any other character."""
+
+    @property
+    def quote(self) -> str | None:
+        """The ``quotechar`` of the csv module."""
+        return '"' if self.has_quotes else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,8 +95,10 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
     """The layout of a file that begins with the lines ``head``. Errors: BadFile."""
     sep = SEP_LINE.fullmatch(head[0]) if head else None
     named = reading.delimiter or (sep[1] if sep else None)
+    if not named and not reading.skip:
+        _check_not_json(head)
     before = 1 if sep else 0
-    tables = {delimiter: _rows(head, before, delimiter) for delimiter in named or DELIMITERS}
+    tables = {delimiter: _rows(head, before, delimiter, reading.quote) for delimiter in named or DELIMITERS}
     found = [
         (rows[at][0], len(rows[at][1]) == 1, order, delimiter, at)
         for order, (delimiter, rows) in enumerate(tables.items())
@@ -111,6 +122,19 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
     return Layout(delimiter, ["key", "value"], before)
 
 
+def _check_not_json(head: list[str]) -> None:
+    """An object with two fields has one comma, and would pass as a pair."""
+    line, text = next(((at, text) for at, text in enumerate(head, 1) if text.strip()), (0, ""))
+    if not _JSON_START.match(text):
+        return
+    try:
+        found = json.loads(text)
+    except (ValueError, RecursionError):
+        return
+    first = f"{SPLIT_ARRAY}, and " if isinstance(found, list) else ""
+    raise BadFile(line, f"this is JSON: {first}use --format jsonl; if it is csv, name its --delimiter")
+
+
 def _may_start_with_headings(rows: _Rows) -> bool:
     """Whether the first row is a title or two names, unless the next key differs from its key only in numbers."""
     first = rows[0][1]
@@ -119,9 +143,9 @@ def _may_start_with_headings(rows: _Rows) -> bool:
     return len(trimmed(first, 2)) == 2 and (not first[1] or all(map(_NAME.fullmatch, first)))
 
 
-def _rows(head: list[str], before: int, delimiter: str) -> _Rows:
+def _rows(head: list[str], before: int, delimiter: str, quote: str | None) -> _Rows:
     """The rows that are not empty, each with its last line."""
-    reader = csv.reader(head[before:], delimiter=delimiter, skipinitialspace=delimiter != " ")
+    reader = csv.reader(head[before:], delimiter=delimiter, quotechar=quote, skipinitialspace=delimiter != " ")
     rows = []
     with contextlib.suppress(csv.Error):  # reported when the row is read
         for row in reader:
@@ -160,7 +184,7 @@ def _with_headings(head: list[str], rows: _Rows, at: int, delimiter: str, readin
         raise BadFile(line, f'{times} columns have the heading "{name}": give each its own')
     written = head[line - 1]
     if reading.key_field is not None and reading.is_plain:
-        exact = next(csv.reader([written], delimiter=delimiter))[: len(names)]
+        exact = next(csv.reader([written], delimiter=delimiter, quotechar=reading.quote))[: len(names)]
         return Layout(delimiter, exact if [name.strip() for name in exact] == names else names, line, True)
     gaps = re.sub(r'"[^"]*"', '""', written).count(delimiter + " ")
     is_spaced = delimiter != " " and 0 < len(names) - 1 <= gaps

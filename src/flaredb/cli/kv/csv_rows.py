@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator
 from flaredb.cli.kv.csv_layout import Layout, Note, Reading, find_layout, folded, trimmed, unescaped
 from flaredb.cli.kv.lines import LINE_BYTES_MAX, NAME_ENCODING, BadLine
 from flaredb.model.keys import parse_key
+from flaredb.status.words import count
 
 COLUMNS_MAX = 100_000
 HEAD_LINES = 100
@@ -55,7 +56,7 @@ def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, d
 def _misfit(row: list[str], layout: Layout) -> str:
     if not layout.names:
         return f"there are no headings in the first {HEAD_LINES} lines"
-    reason = f"{len(row)} columns, not {len(layout.names)} ({', '.join(layout.names)})"
+    reason = f"{count(len(row), 'column')}, not {len(layout.names)} ({', '.join(layout.names)})"
     if row[0].startswith("```"):
         return f"{reason}: remove this Markdown code fence"
     if len(row) > len(layout.names):
@@ -108,14 +109,17 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
                 text = _masked(line.decode("utf-8", "replace" if number <= reading.skip else "strict"))
             except UnicodeDecodeError as error:
                 raise BadLine(number, f"this is no UTF-8: {NAME_ENCODING}") from error
-            if layout.delimiter == "\t" and (text.startswith('"') or '\t"' in text):
-                reading.note("quotes", number, "quotes around a cell are removed, as in csv")
+            if layout.delimiter == "\t" and reading.has_quotes and (text.startswith('"') or '\t"' in text):
+                reading.note("quotes", number, "quotes around a cell are removed, as in csv; --no-quotes keeps them")
             if number == ended + 1 > reading.skip and (len(text) >= COLUMNS_MAX or "\r" in text or _RETURN in text):
-                _check_unquoted(number, text.partition('"')[0], layout, reading.note, may_be_exported)
+                unquoted = text.partition('"')[0] if reading.has_quotes else text
+                _check_unquoted(number, unquoted, layout, reading.note, may_be_exported)
             has_return = has_return or _RETURN in text
             yield text
 
-    reader = csv.reader(texts(), delimiter=layout.delimiter, skipinitialspace=layout.is_spaced, strict=True)
+    reader = csv.reader(
+        texts(), delimiter=layout.delimiter, quotechar=reading.quote, skipinitialspace=layout.is_spaced, strict=True
+    )
     while True:
         ended, row_bytes, has_return = number, 0, False
         try:
@@ -125,7 +129,8 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
         except csv.Error as error:
             if number <= reading.skip:
                 continue
-            raise BadLine(number, f"this is no csv: {error}; check the quotes from line {ended + 1:,} on") from error
+            advice = f"check the quotes from line {ended + 1:,} on, or use --no-quotes if all quotes are text"
+            raise BadLine(number, f"this is no csv: {error}; {advice}".replace("\t", "\\t")) from error
         if has_return:
             if len(row) > width and number > reading.skip and any(_RETURN in cell for cell in row[width - 1 :]):
                 raise BadLine(number, "too many columns around a carriage return: save with one kind of line end")

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, TextIO
 
 from flaredb.cli.cells import is_active, literal
 from flaredb.cli.kv import exact_json
-from flaredb.cli.kv.csv_layout import ESCAPED, EXPIRES, FIELDS, KIND, Note, Reading, escaped, folded
+from flaredb.cli.kv.csv_layout import ESCAPED, EXPIRES, FIELDS, KIND, SPLIT_ARRAY, Note, Reading, escaped, folded
 from flaredb.cli.kv.csv_rows import read_rows
 from flaredb.cli.kv.kinds import PLAIN, TXN
 from flaredb.cli.kv.lines import NAME_ENCODING, BadLine
@@ -32,6 +32,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MS = timedelta(milliseconds=1)
 _LAST_MS = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MS
 _NEEDS_QUOTES = re.compile('[",\r\n]')
+_ARRAY_OF_OBJECTS = re.compile(r"\[\s*(?:\{|$)")
 _ONE_A_LINE = 'write an object on each line, such as {"key": "a", "value": "1"}'
 
 
@@ -72,9 +73,10 @@ def read_objects(
     delimiter: str | None = None,
     note: Note = _ignore,
     is_plain: bool = False,
+    has_quotes: bool = True,
 ) -> Iterator[Entry]:
     """Read the objects of a file one at a time. A key is ``prefix`` and the text of ``key_field``. Errors: BadLine."""
-    for line, fields in _records(lines, form, Reading(key_field, delimiter, skip, is_plain, note)):
+    for line, fields in _records(lines, form, Reading(key_field, delimiter, skip, is_plain, note, has_quotes)):
         name = key_field if key_field in fields else key_field.strip()
         if name not in fields:
             raise BadLine(line, f'there is no "{key_field}", only {", ".join(fields)[:200]}')
@@ -92,7 +94,13 @@ def read_objects(
 
 
 def read_entries(
-    lines: Iterable[bytes], form: str, is_plain: bool, skip: int = 0, delimiter: str | None = None, note: Note = _ignore
+    lines: Iterable[bytes],
+    form: str,
+    is_plain: bool,
+    skip: int = 0,
+    delimiter: str | None = None,
+    note: Note = _ignore,
+    has_quotes: bool = True,
 ) -> Iterator[Entry]:
     """Read the pairs of a file one at a time.
 
@@ -100,7 +108,7 @@ def read_entries(
     left out, but a csv header among them is still used. Errors: BadLine.
     """
     read: Read = str.encode if is_plain else parse_key
-    for line, fields in _records(lines, form, Reading(None, delimiter, skip, is_plain, note)):
+    for line, fields in _records(lines, form, Reading(None, delimiter, skip, is_plain, note, has_quotes)):
         kind = fields.get(KIND) or ""
         if kind not in ("", PLAIN, TXN):
             raise BadLine(line, f'"{KIND}" is {exact_json.dump(kind)[:40]}: write {PLAIN} or {TXN}')
@@ -120,6 +128,8 @@ def _json_records(lines: Iterable[bytes], skip: int) -> Iterator[tuple[int, dict
             text = line.decode().removeprefix("\ufeff").rstrip()
             if not text:
                 continue
+            if _ARRAY_OF_OBJECTS.match(text):
+                raise BadLine(number, f"{_ONE_A_LINE}: {SPLIT_ARRAY}")
             fields = exact_json.load(text)
         except UnicodeDecodeError as error:
             raise BadLine(number, f"this is no JSON in UTF-8: {NAME_ENCODING}") from error

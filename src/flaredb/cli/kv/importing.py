@@ -95,6 +95,7 @@ def _encoding(_context: click.Context, _option: click.Parameter, name: str | Non
 )
 @click.option("--txn", "is_txn", is_flag=True, help="write transactional data, where the file does not name the kind")
 @click.option("--no-expiry", is_flag=True, help="ignore the file's expiry times: all pairs stay")
+@click.option("--no-quotes", is_flag=True, help="quotes in the csv are text, as in the output of `kv scan`")
 async def import_(
     call: Call,
     name: str,
@@ -108,6 +109,7 @@ async def import_(
     encoding: str | None,
     is_txn: bool,
     no_expiry: bool,
+    no_quotes: bool,
 ) -> int | None:
     """Write the pairs of a csv or jsonl file; "-" is standard input.
 
@@ -138,9 +140,9 @@ async def import_(
             writing = _Writing(call, dry_run, skip)
             try:
                 entries = (
-                    read_entries(source, chosen, plain, skip, delimiter, note)
+                    read_entries(source, chosen, plain, skip, delimiter, note, not no_quotes)
                     if key_field is None
-                    else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain)
+                    else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
                 )
                 for entry in entries:
                     await writing.add(_settled(entry, is_txn, no_expiry, call.cf))
@@ -210,7 +212,7 @@ def _tell_reached(writing: _Writing, progress: Progress, bad_line: int = 0) -> N
     if not writing.dry_run:
         at = writing.line_done
         done = f"every pair up to line {at:,} is written" if writing.written else "nothing was written"
-        how = f"go on with --skip {at}"
+        how = f"go on with --skip {at}" if at else "import it again"
         if bad_line and writing.is_done:
             lines = f"line {bad_line:,}" if bad_line == at + 1 else f"lines {at + 1:,} to {bad_line:,}"
             how = f"correct the file and {how}, or leave out {lines} by --skip {bad_line}"
