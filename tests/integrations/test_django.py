@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import http
 import math
 import subprocess
 import sys
@@ -125,6 +126,22 @@ def test_values_keep_their_types(cache):
     assert [type(text) for text in cache.get("k")[7]] == [SafeString, str]
 
 
+def test_a_value_whose_class_is_gone_is_computed_once(cache, monkeypatch):
+    cache.set_many({"k": http.HTTPStatus.OK, "async": http.HTTPStatus.OK}, None)
+    monkeypatch.delattr(http, "HTTPStatus")
+    assert "k" not in cache
+    assert not cache.add("k", 0), "it may be another process's lock"
+    assert [cache.get_or_set("k", value) for value in (1, 2)] == [1, 1]
+    assert [asyncio.run(cache.aget_or_set("async", value)) for value in (1, 2)] == [1, 1]
+
+
+@pytest.mark.parametrize("timeout", [60, None])
+def test_incr_of_an_integer_enum(cache, db, timeout):
+    cache.set("n", http.HTTPStatus.OK, timeout)
+    assert cache.incr("n") == cache.get("n") == 201
+    assert db.ttl(b"django-cache/:1:n") == pytest.approx(timeout or math.inf, abs=30)
+
+
 def test_incr_does_not_revive_a_counter_that_expires_meanwhile(cache, db, monkeypatch):
     cache.set("n", 5, 60)
     monkeypatch.setattr(type(db), "get", type(db).get_and_delete)
@@ -152,7 +169,7 @@ def test_settings_as_the_redis_backend_takes_them(db):
 
     cache = FlareDBCache(["a:1", "b:1"], {"OPTIONS": {"serializer": RedisSerializer(protocol=4)}})
     assert cache.get_or_set("k", {1}) == {1}
-    assert cache._address == "a:1,b:1"
+    assert cache._address == FlareDBCache("a:1;b:1", {})._address == "a:1,b:1"
 
 
 @pytest.mark.process

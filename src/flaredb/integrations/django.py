@@ -10,6 +10,7 @@ CACHES = {
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cache
@@ -26,6 +27,8 @@ PREFIX = "django-cache/"
 
 STRAY_TTL_S = 1
 """How long a counter lives at most that ``incr`` created because the key vanished during the call."""
+
+_MISSING = object()
 
 
 class JsonSerializer:
@@ -57,7 +60,7 @@ class FlareDBCache(BaseCache):
     def __init__(self, server: str | Iterable[str], params: dict[str, Any]) -> None:
         super().__init__(params)
         options = params.get("OPTIONS", {})
-        self._address = server if isinstance(server, str) else ",".join(server or ())
+        self._address = server.replace(";", ",") if isinstance(server, str) else ",".join(server or ())
         self._prefix: str = options.get("prefix", PREFIX)
         serializer = options.get("serializer", JsonSerializer)
         if isinstance(serializer, str):
@@ -90,10 +93,26 @@ class FlareDBCache(BaseCache):
 
     def get(self, key: str, default: Any = None, version: int | None = None) -> Any:
         """The value, ``default`` if there is none."""
-        data = self._db.get(self._key(key, version))
+        return self._decode(self._db.get(self._key(key, version)), default)
+
+    def _decode(self, data: bytes | None, default: Any) -> Any:
         with suppress(typed_json.UnknownType):
             return default if data is None else self._serializer.loads(data)
         return default
+
+    def get_or_set(self, key: str, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
+        """The value; ``default`` or its result is written if there is none, or one that this process cannot rebuild."""
+        found = self._get_or_discard(key, version)
+        return super().get_or_set(key, default, timeout, version) if found is _MISSING else found
+
+    def _get_or_discard(self, key: str, version: int | None) -> Any:
+        """The value or _MISSING. One that cannot be rebuilt is deleted, because ``add`` would never replace it."""
+        made = self._key(key, version)
+        data = self._db.get(made)
+        found = self._decode(data, _MISSING)
+        if found is _MISSING and data is not None:
+            self._db.compare_and_swap(made, data, None)
+        return found
 
     def set(self, key: str, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         """Write a value."""
@@ -138,19 +157,32 @@ class FlareDBCache(BaseCache):
 
     def has_key(self, key: str, version: int | None = None) -> bool:
         """True if the key has a value."""
-        return self._db.get(self._key(key, version)) is not None
+        data = self._db.get(self._key(key, version))
+        if isinstance(self._serializer, JsonSerializer):
+            return self._decode(data, _MISSING) is not _MISSING
+        return data is not None
 
     def incr(self, key: str, delta: int = 1, version: int | None = None) -> int:
         """Add to an integer, in one step for all processes. Errors: ValueError if the key has no value."""
         made = self._key(key, version)
         before = self._db.get(made)
         if before is not None:
+            before = self._without_type(made, before)
             number = self._db.increment(made, delta, ttl=STRAY_TTL_S)
             began_anew = number == delta and before != b"0" and (self._db.ttl(made) or 0) <= STRAY_TTL_S
             if not began_anew:
                 return number
             self._db.compare_and_swap(made, b"%d" % number, None)
         raise ValueError(f"Key {key!r} not found")
+
+    def _without_type(self, key: bytes, data: bytes) -> bytes:
+        """Store a subclass of int, such as an enum, as plain digits, to which a server can add. Returns the data."""
+        digits = data.rstrip()
+        if digits == data or not digits.removeprefix(b"-").isdigit():
+            return data
+        ttl = self._db.ttl(key) or STRAY_TTL_S
+        self._db.compare_and_swap(key, data, digits, ttl=None if ttl == math.inf else ttl)
+        return digits
 
     def clear(self) -> None:
         """Remove all values of this cache: the keys with its prefix."""
@@ -161,6 +193,13 @@ class FlareDBCache(BaseCache):
     async def aincr(self, key: str, delta: int = 1, version: int | None = None) -> int:
         """See incr."""
         return await sync_to_async(self.incr)(key, delta, version)
+
+    async def aget_or_set(
+        self, key: str, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> Any:
+        """See get_or_set."""
+        found = await sync_to_async(self._get_or_discard)(key, version)
+        return await super().aget_or_set(key, default, timeout, version) if found is _MISSING else found
 
     async def aget_many(self, keys: Iterable[str], version: int | None = None) -> dict[str, Any]:
         """See get_many."""
