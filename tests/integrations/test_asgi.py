@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
 from flaredb.integrations.asgi import ID_LENGTH, SessionMiddleware
-from flaredb.testing import AsyncMemoryClient
+from flaredb.testing import AsyncMemoryClient, MemoryClient
 
 pytest.importorskip("starlette")
 
@@ -204,3 +205,20 @@ def test_values_keep_their_types_and_order():
     site.add_route("/cart", lambda request: JSONResponse(repr(request.session.setdefault("cart", cart))))
     with TestClient(site) as browser:
         assert browser.get("/cart").json() == browser.get("/cart").json() == repr(cart)
+
+
+def test_a_blocking_client_serves_requests_on_any_event_loop():
+    with MemoryClient() as db:
+        browser = TestClient(app(db, prefix="s/"))
+        for name in ("ada", "grace"):
+            browser.get(f"/login/{name}")
+            assert browser.get("/").json() == {"customer": name}
+        browser.get("/logout")
+        assert list(db.keys(prefix=b"s/id/")) == []
+        browser.close()
+
+
+@pytest.mark.parametrize(("max_age", "seconds"), [(0, 0), (timedelta(hours=1).total_seconds(), 3600)])
+def test_max_age_is_sent_as_a_whole_number(max_age, seconds):
+    with TestClient(app(AsyncMemoryClient(), max_age=max_age)) as browser:
+        assert f"Max-Age={seconds};" in browser.get("/login/ada").headers["set-cookie"]

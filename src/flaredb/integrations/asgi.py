@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import math
 import secrets
 from collections.abc import Awaitable, Callable, MutableMapping
-from typing import Any, Literal
+from functools import partial
+from typing import Any, Literal, cast
 
 from flaredb.client.aio_calls import AsyncCalls
+from flaredb.client.sync_calls import SyncCalls
 from flaredb.integrations import typed_json
 
 Message = MutableMapping[str, Any]
@@ -79,6 +83,16 @@ class Session(dict[str, Any]):
         self.accessed = self.was_cleared = True
 
 
+class _InThreads:
+    """A blocking client with awaitable calls. Unlike an asyncio client, it is not bound to one event loop."""
+
+    def __init__(self, db: SyncCalls) -> None:
+        self._db = db
+
+    def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
+        return partial(asyncio.to_thread, getattr(self._db, name))
+
+
 class SessionMiddleware:
     """Keeps ``request.session`` in a cluster; the cookie holds only a random name for it.
 
@@ -96,9 +110,9 @@ class SessionMiddleware:
     def __init__(
         self,
         app: App,
-        db: AsyncCalls,
+        db: AsyncCalls | SyncCalls,
         *,
-        prefix: bytes = b"session/",
+        prefix: bytes | str = b"session/",
         session_cookie: str = "session",
         max_age: int | None = MAX_AGE_S,
         path: str = "/",
@@ -108,11 +122,11 @@ class SessionMiddleware:
         partitioned: bool = False,
     ) -> None:
         self._app = app
-        self._db = db
-        self._prefix = prefix
+        self._db = cast(AsyncCalls, _InThreads(db)) if isinstance(db, SyncCalls) else db
+        self._prefix = prefix.encode() if isinstance(prefix, str) else prefix
         self._cookie = session_cookie
-        self._max_age = MAX_AGE_S if max_age is None else max_age
-        self._lifetime = "" if max_age is None else f"Max-Age={max_age}; "
+        self._max_age = MAX_AGE_S if max_age is None else max(max_age, 1)
+        self._lifetime = "" if max_age is None else f"Max-Age={math.ceil(max_age)}; "
         self._attributes = f"Path={path}; HttpOnly; SameSite={same_site.capitalize()}"
         if https_only:
             self._attributes += "; Secure"
