@@ -19,8 +19,11 @@ ORDERS = {b"order/%d" % number: LONG for number in (0, 1, 2, 3, 6, 7)}
 OTHERS = dict.fromkeys((b"account/0", b"account/1", b"account/3", b"account/6", b"next/2", b"zone/3"), LONG)
 
 
-async def die(db, keys, committed=0, prewritten=None, is_async=False):
-    """A transaction whose client dies after it has prewritten and committed the first so many keys."""
+async def die(db, keys, committed=0, prewritten=None, is_async=False, pause=None):
+    """A transaction whose client dies after it has prewritten and committed the first so many keys.
+
+    ``pause`` is called before the last key is prewritten.
+    """
     core = txn_core(db._core)
     deadline_ms = core.now_ms() + 60_000
     start_ts = await db._run(core.timestamp(deadline_ms))
@@ -29,6 +32,8 @@ async def die(db, keys, committed=0, prewritten=None, is_async=False):
         return await db._run(core.call_with_retry(key, lambda _region: command, deadline_ms))
 
     for key in keys[:prewritten]:
+        if pause and key == keys[-1]:
+            await asyncio.to_thread(pause)
         more = {"use_async_commit": True, "secondaries": keys[1:] if key == keys[0] else []} if is_async else {}
         assert not (await send(key, Prewrite([Mutation(Op.PUT, key, LONG)], keys[0], start_ts, 1, **more))).errors
     commit_ts = await db._run(core.timestamp(deadline_ms))

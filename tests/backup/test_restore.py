@@ -5,6 +5,7 @@ import json
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from msgspec.structs import replace
 from flaredb.backup import create
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.manifest import find_backup, write_manifest
-from flaredb.backup.storage import DirectoryStorage
+from flaredb.backup.storage import DirectoryStorage, StorageError
 from flaredb.backup.upkeep import keep_newest
 from flaredb.errors import ConflictError
 from flaredb.local.waiting import wait_until
@@ -53,14 +54,26 @@ class Shop:
 
         asyncio.run(work())
 
-    def wipe(self):
+    def now_ts(self):
+        with self.db.transaction() as txn:
+            txn.get(b"any")
+        return txn.start_ts
+
+    def write(self, value):
+        """Returns a time at which both keys have the value."""
+        self.db.run_transaction(lambda txn: txn.put_many({b"account/0": value, b"order/0": value}))
+        now_ms = (self.now_ts() >> LOGICAL_BITS) + 1
+        assert wait_until(lambda: self.now_ts() >> LOGICAL_BITS > now_ms, HANG_S)
+        return datetime.fromtimestamp(now_ms / 1000, UTC).isoformat()
+
+    def wipe(self, start=b""):
         """No record of any transaction is left, as after garbage collection or in a new cluster."""
 
         async def work():
             pd = PdClient([self.cluster.address])
             await pd.connect()
             async with ClusterRows(pd) as rows:
-                await rows.delete(range(len(DATA_CFS)), b"", b"")
+                await rows.delete(range(len(DATA_CFS)), start, b"")
             await pd.close()
 
         asyncio.run(work())
@@ -145,6 +158,59 @@ def test_the_cluster_is_asked_for_what_an_old_range_backup_lacks(shop, tmp_path)
     assert shop.committed() == ORDERS | OTHERS
     shop.wipe()
     assert "--undecided" in shop.backup("restore", tmp_path, code=1)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("is_gone", [False, pytest.param(True, marks=pytest.mark.thorough)])
+def test_a_commit_just_after_an_old_range_backup_does_not_come_back_in_part(shop, tmp_path, is_async, is_gone):
+    keys = [b"account/1", b"order/1", b"order/2"]
+    shop.die(keys, committed=3, is_async=is_async, pause=lambda: shop.backup("create", tmp_path, *PREFIX))
+    rewrite(tmp_path, outcomes=[], timestamp=shop.now_ts())
+    if is_async:  # its commit timestamp can be older than its last prewrite
+        rewrite(tmp_path, versions_until=shop.now_ts())
+    if is_gone:
+        shop.wipe(b"order/")
+        assert "--undecided" in shop.backup("restore", tmp_path, "--replace", code=1)
+    else:
+        shop.backup("restore", tmp_path, "--replace")
+    assert shop.committed() == {b"account/1": LONG}
+
+
+def test_as_of_refuses_the_versions_that_an_earlier_restore_removed(shop, tmp_path):
+    def go_back(moment, *bounds, code=0):
+        return shop.backup("restore", tmp_path, "--replace", "--as-of", moment, *bounds, code=code)
+
+    first, second, third = map(shop.write, (b"1", b"2", b"3"))
+    shop.backup("create", tmp_path)
+    go_back(second, *PREFIX)
+    after = shop.write(b"4")
+    for _ in ("noted by PD", "carried by a backup"):
+        shop.backup("create", tmp_path)
+        assert "an earlier restore" in go_back(third, code=1)
+        assert set(shop.committed().values()) == {b"4"}
+        go_back(third, "--prefix", "account/")
+        go_back(first, *PREFIX)
+        assert shop.committed() == {b"account/0": b"3", b"order/0": b"1"}
+        go_back(after)
+    assert "b'order/'" in shop.backup("show", tmp_path)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("cause", ["collected", "another cluster", "interrupted"])
+def test_as_of_refuses_the_versions_that_an_earlier_restore_did_not_bring(shop, tmp_path, monkeypatch, cause):
+    async def fail(*_):
+        raise StorageError("gone")
+
+    moment = shop.write(b"1")
+    shop.backup("create", tmp_path)
+    with monkeypatch.context() as patch:
+        if cause == "interrupted":
+            patch.setattr(ClusterRows, "write", fail)
+        else:
+            rewrite(tmp_path, **{"versions_since": shop.now_ts()} if cause == "collected" else {"cluster_id": 1})
+        shop.backup("restore", tmp_path, *PREFIX, "--replace", code=int(cause == "interrupted"))
+    shop.backup("create", tmp_path)
+    assert "an earlier restore" in shop.backup("restore", tmp_path, "--replace", "--as-of", moment, code=1)
 
 
 def test_replacing_a_range_undoes_no_commit_outside_of_it(shop, old):

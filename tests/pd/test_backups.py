@@ -6,9 +6,18 @@ from datetime import UTC, datetime
 
 import pytest
 
+from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.backups import RETRY_MS
-from flaredb.pd.cluster.messages import EndBackup, PdError, RaiseTimestamps, TakeTimestamps
+from flaredb.pd.cluster.messages import (
+    EndBackup,
+    GetVersionGaps,
+    PdError,
+    RaiseTimestamps,
+    SetVersionGaps,
+    TakeTimestamps,
+)
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
+from flaredb.pd.cluster.version_gaps import GAPS_MAX
 from tests.pd.helpers import Driver, cluster_of
 
 PLACE = "s3://backups/cluster"
@@ -107,11 +116,22 @@ def test_settings_that_cannot_work_are_refused(name: str, value: str, hint: str)
     assert "SECRET" not in refusal.message
 
 
+def test_version_gaps_last_until_their_whole_range_is_restored() -> None:
+    driver = cluster_of(1)
+    inner, open_ended = VersionGap("61", "62", 1, 2), VersionGap("6161", "", 3, 4)
+    driver.ask(SetVersionGaps("", "", (inner, open_ended)))
+    driver.ask(SetVersionGaps("61", "63", ()))
+    driver = driver.restart()
+    assert driver.ask(GetVersionGaps()) == [open_ended]
+    driver.ask(SetVersionGaps("61", "62", tuple(inner._replace(until=ts + 1) for ts in range(GAPS_MAX))))
+    assert driver.ask(GetVersionGaps()) == [VersionGap("", "", 0, GAPS_MAX)]
+
+
 def test_timestamps_are_raised_for_a_restore_but_never_lowered() -> None:
     driver = cluster_of(1)
     ahead_ms = driver.wall_ms + HOUR_MS
     driver.ask(RaiseTimestamps(ahead_ms << 18 | 77))
-    driver.restart()
+    driver = driver.restart()
     driver.ask(RaiseTimestamps(1))
     assert "more than 24 h ahead" in str(driver.ask(RaiseTimestamps(driver.wall_ms + 25 * HOUR_MS << 18)))
     assert ahead_ms < driver.ask(TakeTimestamps(1)).physical_ms < ahead_ms + 60_000

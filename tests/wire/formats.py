@@ -24,6 +24,7 @@ from flaredb.model.cluster import NodeState, StoreMeta, StoreProcess, StoreState
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
+from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster import state as pd_keys
 from flaredb.pd_member import members as member_keys
 from flaredb.raft import Entry, EntryType, HardState, Message, MessageType
@@ -220,6 +221,7 @@ def pd_directory() -> dict[str, Sample]:
             dump_record(pd_states.BackupRecord("/b", 5, "full")),
             partial(load_record, kind=pd_states.BackupRecord),
         ),
+        "version gaps": (dump_record([VersionGap("61", "62", 5, 6)]), partial(load_record, kind=list[VersionGap])),
         "layout": (dump_record(pd_states.LayoutRecord(3, (b"m",))), partial(load_record, kind=pd_states.LayoutRecord)),
         "gc": (dump_record(gc), partial(load_record, kind=pd_states.GcRecord)),
         "schedule": (dump_record(schedule), partial(load_record, kind=pd_states.ScheduleRecord)),

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 
+from flaredb.backup.gaps import gaps_in, gaps_of_backup
 from flaredb.backup.manifest import (
     MANIFESTS,
     Chunk,
@@ -35,6 +36,7 @@ from flaredb.model.commands import DATA_CFS, EXPIRY, TXN_LATEST
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_range, rows_range
 from flaredb.model.region import Region
+from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.backup import BackupFailed, StoreBackup
 from flaredb.rpc.pd import PdClient
 from flaredb.wire.backup_stream import Held, Hold, Led, Read, Release, Released, RowsChunk
@@ -81,6 +83,9 @@ class Options:
     on_progress: Callable[[Told], None] = lambda _told: None
     warn: Callable[[str], None] = lambda _text: None
     """Called with a text about trouble that does not spoil this backup. Any thread may call it."""
+
+    read_gaps: Callable[[str], list[VersionGap]] = lambda _leader: []
+    """Called in a thread with the address of PD's leader, for the versions that restores have removed."""
 
 
 @dataclass(slots=True)
@@ -136,6 +141,8 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
 
 
 async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: str, options: Options) -> Manifest:
+    await pd.min_ts()  # finds PD's current leader
+    gaps = await asyncio.to_thread(options.read_gaps, await pd.leader())  # first: PD drops those below its safe point
     versions_since = await pd.gc_safe_point()
     regions, outcomes = await copy.run(moment, pd.cluster_id)
     return Manifest(
@@ -152,6 +159,7 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
         versions_since=versions_since,
         versions_until=moment.versions_until,
         outcomes=outcomes,
+        version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, moment.versions_until),
     )
 
 

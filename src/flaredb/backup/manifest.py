@@ -20,6 +20,7 @@ import msgspec
 from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.engine.base import CF_EXPIRY
 from flaredb.model.errors import FlareDBError
+from flaredb.model.version_gaps import VersionGap
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import Rows, decode_chunk
 
@@ -120,6 +121,9 @@ class Manifest(msgspec.Struct, frozen=True):
 
     outcomes: list[tuple[int, str, int]] = []
     """In a backup of a range: start_ts, primary and commit_ts (0: none) of the transactions with locks in it."""
+
+    version_gaps: list[VersionGap] = []
+    """What earlier restores had removed between ``versions_since`` and ``versions_until``."""
 
     @property
     def rows(self) -> int:

@@ -50,6 +50,21 @@ def holds(start: bytes, end: bytes, key: bytes) -> bool:
     return start <= key and (not end or key < end)
 
 
+class WrittenKeys:
+    """The encoded keys on which some transactions have a prewritten lock or a commit record."""
+
+    def __init__(self, txns: Iterable[Txn]) -> None:
+        self.by_start: dict[int, set[bytes]] = {start_ts: set() for start_ts, _ in txns}
+
+    def see(self, cf: int, key: bytes, value: bytes) -> None:
+        """Take a transactional row."""
+        if not value or (cf == TXN_HISTORY and parse_history_key(key).is_value):
+            return
+        found = decode_lock(value) if cf == TXN_LOCK else decode_version(value)
+        if found.start_ts in self.by_start and not (isinstance(found, Lock) and found.is_pessimistic):
+            self.by_start[found.start_ts].add(split_key(cf, key))
+
+
 class Inquiry:
     """Gathers the evidence about some transactions. It keeps only their rows, so one pass over a region is enough."""
 
@@ -58,6 +73,8 @@ class Inquiry:
         self.outcomes: Outcomes = dict(known or {})
         self.open: dict[Txn, tuple[bytes, Lock]] = {}
         """The transactions without an outcome so far, each with a user's key and its lock."""
+        self.maybe_partial: Outcomes = {}
+        """Transactions that have committed by now, but may have written further keys after the backup."""
         self._earliest: Outcomes = {}
         for encoded, value in locks:
             lock = decode_lock(value)
@@ -97,8 +114,8 @@ class Inquiry:
                 self._see(cf, key, value, starts)
         self._covered.add(section[:2])
 
-    def ask_later(self, later_rows: RowsOf, timestamp: int, safe_point: int) -> list[bytes]:
-        """Decide by what the cluster shows now of keys outside the backup of ``timestamp``.
+    def ask_later(self, later_rows: RowsOf, before: int, after: int, safe_point: int) -> list[bytes]:
+        """Decide by what the cluster shows now of keys outside a backup made between two timestamps.
 
         Records may be gone by now, so only those that are there count. A rollback below the GC safe point does not: a
         reader may have written it after the commit record was removed. Returns the users' keys that are needed next.
@@ -112,15 +129,29 @@ class Inquiry:
             fate = fate_of(lock, rows_of)
             primary = evidence_on(lock.primary, lock.start_ts, rows_of)
             is_waiting = not isinstance(primary, Fate) and not primary.use_async_commit
-            if fate.commit_ts or is_waiting or (fate.state is State.ROLLED_BACK and lock.start_ts > safe_point):
-                self._close(txn, fate.commit_ts if fate.commit_ts <= timestamp else 0)
+            # A commit timestamp from PD is taken after all prewrites; that of an async commit can be older than they.
+            # Its primary lists them, so it is still open only if the backup has all that are in its range.
+            is_whole = self._rows_of(lock.primary) is not None if lock.use_async_commit else fate.commit_ts <= before
+            if 0 < fate.commit_ts <= after and not is_whole:
+                self.maybe_partial[txn] = fate.commit_ts
+            elif fate.commit_ts or is_waiting or (fate.state is State.ROLLED_BACK and lock.start_ts > safe_point):
+                self._close(txn, fate.commit_ts if fate.commit_ts <= after else 0)
             missing += fate.missing
         return missing
+
+    def compare_keys(self, then: WrittenKeys, now: WrittenKeys, safe_point: int) -> None:
+        """Decide ``maybe_partial`` by the keys of the restored range, in the backup and in the cluster."""
+        for txn, commit_ts in self.maybe_partial.items():
+            locked, written = then.by_start[txn[0]], now.by_start[txn[0]]
+            if written - locked:
+                self._close(txn, 0)
+            elif written == locked and commit_ts > safe_point:
+                self._close(txn, commit_ts)
 
     def assume(self, is_committed: bool) -> None:
         """Give all open transactions the outcome that the user has chosen."""
         for txn in list(self.open):
-            self._close(txn, self._earliest[txn] if is_committed else 0)
+            self._close(txn, self.maybe_partial.get(txn, self._earliest[txn]) if is_committed else 0)
 
     def _decide(self) -> list[bytes]:
         missing: set[bytes] = set()

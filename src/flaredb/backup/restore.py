@@ -14,9 +14,10 @@ from typing import Literal
 from flaredb.backup.as_of import shown_time
 from flaredb.backup.clearing import delete_txn_rows, family_with_rows, has_txn_values
 from flaredb.backup.cluster_rows import ClusterRows
+from flaredb.backup.gaps import gaps_after_restore, gaps_in, shown_gap
 from flaredb.backup.manifest import Chunk, Manifest, RegionBackup, backup_ids, read_chunk
 from flaredb.backup.markers import BackupMarker
-from flaredb.backup.outcomes import Inquiry, Outcomes
+from flaredb.backup.outcomes import Inquiry, Outcomes, Row, WrittenKeys
 from flaredb.backup.sections import stored_sections
 from flaredb.backup.selection import Selection, Write, batches
 from flaredb.backup.storage import Storage, StorageError
@@ -24,6 +25,7 @@ from flaredb.model.commands import CLIENT_CFS, DATA_CFS, EXPIRY, PUT, TXN_CFS, T
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_key, format_range, rows_range
 from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.pd import PdClient
 from flaredb.txn.commands import MAX_TS
 from flaredb.txn.rows import encode_key, rollback_key, versions_end
@@ -74,6 +76,9 @@ class Options:
     raise_timestamps: Callable[[int], None] = lambda _timestamp: None
     """Called in a thread if PD's timestamps are below the backup's, to have PD raise them."""
 
+    set_gaps: Callable[[str, bytes, bytes, list[VersionGap]], bool] = lambda *_: True
+    """Called in a thread with the address of PD's leader, a range and its gaps. False: PD cannot keep them."""
+
 
 async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, options: Options) -> Told:
     """Restore a range of a backup. Pre: ``pd`` is connected.
@@ -90,6 +95,7 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
     if unknown:
         raise CannotRestore(f"the backup has column families that this version does not know: {', '.join(unknown)}")
     _check_as_of(manifest, options.as_of)
+    _check_gaps(manifest, start, end, options.as_of)
     regions = _regions_of(manifest, start, end)
     chunks = [chunk for region in regions for chunk in region.chunks]
     selection = Selection(stored_sections(storage, regions, bytes.fromhex(manifest.start_key)), start, end)
@@ -101,11 +107,14 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
         async with ClusterRows(pd) as rows:
             outcomes = await _find_outcomes(rows, storage, manifest, selection, options)
             now_ms = min(time.time_ns() // 1_000_000, await pd.min_ts() >> LOGICAL_BITS)  # one clock may be wrong
-            await _prepare(rows, storage, manifest, chunks, start, end, options)
+            versions = await _prepare(rows, storage, manifest, chunks, start, end, options)
             await _split_like(pd, manifest, start, end)
             raw_keys = () if options.as_of else selection.raw_keys(now_ms)
             keys = chain(raw_keys, selection.txn_keys(outcomes, options.as_of, await pd.min_ts()))
             told = await _write_all(rows, batches(keys), options.on_progress)
+            if versions != "untouched":
+                is_foreign = versions == "replaced" and manifest.cluster_id != pd.cluster_id
+                await _note_gaps(pd, None if is_foreign else manifest, start, end, options)
     finally:
         await asyncio.to_thread(marker.remove, lambda _text: None)
     told.expired = selection.expired
@@ -135,8 +144,11 @@ async def _prepare(
     start: bytes,
     end: bytes,
     options: Options,
-) -> None:
-    """Check all that can refuse the restore, and only then empty the range. Errors: CannotRestore, BackupDamaged."""
+) -> Literal["untouched", "added", "replaced"]:
+    """Check all that can refuse the restore, and only then empty the range. Errors: CannotRestore, BackupDamaged.
+
+    Returns what the restore does to the range's transactional versions.
+    """
     brings_txn_rows = any(DATA_CFS.index(chunk.family) in TXN_CFS for chunk in chunks)
     if options.replaces or (brings_txn_rows and await family_with_rows(rows, TXN_CFS, start, end) is not None):
         if not options.replaces:
@@ -148,10 +160,23 @@ async def _prepare(
         await _check_empty(rows, start, end, options.as_of)  # last, because reading the chunks may have taken long
     if brings_txn_rows:
         await _catch_up(rows.pd, manifest.timestamp, options)
-    if has_txn_rows and (options.replaces or brings_txn_rows):
+    deletes = has_txn_rows and (options.replaces or brings_txn_rows)
+    if (deletes or brings_txn_rows) and not await _note_gaps(rows.pd, None, start, end, options):
+        options.warn("this PD is too old to note the restore: use no later backup with --as-of a moment before now")
+    if deletes:
         await delete_txn_rows(rows, start, end)
     if options.replaces and not options.as_of:
         await rows.delete(RAW_CFS, start, end)
+    return "replaced" if deletes else "added" if brings_txn_rows else "untouched"
+
+
+async def _note_gaps(pd: PdClient, source: Manifest | None, start: bytes, end: bytes, options: Options) -> bool:
+    """Tell PD that the range has only the versions of ``source``; without one, that none so far can be relied on."""
+    now_ts = await pd.min_ts()
+    gaps = [VersionGap(start.hex(), end.hex(), 0, now_ts)]
+    if source is not None:
+        gaps = gaps_after_restore(source, start, end, options.as_of, now_ts)
+    return await asyncio.to_thread(options.set_gaps, await pd.leader(), start, end, gaps)
 
 
 async def _catch_up(pd: PdClient, timestamp: int, options: Options) -> None:
@@ -175,9 +200,7 @@ async def _find_outcomes(
         await asyncio.to_thread(inquiry.search_commits, sections)
     lacking = len(inquiry.open)
     if lacking and manifest.cluster_id == rows.pd.cluster_id:
-        later: dict[bytes, MemoryRows] = {}
-        while missing := inquiry.ask_later(later.get, manifest.timestamp, await rows.pd.gc_safe_point()):
-            later |= {key: await _records_of(rows, key) for key in set(missing)}
+        await _ask_cluster(rows, inquiry, manifest, selection)
         if found := lacking - len(inquiry.open):
             options.warn(f"the backup lacks the outcome of {found} of its transactions: the cluster's records decide")
     if inquiry.open:
@@ -186,13 +209,31 @@ async def _find_outcomes(
             f"backup {manifest.id} lacks the outcome of {len(inquiry.open)} of its transactions (keys such as {keys})"
         )
         if options.undecided is None:
+            lack += ", which keys outside its range decided"
+            if committed := len(inquiry.open.keys() & inquiry.maybe_partial.keys()):
+                lack += f"; {committed} committed, but perhaps with more keys than the backup has"
             raise CannotRestore(
-                f"{lack}, which keys outside its range decided. Restore this range from a backup of all data, or "
+                f"{lack}. Restore this range from a backup of all data, or "
                 "choose --undecided commit or --undecided rollback"
             )
         options.warn(f"{lack}: assuming {options.undecided}")
         inquiry.assume(options.undecided == "commit")
     return inquiry.outcomes
+
+
+async def _ask_cluster(rows: ClusterRows, inquiry: Inquiry, manifest: Manifest, selection: Selection) -> None:
+    later: dict[bytes, MemoryRows] = {}
+    moment = manifest.versions_until, manifest.timestamp
+    while missing := inquiry.ask_later(later.get, *moment, await rows.pd.gc_safe_point()):
+        later |= {key: await _records_of(rows, key) for key in set(missing)}
+    if inquiry.maybe_partial:
+        then, now = (WrittenKeys(inquiry.maybe_partial) for _ in range(2))
+        for row in await asyncio.to_thread(list[Row], selection.locks()):
+            then.see(TXN_LOCK, *row)
+        for cf in (TXN_LOCK, TXN_LATEST, TXN_HISTORY):  # the order in which a commit moves
+            async for row in rows.scan(cf, *rows_range(cf, selection.start, selection.end), PAGE_RECORDS):
+                now.see(cf, *row)
+        inquiry.compare_keys(then, now, await rows.pd.gc_safe_point())
 
 
 async def _records_of(rows: ClusterRows, key: bytes) -> MemoryRows:
@@ -222,6 +263,15 @@ def _check_as_of(manifest: Manifest, as_of: int) -> None:
             f"backup {manifest.id} has the versions from {shown_time(since)} to {shown_time(until)}: "
             "choose another backup or moment. PD's setting gc-life-time says how long versions are kept"
         )
+
+
+def _check_gaps(manifest: Manifest, start: bytes, end: bytes, as_of: int) -> None:
+    for gap in gaps_in(manifest.version_gaps, start, end):
+        if as_of and gap.since <= as_of <= gap.until:
+            raise CannotRestore(
+                f"backup {manifest.id} lacks the versions of {shown_gap(gap)}, because an earlier restore had replaced "
+                "them: choose a backup from before that restore, or another moment or range"
+            )
 
 
 async def _check_empty(rows: ClusterRows, start: bytes, end: bytes, as_of: int) -> None:

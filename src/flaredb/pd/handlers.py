@@ -41,6 +41,7 @@ from flaredb.pd.cluster.messages import (
     GetRegion,
     GetRegionById,
     GetStore,
+    GetVersionGaps,
     IsBootstrapped,
     Note,
     PdError,
@@ -55,6 +56,7 @@ from flaredb.pd.cluster.messages import (
     ReportStore,
     ScanRegions,
     SetGcBarrier,
+    SetVersionGaps,
     StoreOrders,
     StoreView,
     TakeTimestamps,
@@ -67,6 +69,7 @@ from flaredb.pd.cluster.state import CLUSTER_KEY, IDENT_KEY, LAYOUT_KEY, PdState
 from flaredb.pd.cluster.stores import Stores, version_on_disk
 from flaredb.pd.cluster.timekeeping import Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
+from flaredb.pd.cluster.version_gaps import VersionGaps
 from flaredb.pd.schedule.calls import ScheduleCalls
 from flaredb.pd.schedule.scheduling import Scheduling
 from flaredb.wire.pd_states import ClusterRecord, LayoutRecord, PdIdent
@@ -132,6 +135,7 @@ class Handlers:
         self.tso = TimestampOracle(state, config.tso_save_interval_ms)
         self.gc = GcSafePoints(state)
         self.time = Timekeeper(clock, self.stores, self.gc, self.tso.physical_ms or self.bootstrapped_at_ms or 0)
+        self.version_gaps = VersionGaps(state)
         self.backups = BackupSchedule(state, self.settings)
         self.notes: list[Note] = []
         """Log lines since the last ``take_notes``."""
@@ -212,6 +216,8 @@ class Handlers:
                 request.service_id, request.ttl_s, request.safe_point, self.time.time_ms
             ),
             RaiseTimestamps: lambda request: self.tso.raise_above(request.timestamp, self.time.time_ms),
+            GetVersionGaps: lambda _request: self.version_gaps.all,
+            SetVersionGaps: lambda request: self.version_gaps.set(request, self.gc.safe_point),
             ReportBackup: self._report_backup,
             EndBackup: lambda request: self.backups.end(request.place, request.error, self.time.time_ms),
             AskBatchSplit: self._ask_batch_split,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 
 from flaredb import __version__
@@ -9,6 +11,7 @@ from flaredb.backup.create import Options, Told, create_backup
 from flaredb.backup.manifest import Manifest
 from flaredb.backup.storage import Storage, StorageError, open_storage
 from flaredb.backup.upkeep import keep_newest
+from flaredb.cli.backup.gaps import read_gaps
 from flaredb.cli.backup.running import bounds_of, run_with_pd, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
@@ -46,7 +49,9 @@ def create(session: Session, place: str, bounds: Bounds, rate: str | None, keep:
         def tell(told: Told) -> None:
             progress.tell(told.rows)
 
-        options = Options(low, high, parse_size_bytes(rate) if rate else 0, __version__, tell, warn)
+        options = Options(
+            low, high, parse_size_bytes(rate) if rate else 0, __version__, tell, warn, partial(read_gaps, session.pd)
+        )
         manifest: Manifest = run_with_pd(session, lambda pd: create_backup(pd, storage, options))
         summary = progress.summary(manifest.rows)
     if not low and not high:

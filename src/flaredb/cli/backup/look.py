@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from flaredb.backup.as_of import shown_time
+from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup, read_manifest
 from flaredb.backup.storage import FileMissing, open_storage
 from flaredb.backup.upkeep import verify as verify_backup
@@ -79,6 +80,7 @@ def show(session: Session, place: str, backup_id: str) -> None:
         ("versions since", _since(manifest)),
         ("flaredb", manifest.flaredb),
         *((f"rows in {name}", f"{rows:,}") for name, rows in families.items()),
+        *(("versions missing", shown_gap(gap)) for gap in manifest.version_gaps),
     ]
     session.show({**_summary(manifest), "families": families}, Facts(facts))
 

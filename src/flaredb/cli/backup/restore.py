@@ -11,6 +11,7 @@ from flaredb.backup.as_of import timestamp_of
 from flaredb.backup.manifest import Manifest, find_backup
 from flaredb.backup.restore import CannotRestore, Options, Told, restore_backup
 from flaredb.backup.storage import open_storage
+from flaredb.cli.backup.gaps import set_gaps
 from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
@@ -88,6 +89,7 @@ def restore(
             warn,
             undecided,
             partial(_raise_timestamps, session),
+            partial(set_gaps, session.pd),
         )
         told: Told = run_with_pd(session, lambda pd: restore_backup(pd, storage, manifest, options))
         summary = progress.summary(told.rows)

@@ -15,6 +15,7 @@ from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import NO_PROCESS, NodeState, RegionHeartbeat, StoreMeta, StoreProcess, StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region
+from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.schedule_messages import SchedulingCall, SendOrder
 
 # ---------------------------------------------------------------- errors
@@ -277,6 +278,20 @@ class RaiseTimestamps:
 
 
 @dataclass(frozen=True, slots=True)
+class GetVersionGaps:
+    """Answer: a list of VersionGap."""
+
+
+@dataclass(frozen=True, slots=True)
+class SetVersionGaps:
+    """A restore replaces the versions of a range (hexadecimal keys), which then has these gaps. Answer: None."""
+
+    start_key: str
+    end_key: str
+    gaps: tuple[VersionGap, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class EndBackup:
     """A backup that PD has begun by itself has ended; ``error`` says why it failed, if it did. Answer: None."""
 
@@ -344,6 +359,8 @@ Call = (
     | UpdateServiceSafePoint
     | ReportBackup
     | RaiseTimestamps
+    | GetVersionGaps
+    | SetVersionGaps
     | EndBackup
     | AskBatchSplit
     | ReportBatchSplit

@@ -3,6 +3,7 @@
     10                     ident: cluster id
     10 01                  initial layout; present from the first store's registration to the first regions
     10 02                  how the newest backup ended that PD has begun by itself
+    10 03                  versions that restores have removed
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
     13                     upper bound of the issued timestamps, unix milliseconds
@@ -32,6 +33,7 @@ from flaredb.wire.states import decode_region, encode_region
 IDENT_KEY = b"\x10"
 LAYOUT_KEY = b"\x10\x01"
 BACKUP_KEY = b"\x10\x02"
+VERSION_GAPS_KEY = b"\x10\x03"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"
 TSO_BOUND_KEY = b"\x13"

@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator
 
+import msgspec
 from aiohttp import web
 
 from flaredb.pd.cluster.gc import FOREVER_S, GC_WORKER
-from flaredb.pd.cluster.messages import DeleteGcBarrier, GcBarrier, GcState, GetGcState, RaiseTimestamps, ReportBackup
+from flaredb.pd.cluster.messages import (
+    DeleteGcBarrier,
+    GcBarrier,
+    GcState,
+    GetGcState,
+    GetVersionGaps,
+    RaiseTimestamps,
+    ReportBackup,
+    SetVersionGaps,
+)
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found
 
@@ -26,6 +37,8 @@ class GcPages:
         yield web.get(f"{API}/min-resolved-ts", self.resolved)
         yield web.post(f"{API}/backups", self.report_backup)
         yield web.post(f"{API}/backups/restore", self.prepare_restore)
+        yield web.get(f"{API}/backups/gaps", self.gaps)
+        yield web.post(f"{API}/backups/gaps", self.set_gaps)
 
     async def safe_points(self, _request: web.Request) -> web.Response:
         """The GC safe point, and the barriers. The txn safe point is shown as that of gc_worker, as in PD."""
@@ -65,6 +78,24 @@ class GcPages:
         """Raise the timestamps above that of a backup: {"timestamp": 4711}. Not in PD."""
         await self._ask(RaiseTimestamps(bodies.id_in(await bodies.read_object(request), "timestamp")))
         return json_answer("Timestamps are above the backup's.")
+
+    async def gaps(self, _request: web.Request) -> web.Response:
+        """The versions that restores have removed: [[start_key, end_key, since, until], ...]. Not in PD."""
+        return json_answer(await self._ask(GetVersionGaps()))
+
+    async def set_gaps(self, request: web.Request) -> web.Response:
+        """Replace those of a range: {"start_key": "61", "end_key": "62", "gaps": [...]}. Not in PD."""
+        try:
+            call = msgspec.convert(await bodies.read_object(request), SetVersionGaps)
+        except msgspec.ValidationError as error:
+            raise bodies.BadRequest(str(error)) from error
+        keys = (call.start_key, call.end_key, *(key for gap in call.gaps for key in gap[:2]))
+        if not all(re.fullmatch("(?:[0-9a-f]{2})*", key) for key in keys):
+            raise bodies.BadRequest("write keys in lower-case hexadecimal")
+        if not all(0 <= timestamp < 2**64 for gap in call.gaps for timestamp in gap[2:]):
+            raise bodies.BadRequest("write timestamps as unsigned 64-bit numbers")
+        await self._ask(call)
+        return json_answer("The gaps are noted.")
 
     async def resolved(self, _request: web.Request) -> web.Response:
         """Up to which timestamp followers can serve reads: none, as in a PD that does not collect it."""
