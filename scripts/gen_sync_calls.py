@@ -15,6 +15,7 @@ TWINS = {
     "aio_values.py": "sync_values.py",
     "aio_watch.py": "sync_watch.py",
     "txn/aio_begin.py": "txn/sync_begin.py",
+    "txn/aio_runner.py": "txn/sync_runner.py",
     "txn/aio_transaction.py": "txn/sync_transaction.py",
 }
 REPLACED = (
@@ -24,12 +25,12 @@ REPLACED = (
     (r"\bAsyncTypedClient\b", "TypedClient"),
     (r"\basync with ", "with "),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
-    (r"\bAsync(Iterator|Calls|Scan|Pending|Values|Watch|Begin|DictReads|DictWrites)\b", r"Sync\1"),
+    (r"\bAsync(Iterator|Calls|Scan|Pending|Values|Watch|Begin|Runner|DictReads|DictWrites)\b", r"Sync\1"),
     (r"\bSync(DictReads|DictWrites)\b", r"\1"),
     (r"\bSyncIterator\b", "Iterator"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"__a(iter|next|enter|exit)__", r"__\1__"),
-    (r"\baio_(scan|calls|values|watch|begin|transaction)\b", r"sync_\1"),
+    (r"\baio_(scan|calls|values|watch|begin|runner|transaction)\b", r"sync_\1"),
 )
 
 

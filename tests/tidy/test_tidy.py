@@ -5,7 +5,10 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Iterator
+from graphlib import TopologicalSorter
 from pathlib import Path
+
+import grimp
 
 from tests.tidy.sources import CORES, PACKAGE, calls, of_rooms, parsed, place, written
 
@@ -111,6 +114,12 @@ def _global_chance(module: str, name: str) -> str:
     if (module == "random" and name not in ("", "Random")) or (module, name) == ("os", "urandom"):
         return "chance is an argument (random.Random)"
     return ""
+
+
+def test_the_client_has_no_import_cycle() -> None:
+    graph = grimp.build_graph("flaredb", cache_dir=None)
+    imports = {name: graph.find_modules_directly_imported_by(name) for name in graph.find_descendants("flaredb.client")}
+    assert "flaredb.client.driver" in list(TopologicalSorter(imports).static_order())  # or CycleError names one
 
 
 def test_log_fields_have_one_spelling() -> None:

@@ -9,7 +9,7 @@ import asyncio
 import random
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import BusyError, ClosedError, RequestRefusedError
 from flaredb.client.core.limits import ClientOptions
@@ -17,7 +17,8 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AnyOf, AskPd, AskStore, Group, Plan, Together, Wait
 from flaredb.client.lookups import Lookups
 from flaredb.client.options import tls_of
-from flaredb.client.rescue import Rescue, RoutedCall
+from flaredb.client.rescue import Rescue
+from flaredb.client.runs import Answer, Run
 from flaredb.model.commands import Write
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import StoreId
@@ -44,20 +45,7 @@ def now_ms() -> int:
     return time.monotonic_ns() // 1_000_000
 
 
-class Answer(Protocol):
-    """Receives a plan's result or error; asyncio.Future is one."""
-
-    def done(self) -> bool:
-        """True if the caller does not wait any more."""
-
-    def set_result(self, result: Any, /) -> None:
-        """Take the plan's result."""
-
-    def set_exception(self, error: Exception, /) -> None:
-        """Take the error that the plan raised."""
-
-
-class PlanRun(RoutedCall):
+class PlanRun(Run):
     """One plan that is running."""
 
     __slots__ = ("_answer", "_driver", "_plan")
@@ -286,7 +274,7 @@ class Driver:
         if self._transactional is None:
             from flaredb.client.txn.performer import TxnPerformer
 
-            self._transactional = TxnPerformer(self)
+            self._transactional = TxnPerformer(self.core, self.pd, self.links, self.begin)
         return self._transactional
 
     async def close(self) -> None:

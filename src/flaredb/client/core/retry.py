@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from flaredb.client.core.backoff import (
     FIRST_CONTACT_MS_MAX,
@@ -37,9 +36,6 @@ from flaredb.model.commands import TIMED_FROM, Command, GetTtl, Write
 from flaredb.model.errors import TTL_FAMILY
 from flaredb.model.outcomes import FAILURES, Cause, Failure, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.model.region import Region
-
-if TYPE_CHECKING:
-    from flaredb.client.core.txn.regions import TxnCore
 
 _MAYBE_APPLIED = tuple(cause for cause, rule in RULES.items() if rule.unknown)
 """Failures after which a write may have been applied."""
@@ -74,7 +70,7 @@ class Core:
     ask_pd: type[AskPd] = AskPd
     default_call_ms_max = FIRST_CONTACT_MS_MAX
     """The longest timeout that a call has by default."""
-    txn: TxnCore | None = None
+    txn: Core | None = None
     """The same for transactions; made by the first one (client/txn/cores.py)."""
 
     def __init__(

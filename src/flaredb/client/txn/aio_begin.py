@@ -4,29 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-from flaredb.client.core.steps import Plan
+from flaredb.client.txn.aio_runner import AsyncRunner
 
 if TYPE_CHECKING:
     # Programs without transactions start without their code.
-    from flaredb.client.aio_scan import Pending
-    from flaredb.client.core.retry import Core
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction
 
 T = TypeVar("T")
 
 
-class AsyncBegin:
+class AsyncBegin(AsyncRunner):
     """Begins transactions and snapshots. Subclasses run the plans."""
-
-    _core: Core
-
-    async def _run(self, plan: Plan) -> Any:
-        raise NotImplementedError
-
-    def _begin(self, plan: Plan) -> Pending:
-        raise NotImplementedError
 
     def transaction(self, *, pessimistic: bool = False, timeout: float | None = None) -> Transaction:
         """A transaction, for ``with``: it commits at the end, and rolls back if an exception leaves the block.

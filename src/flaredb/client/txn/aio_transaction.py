@@ -13,7 +13,7 @@ from flaredb.client.core.limits import Buffer
 from flaredb.client.core.results import Row
 from flaredb.client.core.txn.operations import Repeats, TxnOperations
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
-from flaredb.client.txn.aio_begin import AsyncBegin
+from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.cores import timestamp_at, txn_core
 
 T = TypeVar("T")
@@ -22,7 +22,7 @@ T = TypeVar("T")
 class _Reads(AsyncDictReads):
     """Reads of one moment. Keys and values are bytes or another buffer, not str."""
 
-    def __init__(self, client: AsyncBegin, operations: TxnOperations) -> None:
+    def __init__(self, client: AsyncRunner, operations: TxnOperations) -> None:
         self._client = client
         self._operations = operations
 
@@ -92,7 +92,7 @@ class _Reads(AsyncDictReads):
 class Snapshot(_Reads):
     """Reads of one moment, by ``db.snapshot()``."""
 
-    def __init__(self, client: AsyncBegin, at: datetime | int | None, timeout: float | None) -> None:
+    def __init__(self, client: AsyncRunner, at: datetime | int | None, timeout: float | None) -> None:
         """See AsyncBegin.snapshot."""
         super().__init__(client, TxnOperations(txn_core(client._core), False, timeout, past_ts=timestamp_at(at)))
 
@@ -117,7 +117,7 @@ class Transaction(_Reads, AsyncDictWrites):
     """One transaction, by ``db.transaction()`` or ``db.run_transaction()``. Use it from one task or thread."""
 
     def __init__(
-        self, client: AsyncBegin, pessimistic: bool, timeout: float | None, until_ms: int | None = None
+        self, client: AsyncRunner, pessimistic: bool, timeout: float | None, until_ms: int | None = None
     ) -> None:
         """See AsyncBegin.transaction."""
         super().__init__(client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms))
@@ -201,7 +201,7 @@ class Transaction(_Reads, AsyncDictWrites):
             await self.rollback()
 
 
-async def run(client: AsyncBegin, work: Callable[[Transaction], Awaitable[T]], pessimistic: bool, timeout: float) -> T:
+async def run(client: AsyncRunner, work: Callable[[Transaction], Awaitable[T]], pessimistic: bool, timeout: float) -> T:
     """See AsyncBegin.run_transaction."""
     repeats = Repeats(txn_core(client._core), timeout)
     while True:

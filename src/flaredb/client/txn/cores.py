@@ -26,5 +26,5 @@ def txn_core(core: Core) -> TxnCore:
     if core.txn is None:
         vars(core).setdefault("txn", TxnCore(core))  # atomic
     found = core.txn
-    assert found is not None
+    assert isinstance(found, TxnCore)
     return found

@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
-from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
-from flaredb.client.driver import now_ms
+from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions, Plan
 from flaredb.client.lookups import Lookups
+from flaredb.client.runs import Answer, Run
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import encode_memcomparable, plain_key_from
 from flaredb.model.outcomes import Cause, NotSent
+from flaredb.rpc.kv import KvLinks
+from flaredb.rpc.pd import PdClient
 from flaredb.rpc.pd_errors import not_sent
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.wire.raw_client import context_of
 from flaredb.wire.txn_client import encode_txn_request
-
-if TYPE_CHECKING:
-    from flaredb.client.core.steps import AskPd
-    from flaredb.client.driver import Driver, PlanRun
 
 CLOSE_WAIT_S = 1.0
 """How long closing waits for commits. What is left then is finished by the next client that meets it."""
@@ -32,50 +32,53 @@ SKIPPED_MAX = 100
 class TxnPerformer:
     """Performs steps on the driver's connections, on its event loop."""
 
-    def __init__(self, driver: Driver) -> None:
-        self._driver = driver
-        self._timestamps = Timestamps(driver.pd)
-        self._lookups = _TxnLookups(driver.pd, txn_core(driver.core), now_ms)
+    def __init__(self, core: Core, pd: PdClient, links: KvLinks, begin: Callable[[Plan, Answer], None]) -> None:
+        self._core = txn_core(core)
+        self._pd = pd
+        self._links = links
+        self._begin = begin
+        self._timestamps = Timestamps(pd)
+        self._lookups = _TxnLookups(pd, self._core, core.now_ms)
         self._unfinished: set[_Ignored] = set()
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def take(self, step: Any, run: PlanRun) -> None:
+    def take(self, step: Any, run: Run) -> None:
         """Carry out one step of ``run``."""
         if type(step) is AskTxnStore:
             route = step.route
-            context = route.context or context_of(route, self._driver.pd.cluster_id)
+            context = route.context or context_of(route, self._pd.cluster_id)
             run.method, run.request = encode_txn_request(step.command, context)
             run.step, run.due_ms = step, step.due_ms
-            self._driver.links.send(route.store_id, run)
+            self._links.send(route.store_id, run)
         elif type(step) is AskTimestamp:
-            self._timestamps.ask(run.answered, step.due_ms - now_ms())
+            self._timestamps.ask(run.answered, step.due_ms - self._core.now_ms())
         elif type(step) is AskTxnPd:
             self._lookups.ask(step, run.answered)
         elif type(step) is Background:
             ignored = _Ignored(self._unfinished if step.is_finished else set())
-            self._driver.begin(step.plan, ignored)
+            self._begin(step.plan, ignored)
             run.answered(None)
         else:
             assert type(step) is KeepVersions, step
-            task = self._driver.loop.create_task(self._keep_versions(step, run))
+            task = asyncio.create_task(self._keep_versions(step, run))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
         """Wait a moment for commits, then end everything."""
-        deadline_s = self._driver.loop.time() + CLOSE_WAIT_S
-        core = txn_core(self._driver.core)
-        while (self._unfinished or core.commits) and self._driver.loop.time() < deadline_s:
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + CLOSE_WAIT_S
+        while (self._unfinished or self._core.commits) and loop.time() < deadline_s:
             await asyncio.sleep(0.002)
         for task in list(self._tasks):
             task.cancel()
         self._timestamps.close()
         self._lookups.close()
 
-    async def _keep_versions(self, step: KeepVersions, run: PlanRun) -> None:
+    async def _keep_versions(self, step: KeepVersions, run: Run) -> None:
         outcome: int | NotSent
         try:
-            outcome = await self._driver.pd.update_service_safe_point(step.reader, step.ttl_s, step.ts)
+            outcome = await self._pd.update_service_safe_point(step.reader, step.ttl_s, step.ts)
         except FlareDBError as error:
             outcome = not_sent(error)
         except asyncio.CancelledError:

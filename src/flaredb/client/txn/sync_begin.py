@@ -4,29 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-from flaredb.client.core.steps import Plan
+from flaredb.client.txn.sync_runner import SyncRunner
 
 if TYPE_CHECKING:
     # Programs without transactions start without their code.
-    from flaredb.client.core.retry import Core
-    from flaredb.client.sync_scan import Pending
     from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 
 T = TypeVar("T")
 
 
-class SyncBegin:
+class SyncBegin(SyncRunner):
     """Begins transactions and snapshots. Subclasses run the plans."""
-
-    _core: Core
-
-    def _run(self, plan: Plan) -> Any:
-        raise NotImplementedError
-
-    def _begin(self, plan: Plan) -> Pending:
-        raise NotImplementedError
 
     def transaction(self, *, pessimistic: bool = False, timeout: float | None = None) -> Transaction:
         """A transaction, for ``with``: it commits at the end, and rolls back if an exception leaves the block.

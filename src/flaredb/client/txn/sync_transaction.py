@@ -14,7 +14,7 @@ from flaredb.client.core.txn.operations import Repeats, TxnOperations
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_scan import SyncScan
 from flaredb.client.txn.cores import timestamp_at, txn_core
-from flaredb.client.txn.sync_begin import SyncBegin
+from flaredb.client.txn.sync_runner import SyncRunner
 
 T = TypeVar("T")
 
@@ -22,7 +22,7 @@ T = TypeVar("T")
 class _Reads(DictReads):
     """Reads of one moment. Keys and values are bytes or another buffer, not str."""
 
-    def __init__(self, client: SyncBegin, operations: TxnOperations) -> None:
+    def __init__(self, client: SyncRunner, operations: TxnOperations) -> None:
         self._client = client
         self._operations = operations
 
@@ -92,7 +92,7 @@ class _Reads(DictReads):
 class Snapshot(_Reads):
     """Reads of one moment, by ``db.snapshot()``."""
 
-    def __init__(self, client: SyncBegin, at: datetime | int | None, timeout: float | None) -> None:
+    def __init__(self, client: SyncRunner, at: datetime | int | None, timeout: float | None) -> None:
         """See SyncBegin.snapshot."""
         super().__init__(client, TxnOperations(txn_core(client._core), False, timeout, past_ts=timestamp_at(at)))
 
@@ -115,7 +115,7 @@ class Transaction(_Reads, DictWrites):
     """One transaction, by ``db.transaction()`` or ``db.run_transaction()``. Use it from one task or thread."""
 
     def __init__(
-        self, client: SyncBegin, pessimistic: bool, timeout: float | None, until_ms: int | None = None
+        self, client: SyncRunner, pessimistic: bool, timeout: float | None, until_ms: int | None = None
     ) -> None:
         """See SyncBegin.transaction."""
         super().__init__(client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms))
@@ -197,7 +197,7 @@ class Transaction(_Reads, DictWrites):
             self.rollback()
 
 
-def run(client: SyncBegin, work: Callable[[Transaction], T], pessimistic: bool, timeout: float) -> T:
+def run(client: SyncRunner, work: Callable[[Transaction], T], pessimistic: bool, timeout: float) -> T:
     """See SyncBegin.run_transaction."""
     repeats = Repeats(txn_core(client._core), timeout)
     while True:

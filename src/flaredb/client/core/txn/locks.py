@@ -6,12 +6,13 @@ The rule is that of txn/fate.py. Here its evidence is gathered by requests, whic
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from flaredb.client.core.errors import ClientError, LockTimeoutError, TimeoutError, shown
 from flaredb.client.core.steps import Background, Plan, Wait
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
+from flaredb.client.core.txn.view import SeenTxns
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import (
     Action,
@@ -39,23 +40,6 @@ WAIT_MS_MIN = 2
 WAIT_MS_MAX = 100
 CLEANUP_MS = 20_000
 """How long background requests go on."""
-
-
-@dataclass(slots=True)
-class SeenTxns:
-    """Transactions whose locks do not concern reads at one timestamp. Servers get them with every read."""
-
-    resolved: set[int] = field(default_factory=set)
-    """start_ts of those that were rolled back, or commit above the reads' timestamp."""
-
-    committed: set[int] = field(default_factory=set)
-    """start_ts of those that have committed below it: their locks count as their values."""
-
-    def forget_some(self, keep_max: int = 256) -> None:
-        """Bound the requests' size. A forgotten transaction is asked about again."""
-        for seen in (self.resolved, self.committed):
-            while len(seen) > keep_max:
-                seen.pop()
 
 
 @dataclass(slots=True)

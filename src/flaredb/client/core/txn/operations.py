@@ -12,9 +12,10 @@ from flaredb.client.core.txn import commit, reads
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
-from flaredb.client.core.txn.reads import ReadView, TxnCursor, open_cursor
+from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.view import ReadView
 
 RETRY_MS_MIN = 2
 RETRY_MS_MAX = 500

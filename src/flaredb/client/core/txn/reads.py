@@ -11,22 +11,12 @@ from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAGE, Cursor, PageRequest, advance, resize
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.key_errors import error_of
-from flaredb.client.core.txn.locks import LockWait, SeenTxns, look_past
+from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
+from flaredb.client.core.txn.view import Changes, ReadView
 from flaredb.model.region import Region
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan
-
-Changes = dict[bytes, bytes | None]
-"""Values that a transaction sees instead of the snapshot's; None: the key has no value."""
-
-
-@dataclass(slots=True)
-class ReadView:
-    """One timestamp to read at, and the transactions that these reads need not wait for."""
-
-    ts: int
-    seen: SeenTxns = field(default_factory=SeenTxns)
 
 
 def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int) -> Plan:

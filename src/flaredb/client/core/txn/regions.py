@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from flaredb.client.core.backoff import RULES
 from flaredb.client.core.batches import cut
@@ -12,12 +11,10 @@ from flaredb.client.core.errors import ClientError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Together
+from flaredb.client.core.txn.state import TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.keys import plain_key_from
 from flaredb.model.outcomes import Cause
-
-if TYPE_CHECKING:
-    from flaredb.client.core.txn.state import TxnState
 
 FINISHED_MAX = 2_048
 """Most transactions whose outcome the client remembers."""

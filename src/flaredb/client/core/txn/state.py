@@ -8,7 +8,7 @@ from enum import Enum
 from flaredb.client.core.errors import ClosedError, ConflictError, TransactionTooLargeError, shown
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.key_errors import AGAIN
-from flaredb.client.core.txn.reads import Changes, ReadView
+from flaredb.client.core.txn.view import Changes, ReadView
 
 PAIR_OVERHEAD_BYTES = 64
 READ_KEYS_MAX = 100_000

@@ -1,0 +1,33 @@
+"""What the reads of a transaction see."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+Changes = dict[bytes, bytes | None]
+"""Values that a transaction sees instead of the snapshot's; None: the key has no value."""
+
+
+@dataclass(slots=True)
+class SeenTxns:
+    """Transactions whose locks do not concern reads at one timestamp. Servers get them with every read."""
+
+    resolved: set[int] = field(default_factory=set)
+    """start_ts of those that were rolled back, or commit above the reads' timestamp."""
+
+    committed: set[int] = field(default_factory=set)
+    """start_ts of those that have committed below it: their locks count as their values."""
+
+    def forget_some(self, keep_max: int = 256) -> None:
+        """Bound the requests' size. A forgotten transaction is asked about again."""
+        for seen in (self.resolved, self.committed):
+            while len(seen) > keep_max:
+                seen.pop()
+
+
+@dataclass(slots=True)
+class ReadView:
+    """One timestamp to read at, and the transactions that these reads need not wait for."""
+
+    ts: int
+    seen: SeenTxns = field(default_factory=SeenTxns)

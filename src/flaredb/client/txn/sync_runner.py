@@ -1,0 +1,21 @@
+"""Generated from txn/aio_runner.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import Plan
+from flaredb.client.sync_scan import Pending
+
+
+class SyncRunner:
+    """Runs plans: on connections, or in memory."""
+
+    _core: Core
+
+    def _run(self, plan: Plan) -> Any:
+        raise NotImplementedError
+
+    def _begin(self, plan: Plan) -> Pending:
+        raise NotImplementedError
