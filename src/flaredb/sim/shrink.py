@@ -23,6 +23,7 @@ _WORDS = 5
 FAULTS = (
     "power_cut_ms",
     "stall_ms",
+    "wrong_clock_ms",
     "crash_ms",
     "aimed_crash_ms",
     "pd_crash_ms",
