@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
-import importlib
 import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from flaredb.client.txn.referee_client import RefereeClient
 from flaredb.model.errors import FlareDBError, StaleCommand
 from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
@@ -17,7 +16,6 @@ from flaredb.txn.doubts import InDoubt
 if TYPE_CHECKING:
     from flaredb.client.core.steps import Plan
     from flaredb.client.core.txn.referee import Referee
-    from flaredb.client.txn.referee_client import RefereeClient
     from flaredb.rpc.pd import PdClient
 
 log = logging.getLogger(__name__)
@@ -54,9 +52,7 @@ class Referrals:
         reason = "the store was interrupted"
         try:
             if self._client is None:
-                # Not at the start, which is faster without it, nor on this thread, which must keep serving.
-                module = await asyncio.to_thread(importlib.import_module, "flaredb.client.txn.referee_client")
-                self._client = self._client or module.RefereeClient(self._pd, self._tls)
+                self._client = RefereeClient(self._pd, self._tls)
             await self._client.run(plan)
             reason = ""
         except FlareDBError as error:
