@@ -50,6 +50,23 @@ def test_json_in_another_format_is_refused(data, form, advice, rig):
         assert (ran.code, advice in ran.err, "--skip 0" in ran.err, list(rig.db.scan())) == (1, True, False, [])
 
 
+@pytest.mark.parametrize("value", ["x|key|value", '"x\nkey;value\ny"'])
+def test_a_value_is_not_taken_for_headings(value, rig):
+    imported(rig, f"a,1\nb,{value}\n")
+    assert dict(rig.db.scan()) == {b"a": b"1", b"b": value.strip('"').encode()}
+
+
+def test_the_only_cell_of_a_row_is_not_taken_for_headings_in_another_case(rig):
+    imported(rig, "id\nIA\nID\nid\nIL\n", "--key-column id")
+    assert list(rig.db.keys()) == [b"IA", b"ID", b"IL"]
+
+
+def test_empty_columns_of_a_sheet_are_left_out(rig):
+    ran = imported(rig, ",sku,,item\n,7,,crème\nnew,8,,rye\n", SKU)
+    assert dict(rig.db.scan()) == OBJECTS
+    assert "line 3: column 1 has text but no heading" in ran.err
+
+
 def test_a_key_may_be_json(rig):
     imported(rig, '{"a":1},2\n')
     assert dict(rig.db.scan()) == {b'{"a":1}': b"2"}

@@ -99,10 +99,12 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
         _check_not_json(head)
     before = 1 if sep else 0
     tables = {delimiter: _rows(head, before, delimiter, reading.quote) for delimiter in named or DELIMITERS}
+    # If commas make a pair of every row, what other delimiters find further down is inside a value.
+    are_pairs = not named and reading.key_field is None and all(len(row) == 2 for _, row in tables[","])
     found = [
         (rows[at][0], len(rows[at][1]) == 1, order, delimiter, at)
         for order, (delimiter, rows) in enumerate(tables.items())
-        if (at := _headings_at(rows, reading)) is not None
+        if (at := _headings_at(rows, reading)) is not None and not (at and are_pairs and delimiter != ",")
     ]
     if found:
         *_, delimiter, at = min(found)
@@ -179,9 +181,9 @@ def _with_headings(head: list[str], rows: _Rows, at: int, delimiter: str, readin
         )
     _check_decoded(line, row)
     names = _names(trimmed(row, 0), reading)
-    ((name, times),) = Counter(names).most_common(1)
-    if times > 1:
-        raise BadFile(line, f'{times} columns have the heading "{name}": give each its own')
+    for name, times in Counter(names).items():
+        if name and times > 1:
+            raise BadFile(line, f'{times} columns have the heading "{name}": give each its own')
     written = head[line - 1]
     if reading.key_field is not None and reading.is_plain:
         exact = next(csv.reader([written], delimiter=delimiter, quotechar=reading.quote))[: len(names)]

@@ -43,12 +43,18 @@ def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, d
     notation = _EXPORT_STARTS.get(head[0]) if head and reading.key_field is None else None
     names = [name.replace(_RETURN, "\r") for name in layout.names]
     has_escapes = reading.key_field is not None and not reading.is_plain
+    gaps = [at for at, name in enumerate(names) if not name] if names.count("") > 1 else []
     last: Row | None = None
     for line, row in _Sieve(layout, reading).data(rows, notation):
         if len(row) != len(names):
             raise BadLine(line, _misfit(row, layout))
         last = line, row
-        yield line, dict(zip(names, map(unescaped, row) if has_escapes else row, strict=True))
+        fields = dict(zip(names, map(unescaped, row) if has_escapes else row, strict=True))
+        for at in gaps:
+            if row[at].strip():
+                raise BadLine(line, f"column {at + 1} has text but no heading: give it one")
+            fields.pop("", None)
+        yield line, fields
     if last is not None and folded(last[1][0]).rstrip(":") in _TOTALS:
         reading.note("total", last[0], f'"{last[1][0]}" looks like a row of totals, and is taken as data')
 
@@ -60,7 +66,7 @@ def _misfit(row: list[str], layout: Layout) -> str:
     if row[0].startswith("```"):
         return f"{reason}: remove this Markdown code fence"
     if len(row) > len(layout.names):
-        more = "" if layout.has_headings else ", or import a table with headings by --key-column"
+        more = ", or add a heading" if layout.has_headings else ", or import a table with headings by --key-column"
         return f"{reason}: put quotes around a text with {layout.delimiter!r}{more}"
     return f"{reason}; check --delimiter" if len(row) == 1 and re.search(r"[,;\t|:= ]", row[0]) else reason
 
@@ -202,6 +208,8 @@ class _Sieve:
         cells = [folded(cell) for cell in row]
         if not any(cells) or (cells[0] == "sep=" and len(cells) > 1 and not any(cells[1:])):
             return "empty"
+        if len(row) == 1 and row[0].strip('\ufeff" ') not in self._layout.names:
+            return ""  # such as the state ID below the heading id
         if cells == self._headings and self._layout.has_headings:
             return "repeated"
         return "headings" if sorted(cells) == sorted(self._headings) else ""
