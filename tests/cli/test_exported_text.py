@@ -87,6 +87,17 @@ def test_scripts_read_tsv_as_version_0_1_printed_it(text, rig):
         assert rig.kv(*words).out == f"key\tvalue\n{text}\t{text}\nz\t1\n"
 
 
+@pytest.mark.parametrize(
+    ("value", "more", "written"),
+    [(b"+49 30", [], "key,value\nk,+49 30\n"), (b'{"@":"+49 30"}', ["--objects"], "@\n+49 30\n")],
+)
+def test_an_export_for_a_program_keeps_formulas(value, more, written, rig):
+    rig.db.put(b"k", value)
+    assert "--keep-formulas" in rig.kv("export", "-", "--format", "csv", *more).err
+    ran = rig.kv("export", "-", "--format", "csv", "--keep-formulas", *more)
+    assert (ran.out, "formula" in ran.err) == (written, False)
+
+
 def test_numbers_and_our_own_words_stay(rig):
     rig.db.put(b"n", b"-1.5")
     assert rig.kv("export", "-", "--format", "csv").out == "key,value\nn,-1.5\n"
@@ -98,6 +109,7 @@ def test_no_control_character_is_printed(letter, rig):
     rig.db.put(b"o", compact({letter: [letter], "text": letter}))
     lines = [f"{verb} -o {form}" for verb in ("get o", "scan") for form in ("table", "tsv", "json", "jsonl")]
     lines += [f"export - --format {form} {more}" for form in ("csv", "jsonl") for more in ("", "--objects")]
+    lines.append("export - --format csv --objects --keep-formulas")
     for line in lines:
         ran = rig.kv(*line.split())
         assert (ran.code, letter in ran.out) == (0, False), line

@@ -15,11 +15,23 @@ _LATER_FORMULA = re.compile(r'[;\t]"?[-=+@]')
 """In many countries spreadsheets split a csv at semicolons, so a cell can begin there."""
 
 
-def is_active(text: str) -> bool:
-    """Whether a spreadsheet or a terminal may do more with this cell of a csv than show it."""
-    if _starts_formula(text) or ((";" in text or "\t" in text) and _LATER_FORMULA.search(text)):
-        return True
-    return not text.isprintable() and CONTROL.search(text) is not None
+class Guard:
+    """Decides which cells of a csv are escaped. ``formulas`` counts those that only a spreadsheet needs escaped."""
+
+    def __init__(self, keeps_formulas: bool = False) -> None:
+        self._keeps_formulas = keeps_formulas
+        self.formulas = 0
+
+    def is_active(self, text: str) -> bool:
+        """Whether a spreadsheet or a terminal may do more with this cell than show it."""
+        if not text.isprintable() and CONTROL.search(text):
+            return True
+        if self._keeps_formulas:
+            return False
+        if _starts_formula(text) or ((";" in text or "\t" in text) and _LATER_FORMULA.search(text)):
+            self.formulas += 1
+            return True
+        return False
 
 
 def literal(raw: bytes) -> str:

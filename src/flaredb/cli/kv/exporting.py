@@ -14,6 +14,7 @@ from typing import TextIO
 
 import click
 
+from flaredb.cli.cells import Guard
 from flaredb.cli.completion import files as complete_files
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
 from flaredb.cli.kv.formats import FORMATS, ObjectWriter, PairWriter, format_of
@@ -39,6 +40,7 @@ _Timed = tuple[bytes, bytes, int | None]
 @click.option("--objects", "are_objects", is_flag=True, help="values are JSON objects: write their fields as columns")
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
 @click.option("--expiry", "has_expiry", is_flag=True, help="with the times at which values expire; slower")
+@click.option("--keep-formulas", is_flag=True, help="csv for a program, not a spreadsheet: do not escape =, +, - and @")
 @kind_options
 async def export(
     call: Call,
@@ -51,6 +53,7 @@ async def export(
     force: bool,
     has_expiry: bool,
     kinds: tuple[str, ...],
+    keep_formulas: bool,
 ) -> None:
     """Write the pairs of a range to a csv or jsonl file, in key order; "-" is standard output.
 
@@ -63,10 +66,13 @@ async def export(
         raise click.UsageError("--objects has no columns for --expiry or --all-kinds: leave one of them out")
     may_expire = PLAIN in kinds and call.cf in (None, "default")
     count = 0
+    guard = Guard(keep_formulas)
     with Progress("exported", "pair") as progress, open_target(name, force) as target:
         has_kinds = TXN in kinds or (has_expiry and is_hex)  # or the empty pair would be an empty row
         writer = (
-            ObjectWriter(target, chosen) if are_objects else PairWriter(target, chosen, is_hex, has_kinds, has_expiry)
+            ObjectWriter(target, chosen, guard)
+            if are_objects
+            else PairWriter(target, chosen, is_hex, has_kinds, has_expiry, guard)
         )
         for kind in kinds:
             if count == limit:
@@ -91,6 +97,9 @@ async def export(
         call.session.show({"pairs": count, "seconds": round(progress.took_s, 3)}, summary)
         if may_expire and not has_expiry and call.session.form in ("json", "jsonl"):
             echo("flaredb: not exported: the times at which values expire; use --expiry", err=True)
+    if guard.formulas and (are_objects or name == "-"):  # a file of pairs is for import, which reads literals
+        text = f"escaped {guard.formulas:,} of the cells, which a spreadsheet would run as formulas"
+        echo(f"flaredb: {text}; import reverses that, and other programs need --keep-formulas", err=True)
     if isinstance(writer, ObjectWriter) and writer.inexact:
         lost = "types, order or spacing" if chosen == "csv" else "spacing or escapes"
         text = f"an import would change the {lost} in {writer.inexact:,} of the objects"

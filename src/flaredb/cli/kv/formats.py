@@ -16,7 +16,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, TextIO
 
-from flaredb.cli.cells import is_active, literal
+from flaredb.cli.cells import Guard, literal
 from flaredb.cli.kv import exact_json
 from flaredb.cli.kv.csv_layout import ESCAPED, EXPIRES, FIELDS, KIND, SPLIT_ARRAY, Note, Reading, escaped, folded
 from flaredb.cli.kv.csv_rows import read_rows
@@ -176,9 +176,16 @@ class PairWriter:
     """Writes pairs to a text file; with ``has_kinds`` and ``has_expiry``, those columns too."""
 
     def __init__(
-        self, target: TextIO, form: str, is_hex: bool, has_kinds: bool = False, has_expiry: bool = False
+        self,
+        target: TextIO,
+        form: str,
+        is_hex: bool,
+        has_kinds: bool = False,
+        has_expiry: bool = False,
+        guard: Guard | None = None,
     ) -> None:
         self._target = target
+        self._guard = guard or Guard()
         self._is_hex = is_hex
         self._is_csv = form == "csv"
         self._has_kinds = has_kinds
@@ -193,9 +200,13 @@ class PairWriter:
         texts = [key.hex(), value.hex()] if self._is_hex else [in_file(key), in_file(value)]
         if self._is_csv and not self._is_hex:
             name = folded(texts[0])
-            if is_active(texts[0]) or name in ("", "sep=") or (name in FIELDS and folded(texts[1]) in FIELDS):
+            if (
+                self._guard.is_active(texts[0])
+                or name in ("", "sep=")
+                or (name in FIELDS and folded(texts[1]) in FIELDS)
+            ):
                 texts[0] = literal(key)
-            if is_active(texts[1]):
+            if self._guard.is_active(texts[1]):
                 texts[1] = literal(value)
         if self._has_kinds:
             texts.append(kind)
@@ -212,8 +223,9 @@ class PairWriter:
 class ObjectWriter:
     """Writes values that are JSON objects, with their fields as columns."""
 
-    def __init__(self, target: TextIO, form: str) -> None:
+    def __init__(self, target: TextIO, form: str, guard: Guard | None = None) -> None:
         self._target = target
+        self._guard = guard or Guard()
         self._is_csv = form == "csv"
         self._is_terminal = target.isatty()
         self._names: list[str] | None = None
@@ -244,7 +256,12 @@ class ObjectWriter:
         return texts
 
     def _cell(self, text: str, must_escape: bool) -> str:
-        if must_escape or is_active(text) or text.startswith(ESCAPED) or (self._is_terminal and "\r" in text):
+        if (
+            must_escape
+            or self._guard.is_active(text)
+            or text.startswith(ESCAPED)
+            or (self._is_terminal and "\r" in text)
+        ):
             return escaped(text)
         return text
 
