@@ -117,6 +117,7 @@ def test_a_repeated_raw_write_stays_undetermined(splits, then):
 async def test_closing_the_client_does_not_hide_that_a_write_was_sent(outcome, expected, monkeypatch):
     core = Script(route(region(1))).core
     driver, sent = Driver(core, asyncio.get_running_loop()), []
+    monkeypatch.setattr(driver.pd, "_cluster_id", 1)
     monkeypatch.setattr(driver.links, "send", lambda _store, call: sent.append(call))
     answer = driver.loop.create_future()
     driver.start(Operations(core).put_many({b"a": b"v"}, None, True, None, None), answer)
