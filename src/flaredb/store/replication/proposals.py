@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
-from flaredb.model.commands import Operation, Request
+from flaredb.model.commands import PUT, TXN_CFS, Operation, Request
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.txn.rows import encode_key, split_key
 
 
 @dataclass(slots=True)
@@ -37,13 +39,15 @@ class Proposal:
 class Proposals:
     """Invariant: all indexes are above the applied index."""
 
-    __slots__ = ("by_index", "size_bytes")
+    __slots__ = ("by_index", "restored", "size_bytes")
 
     def __init__(self) -> None:
         self.by_index: dict[int, list[Proposal]] = {}
         """There may be several for one index, from different terms."""
         self.size_bytes = 0
         """Size of the writes, answered or not: their entries take memory until they are applied."""
+        self.restored: dict[int, tuple[int, bytes, bytes]] = {}
+        """Entries that write transactional rows without latches, by index: the term, and the first and last key."""
 
     def __len__(self) -> int:
         return len(self.by_index)
@@ -53,9 +57,25 @@ class Proposals:
         self.by_index.setdefault(proposal.index, []).append(proposal)
         self.size_bytes += proposal.size_bytes
 
+    def note_restore(self, proposal: Proposal, txns: RegionTxns | None) -> None:
+        """Note that an added proposal has the rows of a restore. Half-decided commands on them begin again."""
+        keys = [split_key(each[1], each[2]) for each in proposal.operations if each[0] == PUT and each[1] in TXN_CFS]
+        if keys:
+            self.restored[proposal.index] = proposal.term, min(keys), max(keys)
+        for pending in txns.ready if txns is not None else ():
+            if pending.under_decision is not None and self.is_restoring(proposal.term, pending.keys):
+                pending.under_decision = None
+
+    def is_restoring(self, term: int, keys: Iterable[bytes]) -> bool:
+        """True if an entry of this term may replace the rows of one of these users' keys."""
+        ranges = [(first, last) for its_term, first, last in self.restored.values() if its_term == term]
+        return any(first <= key <= last for key in map(encode_key, keys) for first, last in ranges)
+
     def pop(self, index: int, txns: RegionTxns | None) -> list[Proposal]:
         """Remove and return the proposals for an index that is being applied. ``txns`` gets its commands back."""
         popped = self.by_index.pop(index, [])
+        if self.restored:
+            self.restored.pop(index, None)
         for proposal in popped:
             self.size_bytes -= proposal.size_bytes
             if proposal.txns is not None:

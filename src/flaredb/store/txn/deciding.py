@@ -3,6 +3,7 @@
 Why a decision holds: the leader has applied an entry of its own term, so its engine has all that earlier leaders have
 committed; the keys are latched from the decision until its entry is applied or lost; and an entry of a region
 that was split meanwhile is refused as a whole. So nothing can change the rows that a decision was based on.
+A restore takes no latches; commands on its keys are refused while its entries are not applied.
 """
 
 from __future__ import annotations
@@ -114,6 +115,10 @@ def settle(store: StoreState, peer: Peer) -> bool:
 def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> int:
     """Decide a command, or a part of it. Returns the size of its entry; 0: there is none, or none yet."""
     command = pending.command
+    if peer.proposals.restored and peer.proposals.is_restoring(peer.term, pending.keys):
+        if txns.drop_request(pending):
+            store.answer(pending.request, ServerIsBusy("these keys are being restored", BUSY_BACKOFF_MS))
+        return 0
     if not txns.knows_reads and _needs_pd(store, peer, command):
         txns.await_timestamp(pending)
         if not txns.asked_ms or txns.asked_ms <= store.now_ms - ASK_AGAIN_MS:

@@ -10,6 +10,7 @@ from flaredb.model.commands import (
     COMPARE_AND_SWAP,
     SWAP_EXPIRING,
     TIMED_FROM,
+    TXN_CFS,
     LongWrite,
     Operation,
     Request,
@@ -112,7 +113,7 @@ def may_have_expiring(peer: Peer) -> bool:
 
 def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, wall_ms: int, doubt_ms: int) -> bool:
     operations: list[Operation] = []
-    lets_expire = False
+    lets_expire = restores = False
     for request in requests:
         command = request.command
         if type(command) is LongWrite:
@@ -122,6 +123,8 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
         operations += more
         if more[0][0] >= TIMED_FROM:
             lets_expire = True
+        elif more[-1][1] and more[-1][1] in TXN_CFS:  # a restore writes them after the raw rows
+            restores = True
     if not (lets_expire or peer.stats.has_expiring or may_have_expiring(peer)):
         wall_ms = 0
     elif doubt_ms and type(command) is LongWrite:
@@ -142,4 +145,6 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
         peer.expiring_proposal = (peer.term, index)
     proposal = Proposal(index, peer.term, version, now_ms, operations, requests, size_bytes, wall_ms)
     peer.proposals.add(proposal)
+    if restores:
+        peer.proposals.note_restore(proposal, peer.txns)
     return True
