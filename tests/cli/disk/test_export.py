@@ -98,6 +98,15 @@ def test_undecided_values_go_to_a_second_file(export, tmp_path):
     assert "no whole replica of [b't', +inf)" in said
 
 
+@pytest.mark.parametrize("stored", [[], [lock(b"k", b"x")], log(b"damaged"), log(write((commands.PUT, 0, b"k", b"")))])
+def test_the_result_says_whether_there_are_doubts(stored, export, tmp_path):
+    export([version(b"k"), *stored])
+    words = "disk", "export", str(tmp_path / "store"), str(tmp_path / "k.csv"), "--prefix", "k", "--force"
+    strict, usual = run(*words, "--strict", "-o", "json"), run(*words)
+    assert strict.code == json.loads(strict.out)["doubts"] == len(stored)
+    assert (usual.code, "may be incomplete" in usual.out) == (0, bool(stored))
+
+
 def test_what_is_left_out_is_named(export):
     assert "use --cf lock" in export([version(b"k"), ("default", b"a", b"1"), ("lock", b"l", b"1")])[1]
     pairs, said = export([], "--cf", "default")

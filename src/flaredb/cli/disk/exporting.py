@@ -10,6 +10,7 @@ import click
 
 from flaredb.cli.disk.directory import directory_argument, open_store
 from flaredb.cli.disk.rows import key_range
+from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE
 from flaredb.cli.grammar import PrintingCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.exporting import open_target
@@ -42,6 +43,7 @@ NAMED_MAX = 10
 @click.option("--txn", "is_txn", is_flag=True, help="only transactional data")
 @click.option("--certain-only", is_flag=True, help="without the last writes in the log, if they may not be committed")
 @click.option("--undecided", metavar="FILE", help="write the values of undecided transactions to this second file")
+@click.option("--strict", is_flag=True, help="exit with status 1 if there are doubts; FILE is still written")
 @pass_session
 def export(
     session: Session,
@@ -54,7 +56,8 @@ def export(
     is_txn: bool,
     certain_only: bool,
     undecided: str | None,
-) -> None:
+    strict: bool,
+) -> int:
     """Write the pairs of a range in DIR to a csv or jsonl file, which flaredb kv import reads.
 
     It has plain data with its expiry times, and what transactions have committed. Standard error names what this
@@ -88,13 +91,16 @@ def export(
                 advice = "leave --txn out" if other == CF_DEFAULT else f"use --cf {other}"
                 _tell(f"not exported: plain keys in the column family {other}; {advice}")
     if "-" not in (name, undecided):
-        session.show({"pairs": pairs}, f"exported {pairs:,} pairs")
+        caveat = f"; may be incomplete: see {count(data.doubts, 'doubt')} on standard error" if data.doubts else ""
+        session.show({"pairs": pairs, "doubts": data.doubts}, f"exported {pairs:,} pairs{caveat}")
+    return EXIT_FAILURE if strict and data.doubts else EXIT_DONE
 
 
 class _Data:
     """The rows of a range after the logs are applied. It reports each doubt when it meets it."""
 
     def __init__(self, engine: Engine, bounds: Bounds, is_certain_only: bool) -> None:
+        self.doubts = 0
         self._rows = Overlay(engine)
         self._start, self._end = key_range(bounds)
         self._whole: list[Region] = []
@@ -104,19 +110,23 @@ class _Data:
             is_wanted = region is None or self._overlaps(region.start_key, region.end_key)
             if region is None or replica.damage or replica.is_installing:
                 if is_wanted:
-                    _tell(f"{place}: rows may be missing or old: {replica.damage or 'a snapshot was being installed'}")
+                    self._doubt(
+                        f"{place}: rows may be missing or old: {replica.damage or 'a snapshot was being installed'}"
+                    )
                 continue
             self._whole.append(region)
             tail = replay(engine, replica, self._rows, is_certain_only)
             if tail.damage:
-                _tell(f"{place}: {tail.damage}")
+                self._doubt(f"{place}: {tail.damage}")
             if changes := _changes(tail.unsure):
                 action = "left out" if is_certain_only else "applied (--certain-only leaves them out)"
-                _tell(f"{place}: cannot tell whether the last writes in its log were committed; {action}: {changes}")
+                self._doubt(
+                    f"{place}: cannot tell whether the last writes in its log were committed; {action}: {changes}"
+                )
             if changes := _changes(tail.blocked):
-                _tell(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
+                self._doubt(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
         if gaps := [format_range(*gap) for gap in self._gaps() if self._overlaps(*gap)]:
-            _tell(f"this directory has no whole replica of {_listed(gaps)}: export those keys from another store")
+            self._doubt(f"this directory has no whole replica of {_listed(gaps)}: export those keys from another store")
 
     def has_rows(self, cf: str) -> bool:
         """Whether a plain column family has a row in the range."""
@@ -148,10 +158,15 @@ class _Data:
                     _tell(f"cannot decide {format_key(found.key)}: {found.doubt}")
             if second is not None and found.undecided is not None:
                 second.write(found.key, found.undecided, TXN)
+        self.doubts += doubts
         if doubts:
             advice = "" if second else "; --undecided FILE names all, and saves the new values"
             _tell(f"{count(doubts, 'transactional key')} undecided: the export has the state before{advice}")
         return pairs
+
+    def _doubt(self, sentence: str) -> None:
+        self.doubts += 1
+        _tell(sentence)
 
     def _overlaps(self, start: bytes, end: bytes) -> bool:
         """Whether a region's range can have wanted rows, of either kind."""
