@@ -19,7 +19,7 @@ from flaredb.cli.signals import Interrupted, StopSignals
 from flaredb.cli.terminal import echo
 from flaredb.local.cluster import LocalCluster
 from flaredb.local.plan import PD_PORT, ClusterPlan, load_plan, new_plan, renewed_plan, with_kind_ports
-from flaredb.local.ports import HOST, PortPicker, is_free
+from flaredb.local.ports import PortPicker, is_free
 from flaredb.local.processes import Child, ChildFailed, Processes
 from flaredb.local.waiting import pause
 from flaredb.model.errors import ConfigError
@@ -125,6 +125,7 @@ def first_screen(cluster: LocalCluster, region_count: int, options: DemoOptions,
     kept = options.data_dir is not None
     pds, is_moved = len(plan.pds), plan.pds[0].client != PD_PORT and not options.pd_port and not kept
     in_use = f"   ({PD_PORT} is in use)" if is_moved else ""
+    kinds = "".join(f"   raw only :{ports['raw']}  txn only :{ports['txn']}" for ports in plan.kind_ports[:1])
     endpoints = ", ".join(f'"{ports.address}"' for ports in plan.pds)
     scheme = "http" if certificates is None else "https"
     other_clients = (
@@ -136,11 +137,7 @@ def first_screen(cluster: LocalCluster, region_count: int, options: DemoOptions,
         f"flaredb {__version__}   {pds} PD{'s' * (pds > 1)}, {count} store{'s' * (count > 1)}, {region_count} "
         f"region{'s' * (region_count > 1)}, {plan.replicas} replica{'s' * (plan.replicas > 1)} of each",
         "",
-        f"  pd        {_shortened([ports.address for ports in plan.pds])}{in_use}",
-        *(
-            f"            for raw clients only {HOST}:{ports['raw']}, for transactional ones {HOST}:{ports['txn']}"
-            for ports in plan.kind_ports[:1]
-        ),
+        f"  pd        {_shortened([ports.address for ports in plan.pds])}{in_use}{kinds}",
         f"  stores    {_shortened([ports.address for ports in plan.stores])}",
         f"  console   {scheme}://{plan.pds[0].address}/",
         f"  metrics   {_shortened([f'{scheme}://{ports.status_address}/metrics' for ports in plan.stores], 1)}",
