@@ -114,5 +114,6 @@ func main() {
 	fmt.Println("Go client: put, get, batch, scan both ways, compare-and-swap, ttl, checksum, delete range: all right")
 
 	transactions(ctx, os.Args[1], security)
+	bounds(ctx, os.Args[1], security)
 	fmt.Println("Go client: transactions optimistic and pessimistic, in two phases, in one, asynchronous: all right")
 }
