@@ -3,8 +3,9 @@
 import pytest
 
 from flaredb.model.clocks import ClusterClock
-from flaredb.model.commands import COMPARE_AND_SWAP, PUT_EXPIRING, CasResult, GetTtl, Write
+from flaredb.model.commands import COMPARE_AND_SWAP, MODIFY, PUT_EXPIRING, CasResult, GetTtl, Write
 from flaredb.model.errors import ServerIsBusy
+from flaredb.model.modify import Action
 from flaredb.store.messages import AskClock, ClockHeard
 from tests.store.harness import CONFIG, Cluster, region
 
@@ -120,3 +121,15 @@ def test_values_expire_when_time_has_really_passed(stores, how):
     assert rig.get(rig.whole, b"old") is None
     rig.idle(3_000)
     assert rig.stored() == [b"new"]
+
+
+@pytest.mark.parametrize("operation", [(MODIFY, 0, b"k", Action.CREATE, b"v", 0), (PUT_EXPIRING, 0, b"k", b"v", 0)])
+def test_replicas_can_read_what_was_written_while_the_time_was_unknown(operation):
+    rig = Rig(3, pd="down")
+    for node in rig.nodes.values():
+        node.store.time.tell = lambda *_: None
+    rig.idle(500)
+    rig.now_ms += 60_000
+    assert not isinstance(rig.ask(Write([operation], 10)), Exception)
+    assert not rig.await_leader(1).store.time.is_known
+    rig.run_until(lambda: all(rig.rows(number) == [(b"k", b"v")] for number in rig.nodes))

@@ -127,6 +127,8 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
             restores = True
     if not (lets_expire or peer.stats.has_expiring or may_have_expiring(peer)):
         wall_ms = 0
+    elif not wall_ms:
+        wall_ms = 1  # the time is unknown and none of them uses it, but only an entry with a time may have all kinds
     elif doubt_ms and type(command) is LongWrite:
         wall_ms += doubt_ms * lets_expire  # it only puts, so the time counts for nothing but new expiries
     elif doubt_ms:
