@@ -1,11 +1,20 @@
 """The deletion of a range keeps what decides transactions, also while they go on."""
 
+from random import Random
+
 import pytest
 
-from flaredb.model.commands import TxnDelete
+from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.retry import Core
+from flaredb.client.core.txn import referee
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.model.commands import TxnDelete, TxnRead
+from flaredb.model.errors import StaleCommand
+from flaredb.model.orders import TransferLeader
+from flaredb.store.messages import RequestsReceived
 from flaredb.store.txn import referring
 from flaredb.txn import witnesses
-from flaredb.txn.commands import BatchRollback, CheckTxnStatus, CollectGarbage
+from flaredb.txn.commands import BatchRollback, CheckSecondaryLocks, CheckTxnStatus, CollectGarbage, ScanLock
 from flaredb.txn.doubts import InDoubt
 from flaredb.txn.rows import encode_key
 from tests.store.txn.rig import KEY, OTHER, Rig, commit, prewrite, write
@@ -82,3 +91,49 @@ def test_the_store_is_idle_while_a_deletion_and_a_command_wait_for_each_other(or
     assert not txns.has_work()
     rig.drop = lambda _envelope: False
     assert not isinstance(rig.answered(waiting), Exception)
+
+
+def test_an_async_commit_survives_if_its_primary_is_locked_after_the_search(large, monkeypatch):
+    rig, command = large
+    ts = rig.take_ts()
+    secondary = prewrite(ts, KEY, use_async_commit=True)
+    secondary.command.primary = OTHER
+    assert not rig.do(secondary).errors
+    store = rig.leader.store
+    store.peers[1].txns.expire_searches(store.now_ms + referring.SEARCH_MS)
+    doubt = rig.do(command)
+    locks = rig.do(TxnRead(ScanLock(rig.take_ts(), b"", b"", 10))).locks
+    monkeypatch.setattr(TxnCore, "timestamp", lambda *_: ())
+    monkeypatch.setattr(referee, "walk_locks", lambda _core, _ts, _ms, take: take(locks, 0) or ())
+    assert not list(referee.Referee(TxnCore(Core(ClientOptions(), lambda: 0, Random(1)))).hear(doubt))
+    assert rig.do(prewrite(ts, OTHER, use_async_commit=True, secondaries=[KEY])).min_commit_ts
+    assert rig.do(command) is None
+    assert [lock.key for lock in rig.do(write(CheckSecondaryLocks([KEY], ts))).locks] == [KEY]
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+@pytest.mark.parametrize("elsewhere", [False, True])
+def test_an_attempt_that_its_retry_has_overtaken_deletes_nothing(is_large, elsewhere, monkeypatch):
+    monkeypatch.setattr(witnesses, "SMALL_ROWS_MAX", 1 if is_large else 100)
+    rig, retry = Rig(), deletion()
+    first = rig.leader
+
+    def lead(node):
+        if node is not rig.leader:
+            rig.order(1, TransferLeader((node.store.peers[1].meta,)))
+            rig.run_until(lambda: rig.leader_of(1) is node)
+            rig.leader = node
+
+    rig.put(b"b", b"c")
+    rig.do(prewrite(rig.take_ts(), KEY))
+    late = rig.do(deletion()).request
+    lead(next(node for node in rig.live() if (node is not first) == elsewhere))
+    assert isinstance(rig.do(retry), InDoubt)
+    assert rig.do(retry) is None
+    rig.put(b"b", value=b"new")
+    lead(first)
+    first.answers.pop(late.token, None)
+    first.inbox.append(RequestsReceived([late]))
+    answer = rig.answered(late.token)
+    assert rig.read(b"b") == b"new"
+    assert type(answer) is StaleCommand

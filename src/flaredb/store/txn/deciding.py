@@ -226,6 +226,7 @@ def _delete(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
         return
     txns.waiting[alone] = None
     txns.is_deleting = True
+    txns.overtake(command)
     for pending in txns.ready:
         pending.under_decision = None  # the range may have the rows that it was decided on
     _propose(store, peer, txns, [alone], size_bytes)

@@ -35,7 +35,7 @@ def refers(store: StoreState, region: Region, txns: RegionTxns, pending: Pending
 
 
 def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[Operation] | None:
-    """The operations that follow the deletion of a range; None: it went to the referee first.
+    """The operations that follow the deletion of a range; None: it went to the referee first, or was refused.
 
     Pre: no command of the region is in the log.
     """
@@ -43,6 +43,9 @@ def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[
     assert isinstance(command, TxnDelete)
     if not command.is_guarded:
         return []
+    if command.referrals and not txns.take_back(command):
+        store.answer(request, StaleCommand("another attempt may have deleted the range meanwhile; repeat the command"))
+        return None
     witnesses, command.witnesses = command.witnesses, None
     if txns.end_search(witnesses):
         return restore_evidence(witnesses.evidence(store.engine), store.read_times.safe_point)
@@ -57,6 +60,7 @@ def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[
         txns.begin_search(command.witnesses)
     elif not locks:
         return restore_evidence(evidence, store.read_times.safe_point)
+    txns.note_referred(command, store.now_ms + 2 * SEARCH_MS)
     _refer(store, request, command, locks)
     return None
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any
 
-from flaredb.model.commands import DELETE, TXN_LOCK, Request
+from flaredb.model.commands import DELETE, TXN_LOCK, Request, TxnDelete
 from flaredb.model.keys import encode_memcomparable
 from flaredb.store.txn.latches import Latches, Pending, Walk
 from flaredb.store.txn.wait_graph import Wait
@@ -28,6 +28,7 @@ class RegionTxns:
         "_barriers",
         "_clockless",
         "_latches",
+        "_referred",
         "_searches",
         "_term",
         "asked_ms",
@@ -56,6 +57,8 @@ class RegionTxns:
         """Deletions of ranges. Each runs alone, because its keys have no latches: while one waits or is in the log,
         nothing is decided."""
         self.is_deleting = False
+        self._referred: list[tuple[TxnDelete, int]] = []
+        """Deletions that are with the referee, and until when each may come back."""
         self._searches: list[Witnesses] = []
         """Of deletions that are with the referee. Each has seen every write since it left."""
         self.done: list[Pending] = []
@@ -80,7 +83,7 @@ class RegionTxns:
 
     def is_idle(self) -> bool:
         """True if nothing waits, and nothing is latched."""
-        return not self._searches and not (
+        return not (self._searches or self._referred) and not (
             self.waiting or self.walks or self.deletions or self.in_log or self._barred_reads or self.released_reads
         )
 
@@ -131,7 +134,7 @@ class RegionTxns:
         """Note the term in which commands are decided."""
         if term != self._term:
             self._term, self.knows_reads, self.asked_ms = term, False, 0
-            self._searches = []
+            self._searches, self._referred = [], []
 
     def await_timestamp(self, pending: Pending) -> None:
         """Let a ready command wait until PD has given a timestamp."""
@@ -180,7 +183,23 @@ class RegionTxns:
         self.released_reads += self._barred_reads
         self._barred_reads = []
 
-    # ------------------------------------------------ deletions of large ranges
+    # ------------------------------------------------ deletions that need the referee
+
+    def note_referred(self, deletion: TxnDelete, until_ms: int) -> None:
+        """Expect the deletion back from the referee."""
+        self._referred.append((deletion, until_ms))
+
+    def take_back(self, deletion: TxnDelete) -> bool:
+        """False if a retry may have deleted the range meanwhile, here or under another leader."""
+        count = len(self._referred)
+        self._referred = [each for each in self._referred if each[0] is not deletion]
+        return len(self._referred) < count
+
+    def overtake(self, deletion: TxnDelete) -> None:
+        """End the other attempts to delete this range: they would delete what the client writes next."""
+        bounds = deletion.start, deletion.end
+        self._referred = [each for each in self._referred if (each[0].start, each[0].end) != bounds]
+        self._searches = [search for search in self._searches if (search.start, search.end) != bounds]
 
     def begin_search(self, search: Witnesses) -> None:
         """Show ``search`` all writes from now on."""
@@ -196,6 +215,7 @@ class RegionTxns:
     def expire_searches(self, now_ms: int) -> None:
         """Forget the searches whose deletion has not come back."""
         self._searches = [search for search in self._searches if search.until_ms > now_ms]
+        self._referred = [each for each in self._referred if each[1] > now_ms]
 
     # ------------------------------------------------ waits for locks
 

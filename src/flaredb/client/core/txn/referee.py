@@ -70,6 +70,8 @@ class Referee:
 
         def take(locks: list[LockInfo], _deadline_ms: int) -> None:
             found.update((encode_key(key), lock.start_ts) for lock in locks for key in deciding_keys(lock))
+            # The primary that will name such a lock may not be locked yet.
+            found.update((encode_key(lock.key), lock.start_ts) for lock in locks if lock.use_async_commit)
 
         self._searches, self._is_searching = wanted, True
         try:
