@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from flaredb.model.clocks import PD, ClusterClock
+from flaredb.model.clocks import PD, ClockReport, ClusterClock
 from flaredb.model.cluster import StoreStats
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster import messages as m
@@ -174,3 +174,48 @@ def test_a_clock_that_is_behind_gives_no_timestamp_below_the_safe_point():
     rig.errors[0] = -DAY_MS
     rig.restart()
     assert rig.timestamp_ms() << LOGICAL_BITS > safe_point
+
+
+@pytest.mark.parametrize("elsewhere", [0, 1])
+def test_members_that_start_on_one_wrong_machine_do_not_change_the_time_of_stores(elsewhere):
+    rig = Rig()
+    rig.errors[0] = DAY_MS
+    rig.restart()
+    leader, other = rig.pd.core.time.clock, ClusterClock(7)
+    other.machine = leader.machine
+    leader.expect("peer", [2, 3][: 1 + elsewhere])
+    other.expect("peer", [1, 3][: 1 + elsewhere])
+
+    def exchange():
+        for clock in (leader, other):
+            clock.advance(rig.pd.now_ms, rig.true_ms + DAY_MS)
+        for _ in range(2):
+            other.hear(("peer", 1), leader.report(("peer", 2)))
+            leader.hear(("peer", 2), other.report(("peer", 1)))
+
+    for heard in ([1], [1], [1], None, None):
+        exchange()
+        rig.run(2_000, heard)
+        assert rig.stores[1].time_ms == rig.true_ms
+    assert leader.time_ms == rig.true_ms
+
+
+def test_old_stores_do_not_give_a_wrong_machine_the_majority():
+    rig = Rig((1, 2, 2, 3))
+    rig.errors = {1: DAY_MS, 2: DAY_MS}
+    rig.run(30_000, heard=[1])
+    for number in (3, 2):
+        rig.ask(m.ReportStore(StoreStats(number, interval_end_s=(rig.true_ms + rig.errors.get(number, 0)) // 1_000)))
+    assert rig.timestamp_ms() == rig.true_ms
+
+
+def test_a_store_that_hears_other_machines_does_not_follow_a_vote_of_its_own_machine():
+    clock = ClusterClock(1)
+    clock.machine = 1
+    clock.expect("pd", [0])
+    clock.expect("peer", [2, 3])
+    clock.advance(0, WALL_MS + DAY_MS)
+    for number in (2, 3):
+        clock.hear(("peer", number), ClockReport(WALL_MS, machine=number, echo_process=1))
+    clock.hear(PD, ClockReport(WALL_MS + DAY_MS, WALL_MS + DAY_MS, True, machine=1, echo_process=1))
+    assert clock.time_ms == WALL_MS

@@ -79,6 +79,8 @@ class _Reading:
     agreed: int | None = None
     """Lower bound of the offset of that process's cluster time."""
     is_voted: bool = False
+    is_rough: bool = False
+    """From a process that sends no reports, and so may run on any machine."""
 
     def distance(self, offset: int) -> int:
         """How far the clock is at least ahead of ``offset``; negative: behind."""
@@ -103,6 +105,8 @@ class ClusterClock:
         self._process = process
         self._now_ms = self._own = 0
         self._agreed: int | None = None
+        self._is_local = False
+        """``_agreed`` was last confirmed while no other machine was known, so it may rest on one clock."""
         self._expected: set[Source] = set()
         self._readings: dict[Source, _Reading] = {}
         self._echoes: dict[Source, tuple[int, int]] = {}
@@ -158,6 +162,9 @@ class ClusterClock:
         self._echoes[source] = report.process, report.sent_ms - now_ms
         if report.machine not in (0, self.machine):
             self._elsewhere.add(source)
+            if self._is_local:
+                self._agreed, self._is_local, self._voted_until_ms = None, False, 0
+                self.wait_for_majority()
         elif report.machine:
             self._elsewhere.discard(source)
         delay_ms = abs(now_ms - report.echo_ms)
@@ -171,7 +178,8 @@ class ClusterClock:
         """Take it that the clock of a process, whose version sends no reports, shows a time in [from_ms, to_ms]."""
         if source in self._expected:
             now_ms = self._now_ms
-            self._take(source, _Reading(from_ms - now_ms, to_ms - now_ms, self.machine, now_ms + fresh_ms))
+            reading = _Reading(from_ms - now_ms, to_ms - now_ms, self.machine, now_ms + fresh_ms, is_rough=True)
+            self._take(source, reading)
 
     # ------------------------------------------------ results
 
@@ -221,17 +229,21 @@ class ClusterClock:
 
     def _decide(self) -> None:
         fresh = self._fresh()
-        pd = fresh.get(PD)
+        # A process on this machine may not have heard the other machines yet.
+        informed = {at: one for at, one in fresh.items() if one.machine != self.machine or not self._elsewhere}
+        pd = informed.get(PD)
         if pd is not None and pd.is_voted and pd.agreed is not None:
             self._move_into(pd.agreed, pd.agreed + pd.high - pd.low)
             return
         self._vote([_Reading(self._own, self._own, self.machine), *fresh.values()])
-        for reading in fresh.values():
+        for reading in informed.values():
             if self._agreed is None and reading.agreed is not None:  # that process remembers an earlier majority
                 self._move_into(reading.agreed, reading.agreed + reading.high - reading.low)
 
     def _vote(self, readings: list[_Reading]) -> None:
         """Each machine has one vote, which its processes share. A tie changes nothing."""
+        if any(reading.machine != self.machine for reading in readings):
+            readings = [reading for reading in readings if not reading.is_rough]  # or a machine could vote twice
         machines = Counter(reading.machine for reading in readings)
         if len(machines) == 1 and (self._elsewhere or 2 * len(readings) <= len(self._expected) + 1):
             return
@@ -248,6 +260,7 @@ class ClusterClock:
 
     def _move_into(self, low: int, high: int) -> None:
         """Change the cluster time if it is outside of these bounds. Messages are mostly quick, so ``low`` is likely."""
+        self._is_local = not self._elsewhere
         if self._agreed is None or not low <= self._agreed <= high:
             nearest = min(max(self._own, low), high)
             self._agreed = nearest if abs(nearest - self._own) <= TOLERANCE_MS else low
