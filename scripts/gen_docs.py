@@ -194,13 +194,14 @@ EXITS: tuple[Sequence[str], ...] = (
         "65",
         "data on the disk of a store or of PD is damaged or missing: the line names it",
         "keep the directory for inspection. A store: start a new one on an empty directory, and regions with replicas "
-        "on other stores are copied to it. PD: start it on its latest backup",
+        "on other stores are copied to it. PD: [replace the member](pd.md#a-member-dies) if a majority is left, "
+        "otherwise [rebuild PD](pd.md#the-majority-is-lost)",
     ),
     ("70", "an invariant was broken: a bug", "keep the log and the data directory, and report it"),
     (
         "74",
         "the storage engine failed: the disk is full, or reported an error",
-        "make room on the disk, or mend it, and start again",
+        "make room on the disk, or repair it, and start again",
     ),
     ("128 + n", "ended by signal n", ""),
 )
@@ -253,12 +254,12 @@ and `StaleCommand` for a transactional command.
 *Member* is the field of `errorpb.Error` that is set, beside the message.
 
 {region}A request that is wrong in itself is answered in the response's `error` text; what is not built answers with the
-gRPC status UNIMPLEMENTED, a request for another cluster with FAILED_PRECONDITION.
+gRPC status UNIMPLEMENTED, a request for another cluster with INVALID_ARGUMENT (from PD: FAILED_PRECONDITION).
 
 ## What the Python client does about it
 
-One deadline stands over all tries of a call. *Wait* grows from the first to the second figure, doubling, with chance
-in its upper half.
+One deadline covers all attempts of a call. *Wait* doubles from the first figure up to the second, with jitter between
+50% and 100%.
 
 {causes}## How processes end
 

@@ -24,7 +24,8 @@ def pd_advice(exit_status: int, reason: str) -> str:
     """Return what to do after PD ended with this status; empty if the reason says enough."""
     if exit_status == EXIT_STATE_CORRUPT:
         return (
-            "Do not serve from this directory. Keep it for inspection and start PD on its latest backup; "
+            "Do not serve from this directory. Keep it for inspection. If a majority of PD's members is left, remove "
+            "this one (flaredb ctl member delete) and let a new one --join. Otherwise start PD on its latest backup; "
             "until then the stores serve the clients that know their regions"
         )
     return _after_failure(reason) if exit_status == EXIT_ENGINE_FAILED else ""

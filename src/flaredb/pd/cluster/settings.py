@@ -133,7 +133,7 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """Time of day in UTC from which the intervals count."""
 
     backup_keep: Count = 14
-    """Delete all but the newest backups, so many; 0: none is deleted."""
+    """Number of backups to keep; 0 keeps all."""
 
     backup_rate_bytes: Size = 0
     """Read so much a second for a backup; 0B: a quarter as fast as possible."""
