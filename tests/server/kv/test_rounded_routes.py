@@ -87,3 +87,19 @@ async def test_a_scan_that_would_skip_rows_is_refused():
         error = (await stream.read()).responses[0].RawScan.region_error
         assert error.epoch_not_match.current_regions[0].end_key == b"user:0001"
         await stream.done_writing()
+
+
+async def test_a_replica_that_is_behind_a_merge_does_not_end_a_scan_at_its_old_bound(monkeypatch):
+    cover = routes_of(REGIONS).cover
+    monkeypatch.setattr(RoundedRoutes, "cover", staticmethod(cover))
+    async with serve(KvServiceSettings(raw_scan_region_error="status")) as rig:
+        rig.store.decide = lambda request: [] if request.version else EpochNotMatch(1, 0, REGIONS[:1])
+        request = pb.RawScanRequest(context=context(), limit=9)
+        request.context.region_id += ROUNDED_IDS
+        request.context.peer.store_id = 1
+        request.context.region_epoch.version = REGIONS[0].epoch.version
+        scan = rig.channel.unary_unary("/tikvpb.Tikv/RawScan")
+        await scan(request.SerializeToString())
+        request.context.region_epoch.version += 1
+        with pytest.raises(grpc.aio.AioRpcError, match="UNAVAILABLE"):
+            await scan(request.SerializeToString())

@@ -125,9 +125,9 @@ class UnaryCalls:
         if type(command) is Immediate:
             finish(reply, command.result, arrived_s)
         elif route.region_id >= ROUNDED_IDS:
-            route = real_route(route)._replace(replica_read=True, version=ANY_OTHER_VERSION)
+            route = real_route(route)._replace(replica_read=True)
             finish = partial(self._finish_rounded_scan, call, command, route)
-            self.ask(command, route, len(data), finish, reply, arrived_s)
+            self.ask(command, route._replace(version=ANY_OTHER_VERSION), len(data), finish, reply, arrived_s)
         else:
             route = route._replace(replica_read=True)
             finish = partial(self._finish_first_scan, call, command, route)
@@ -152,8 +152,10 @@ class UnaryCalls:
                 text = f"PD took this raw client for a transactional one, and its scan would skip rows: {USE_KIND_URLS}"
                 reply.fail(Status.FAILED_PRECONDITION, text)
                 return
-            scan, regions = covered
-            result = EpochNotMatch(route.region_id, route.version, regions)
+            if result.current_regions[0].epoch.version >= route.version:  # or the client may know a later end
+                scan, regions = covered
+                route = route._replace(version=ANY_OTHER_VERSION)
+                result = EpochNotMatch(route.region_id, route.version, regions)
         self._finish_first_scan(call, scan, route, reply, result, arrived_s)
 
     def _finish_first_scan(
