@@ -80,7 +80,3 @@ def main(argv: list[str] | None = None) -> None:
     print(" " * 12 + " |".join(f"{'before':>10} {'after':>10} {'ratio':>6}" for _ in FIGURES))
     for work, (before, after) in runs.items():
         print_ratios(work, before, after)
-
-
-if __name__ == "__main__":
-    main()

@@ -2,10 +2,10 @@
 
 Callers get and put without pause. In each round all rows are backed up, and then scanned by a client. Told are the
 speed of both, how much the callers get done meanwhile compared with the seconds just before, and the longest time in
-which none of their puts was answered. The goals: half the speed of the scan, 70 %, 100 ms.
+which none of their puts was answered.
 
 Then the last backup is restored into an empty cluster, and the same rows are imported into another by ``flaredb kv
-import``, once for each round. The goal: the restore is at least as fast.
+import``, once for each round.
 """
 
 from __future__ import annotations

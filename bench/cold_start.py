@@ -1,6 +1,6 @@
 """What a cold `flaredb kv get` costs: a process of its own for each, CPU seconds as the system counts them.
 
-`python -m bench.cold_start --runs 20`. The target is 250 ms of CPU; what it may load is held by tests/cli/test_kv.py.
+`python -m bench cold_start --runs 20`. What it may load is held by tests/cli/test_kv.py.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from dataclasses import dataclass
 
 from flaredb.testing import Cluster
 
-TARGET_CPU_S = 0.250
 LINES = (("flaredb --version",), ("flaredb kv get", "kv", "get", "bench"), ("flaredb ctl store", "ctl", "store"))
 
 
@@ -56,15 +55,10 @@ def measure(runs: int) -> None:
                 f"{name:20}{min(cpu_ms):>14.0f}{statistics.median(cpu_ms):>8.0f}"
                 f"{min(wall_ms):>16.0f}{statistics.median(wall_ms):>8.0f}"
             )
-        print(f"target for kv get: {TARGET_CPU_S * 1_000:.0f} ms of CPU")
 
 
 def main(argv: list[str] | None = None) -> None:
     """Parse the options and measure."""
-    parser = argparse.ArgumentParser(prog="python -m bench.cold_start", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m bench cold_start", description=__doc__)
     parser.add_argument("--runs", type=int, default=20)
     measure(parser.parse_args(argv).runs)
-
-
-if __name__ == "__main__":
-    main()

@@ -287,7 +287,3 @@ def main(argv: list[str] | None = None) -> None:
     arguments.results.mkdir(parents=True, exist_ok=True)
     (arguments.results / "results.json").write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
     say(write_report(found, arguments.results))
-
-
-if __name__ == "__main__":
-    main()

@@ -40,7 +40,6 @@ class Demo:
             if self.process.poll() is not None or time.perf_counter() - self.started > START_SECONDS_MAX:
                 raise SystemExit("flaredb demo did not start")
             pause(0.01)
-        self.ready_seconds = time.perf_counter() - self.started
         self.facts = json.loads(self._ready.read_text())
         self.pids = [store["pid"] for store in self.facts["stores"]]
 

@@ -310,7 +310,3 @@ def main(argv: list[str] | None = None) -> None:
         restart(arguments.entries)
     if "processes" in figures:
         processes(arguments.regions, min(arguments.seconds, 60))
-
-
-if __name__ == "__main__":
-    main()

@@ -131,7 +131,3 @@ def main(argv: list[str] | None = None) -> None:
             rate = arguments.puts * arguments.rounds / (time.perf_counter() - began)
             print(f"{count:6,} regions: {best * 1e6:6.1f} us of CPU per put, {best / base:.2f} x; {rate:,.0f} puts/s")
             made.close()
-
-
-if __name__ == "__main__":
-    main()

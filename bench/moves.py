@@ -267,7 +267,3 @@ def main(argv: list[str] | None = None) -> None:
         dead(data_dir=arguments.data_dir)
     if "giant" in figures:
         giant(data_dir=arguments.data_dir)
-
-
-if __name__ == "__main__":
-    main()

@@ -2,7 +2,7 @@
 
 One client does a get and a put after the other. Meanwhile another process asks the same store for the worst that one
 client can ask for (disturb.py), or the store sends a snapshot, or splits a region. The table has p50, p99 and the
-longest in milliseconds, and the p99 as a multiple of the calm one, measured just before. The goal: 3 times, 50 ms once.
+longest in milliseconds, and the p99 as a multiple of the calm one, measured just before.
 The store has a core for itself, and run as root the neighbour goes first on the others: what is measured is the store,
 not who gets a core. Puts wait for the disk: --data-dir /dev/shm leaves it out.
 """

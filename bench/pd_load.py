@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -95,7 +95,7 @@ def running_members(count: int, source: Path = SOURCES, *options: str) -> Iterat
 
 
 class PdStream(asyncio.Protocol):
-    """A stream of PD's. ``answers`` counts the responses; ``on_answer`` is called after each."""
+    """A stream of PD's. Responses are ignored."""
 
     def __init__(self, name: str) -> None:
         head = {
@@ -117,8 +117,6 @@ class PdStream(asyncio.Protocol):
         self._windows = [frames.DEFAULT_WINDOW_BYTES, frames.DEFAULT_WINDOW_BYTES]
         """What may be sent on the connection, and on the stream."""
         self._unsent: list[bytes] = []
-        self.answers = 0
-        self.on_answer: Callable[[], object] = lambda: None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -159,10 +157,7 @@ class PdStream(asyncio.Protocol):
         self._received = data
 
     def _take(self, kind: int, flags: int, stream_id: int, body: bytes) -> None:
-        if kind == frames.DATA:
-            self.answers += 1
-            self.on_answer()
-        elif kind == frames.WINDOW_UPDATE:
+        if kind == frames.WINDOW_UPDATE:
             self._windows[stream_id] += int.from_bytes(body, "big")
             self._flush()
         elif kind in (frames.SETTINGS, frames.PING) and not flags & frames.ACK:

@@ -1,4 +1,4 @@
-"""When a new leader of PD knows all regions again: python -m bench.pd_regions [--regions 10000] [--kills 5].
+"""When a new leader of PD knows all regions again: python -m bench pd_regions [--regions 10000] [--kills 5].
 
 Three members, and three stores that exist only as streams: as FlareDB's stores do, they report all their regions at
 once to a new leader. After each kill, the time until the new leader serves, and until it knows every region's leader.
@@ -73,12 +73,12 @@ def knows_last(members: Members, address: str, beats: list[bytes]) -> bool:
     return bool(found.leader.id)
 
 
-def main() -> None:
+def main(argv: list[str]) -> None:
     """Print a line for each kill, and the medians."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--regions", type=int, default=10_000)
     parser.add_argument("--kills", type=int, default=5)
-    arguments = parser.parse_args()
+    arguments = parser.parse_args(argv)
     known = []
     with tempfile.NamedTemporaryFile("w", suffix=".toml") as settings:
         keys = ", ".join(f'"{number:06}"' for number in range(1, arguments.regions))
@@ -103,7 +103,3 @@ def main() -> None:
                 told = f"a new leader after {led_s:.2f} s, all regions known after {known[-1]:.2f} s"
                 print(f"{told}, for {cpu_s:.2f} s of its CPU time", flush=True)
     print(f"median {statistics.median(known):.2f} s, longest {max(known):.2f} s")
-
-
-if __name__ == "__main__":
-    main()

@@ -90,7 +90,3 @@ def main(argv: list[str] | None = None) -> None:
         print(f"{arguments.op}, {arguments.protocol}, {arguments.in_flight} in flight, Python {sys.version.split()[0]}")
         print(f"{figures.ops_per_s:,.0f}/s, server CPU {figures.server_cpu_s_per_1000:.4f} s per 1,000 operations")
         print_shares(raw, arguments.lines)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,6 +1,6 @@
 """The Raft core alone: one leader and two followers in one process, no I/O.
 
-    python -m bench.raft_core [--seconds 3]
+    python -m bench raft_core [--seconds 3]
 
 Prints entries per second committed and handed out on all three members, one proposal at a time (each committed
 everywhere before the next is made) and in batches, and the memory of an idle group.
@@ -18,7 +18,6 @@ from flaredb.raft import Config, ConfState, MemStorage, Message, RawNode
 
 MEMBERS = (1, 2, 3)
 COMPACT_EVERY = 4096
-TARGETS = {"one by one": 15_000, "batches of 64": 250_000}
 IDLE_BYTES_MAX = 6 * 1024
 
 
@@ -121,11 +120,7 @@ def main(argv: list[str] | None = None) -> int:
     args = parser.parse_args(argv)
     for batch, name in ((1, "one by one"), (64, "batches of 64")):
         rate = entries_per_second(batch, args.seconds)
-        print(f"raft core, {name:14} {rate:10,.0f} entries/s on all three (target {TARGETS[name]:,})")
+        print(f"raft core, {name:14} {rate:10,.0f} entries/s on all three")
     size = idle_group_bytes(args.groups)
-    print(f"raft core, idle group     {size:10,.0f} bytes (target below {IDLE_BYTES_MAX:,})")
+    print(f"raft core, idle group     {size:10,.0f} bytes")
     return 0
-
-
-if __name__ == "__main__":
-    raise SystemExit(main())

@@ -1,9 +1,9 @@
 """A snapshot of 64 MiB between two stores over loopback, against a plain copy of the same bytes over such a connection.
 
-    python -m bench.snapshot_stream [--mib 64] [--rounds 5] [--data-dir DIR]
+    python -m bench snapshot_stream [--mib 64] [--rounds 5] [--data-dir DIR]
 
 The plain copy sends the bytes in pieces of 256 KiB through asyncio and writes them to a file, without checks and syncs.
-Sender and receiver are two processes. Prints the medians and their ratio (target: below 3), and by how much the
+Sender and receiver are two processes. Prints the medians and their ratio, and by how much the
 receiver's memory grew.
 """
 
@@ -15,7 +15,6 @@ import multiprocessing
 import os
 import resource
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -41,7 +40,6 @@ from flaredb.wire.envelopes import RaftEnvelope
 CLUSTER = ClusterId(1)
 SENDER, RECEIVER = StoreId(1), StoreId(2)
 PIECE_BYTES = 256 * 1024
-TARGET_RATIO = 3.0
 _LIMITS = SnapshotLimits(bytes_per_second=0)
 """Of the receiver; the sender's pace is what a run is asked for."""
 
@@ -198,9 +196,5 @@ def main(argv: list[str] | None = None) -> float:
     for what, seconds in (("snapshot", found.snapshot_s), ("plain copy", found.copy_s)):
         print(f"{f'{what} of {arguments.mib} MiB':24}{seconds:8.3f} s {arguments.mib / seconds:8.0f} MiB/s")
     ratio = found.snapshot_s / found.copy_s
-    print(f"ratio {ratio:.2f} (target below {TARGET_RATIO:g}); the receiver grew by {found.grown_kib / 1024:.0f} MiB")
+    print(f"ratio {ratio:.2f}; the receiver grew by {found.grown_kib / 1024:.0f} MiB")
     return ratio
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])

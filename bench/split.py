@@ -263,7 +263,3 @@ def main(argv: list[str] | None = None) -> None:
         memory(arguments.seconds)
     if "cpu" in figures:
         cpu(arguments.rounds, arguments.seconds)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,4 @@
-"""CPU time of the store cores alone: ``python -m bench.store_core [--seconds 3] [--frame 42] [--before OTHER/src]``,
+"""CPU time of the store cores alone: ``python -m bench store_core [--seconds 3] [--frame 42] [--before OTHER/src]``,
 or ``--watched yes`` for regions that record their changes.
 
 Three stores in one process and one thread, each leading one of three regions, on RocksDB, with the real bytes between

@@ -88,7 +88,3 @@ def main(argv: list[str] | None = None) -> None:
             print(f"{name:18}{rates[0]:10,.0f}{rates[1]:10,.0f}{ratio:7.2f}{times[0]:10.2f}{times[1]:10.2f}")
         kib = [connection_bytes(side, options.connections) / 1024 for side in sides]
         print(f"memory of a store for each idle connection: plain {kib[0]:.0f} KiB, TLS {kib[1]:.0f} KiB")
-
-
-if __name__ == "__main__":
-    main()

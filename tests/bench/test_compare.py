@@ -15,10 +15,10 @@ from bench.etcd_client import EtcdByBytes
 from bench.etcd_cluster import EtcdCluster, etcd_binary
 from bench.flare_cluster import FlareCluster
 from bench.generator import Compiled, Figures, Generator, InPython, NoCompiler, Target, Work, flare_target
-from bench.report import GOALS, write_report
+from bench.report import write_report
 
 import flaredb
-from bench import ab, client, compare, front_limit, profile, store_core
+from bench import ab, client, compare, profile, store_core
 from flaredb.local.plan import private_plan
 from flaredb.local.ports import PortPicker
 from flaredb.local.waiting import wait_until
@@ -160,14 +160,14 @@ def test_the_comparison_is_measured_and_told(
         assert f"| {row.name} | FlareDB |" in table
 
 
-def test_the_report_judges_by_medians_of_ratios(tmp_path: Path) -> None:
+def test_the_report_gives_medians_of_ratios(tmp_path: Path) -> None:
     def run(ops: float, p50: float = 1.0, p99: float = 1.0, cpu: float = 1.0) -> dict[str, float]:
         return {
             "ops_per_s": ops, "p50_ms": p50, "p99_ms": p99, "server_cpu_s_per_1000": cpu, "errors": 0, "missing": 0
         }  # fmt: skip
 
     put = {
-        "name": GOALS[0].row,
+        "name": "put, 256 in flight",
         "ours": [run(20, p99=0.5), run(60, p99=9), run(9, p99=0.7)],
         "theirs": [run(10), run(20), run(10)],
     }
@@ -179,9 +179,15 @@ def test_the_report_judges_by_medians_of_ratios(tmp_path: Path) -> None:
         "seconds": 1, "rows": [put], "commands": [], "reads": "by lease",
     }  # fmt: skip
     table = write_report(found, tmp_path)
-    assert "| puts/s, 256 in flight | at least 2 | 2.00 (0.90 to 3.00) | reached |" in table
-    assert "| server CPU of a put, 256 in flight | at most 0.5 | 1.00 (1.00 to 1.00) | **not reached** |" in table
-    assert "| p99 of a put, 256 in flight | at most 0.8 | 0.70 (0.50 to 9.00) | reached |" in table
+    even = "**1.00** (1.00 to 1.00)"
+    assert f"| ratio | **2.00** (0.90 to 3.00) | {even} | **0.70** (0.50 to 9.00) | {even} |" in table
+
+
+@pytest.mark.parametrize("name", door.MEASUREMENTS)
+def test_every_benchmark_starts_from_the_one_command(name, capsys):
+    with pytest.raises(SystemExit, match=r"^0$"):
+        door.main([name, "--help"])
+    assert "usage:" in capsys.readouterr().out
 
 
 async def test_etcd_is_read_and_written_by_bytes(tmp_path: Path, etcd: str) -> None:
@@ -194,16 +200,6 @@ async def test_etcd_is_read_and_written_by_bytes(tmp_path: Path, etcd: str) -> N
         target = compare.Target((cluster.leader_address,), tuple(cluster.pids))
         work = Work("etcd", 4, keys=KEYS)
         assert wait_until(lambda: InPython().run(target, work, 0.2, 0.1).operations > 0, PATIENCE_S)
-
-
-def test_what_grpc_costs_alone_is_measured(
-    generator: Generator, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(front_limit, "make_generator", lambda: generator)
-    front_limit.main(["--seconds", "0.2", "--rounds", "1", "--in-flight", "8"])
-    lines = capsys.readouterr().out.splitlines()
-    servers = [("grpc.aio", "0"), ("built-in", "0"), ("frames", "0")]
-    assert sorted((line.split()[0], line.split()[-1]) for line in lines[1:]) == sorted(servers)
 
 
 def test_the_store_cores_alone_take_puts() -> None:

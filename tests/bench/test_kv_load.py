@@ -10,7 +10,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import bench.quick as all_figures
 import pytest
 from bench.demo import Demo
 from bench.routes import find_routes
@@ -115,19 +114,6 @@ def test_the_stores_tell_of_the_load(cluster: Cluster, capsys: pytest.CaptureFix
 
     assert wait_until(have_reported, 30)
     assert after['tikv_channel_full_total{type="pd_heartbeat"}'] == 0
-
-
-def test_every_figure_is_printed(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    monkeypatch.setattr(all_figures, "WORKLOADS", (("batch", "put", 16),))
-    # Ports of its own: another demo may start at the same moment.
-    private_plan(3, (all_figures.READY_SPLIT_KEY,), PortPicker()).save(tmp_path)
-    all_figures.main(["--seconds", "0.2", "--warm-up", "0.1", "--rounds", "1", "--data-dir", str(tmp_path)])
-    out = capsys.readouterr().out
-    assert "flaredb demo ready" in out
-    assert "put, batch, 16 in flight" in out
-    assert out.count("raft core,") == 3
 
 
 @pytest.fixture

@@ -94,7 +94,7 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     """Bytes of a received snapshot written per step: one chunk, about a millisecond."""
 
     bulk_load_bytes_min: int = 4 * MIB
-    """Snapshots of at least this size are loaded as table files (bench/README.md), smaller ones written in batches."""
+    """Snapshots of at least this size are loaded as table files, which is faster, smaller ones written in batches."""
 
     def changed(self, **settings: Any) -> StoreConfig:
         """A copy with other settings, each named by its field, whichever section it is in.
