@@ -3,7 +3,8 @@
 import pytest
 
 from flaredb.model.errors import NotLeader, RegionError, UndeterminedResult
-from flaredb.model.orders import TransferLeader
+from flaredb.model.orders import ChangeKind, TransferLeader
+from flaredb.model.region import Peer
 from flaredb.store.config import StoreConfig
 from flaredb.store.health.slow_disks import HELD_MESSAGES_MAX
 from flaredb.store.messages import LeadersHandedOver, Sync, SyncDone
@@ -16,8 +17,8 @@ HANGS = 10**9
 class Disks(Cluster):
     """Each store runs one sync at a time, which takes ``sync_ms[store]``. Store 1 leads."""
 
-    def __init__(self, first=R, seed=1):
-        super().__init__([first], len(first.peers), StoreConfig(), seed)
+    def __init__(self, first=R, seed=1, spare_stores=0):
+        super().__init__([first], len(first.peers) + spare_stores, StoreConfig(), seed)
         self.sync_ms = dict.fromkeys(self.nodes, 0)
         self._wanted, self._running = {}, {}
         self.put(first, b"k", b"0")
@@ -208,4 +209,19 @@ def test_a_replica_that_steps_aside_is_not_stuck_and_deposes_nobody_when_it_is_b
     terms = cluster.terms()
     cluster.sync_ms[1] = 0
     cluster.run_until(lambda: not cluster.nodes[1].store.awake, 15_000)
+    assert cluster.terms() == terms
+
+
+@pytest.mark.parametrize(("slow", "down", "demoted"), [(2, 3, 3), (2, 3, 2), (1, 3, 3)])
+def test_a_slow_store_is_waited_for_if_the_outgoing_voters_of_a_move_need_it(slow, down, demoted):
+    cluster, new = Disks(spare_stores=1), Peer(14, 4)
+    cluster.change(1, (ChangeKind.ADD_LEARNER_NODE, new))
+    cluster.await_caught_up(1, new)
+    cluster.change(1, (ChangeKind.ADD_NODE, new), (ChangeKind.ADD_LEARNER_NODE, R.peer_on(demoted)))
+    cluster.run_for(500)
+    terms = cluster.terms()
+    cluster.crash(down)
+    cluster.sync_ms[slow] = 3_000
+    for _ in range(3):
+        cluster.write()
     assert cluster.terms() == terms

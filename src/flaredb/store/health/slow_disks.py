@@ -92,12 +92,18 @@ class SlowDisks:
 
 def steps_aside(store: StoreState, region: Region) -> bool:
     """True if this store is stalling, and the region can commit without it on much faster ones."""
-    return store.speed.is_stalling and len(_faster_voters(store, region)) >= majority(len(_voters(region)))
+    return store.speed.is_stalling and all(
+        len(_faster(store, voters)) >= majority(len(voters)) for voters in (_voters(region), _outgoing_voters(region))
+    )
 
 
 def majority_lag_ms(store: StoreState, region: Region) -> int:
     """How long the fastest majority of a region's stores waits for a sync; 0 if no majority is heard."""
-    speed, voters = store.speed, _voters(region)
+    return max(_lag_ms(store, _voters(region)), _lag_ms(store, _outgoing_voters(region)))
+
+
+def _lag_ms(store: StoreState, voters: list[PeerMeta]) -> int:
+    speed = store.speed
     lags = sorted(
         (speed.own if meta.store_id == store.store_id else speed.of(meta.store_id)).lag_ms
         for meta in voters
@@ -123,10 +129,15 @@ def _voters(region: Region) -> list[PeerMeta]:
     return [meta for meta in region.peers if meta.role in (PeerRole.VOTER, PeerRole.INCOMING_VOTER)]
 
 
-def _faster_voters(store: StoreState, region: Region) -> list[PeerMeta]:
+def _outgoing_voters(region: Region) -> list[PeerMeta]:
+    """A joint configuration needs a majority of these, too. In any other they are the voters."""
+    return [meta for meta in region.peers if meta.role in (PeerRole.VOTER, PeerRole.DEMOTING_VOTER)]
+
+
+def _faster(store: StoreState, voters: list[PeerMeta]) -> list[PeerMeta]:
     return [
         meta
-        for meta in _voters(region)
+        for meta in voters
         if meta.store_id != store.store_id
         and not store.liveness.is_silent(meta.store_id)
         and store.speed.is_faster(meta.store_id)
@@ -137,7 +148,7 @@ def _successors(store: StoreState, region: Region) -> list[PeerMeta]:
     """The replicas that should lead instead of the one here."""
     if not steps_aside(store, region):
         return []
-    speed, faster = store.speed, _faster_voters(store, region)
+    speed, faster = store.speed, _faster(store, _voters(region))
     if speed.waiting_ms >= HANGING * speed.election_ms:
         return faster
     return [meta for meta in faster if not speed.of(meta.store_id).is_slow]
