@@ -56,8 +56,11 @@ def on_tombstone(store: StoreState, envelope: RaftEnvelope) -> None:
     peer = store.peers.get(envelope.region_id)
     if envelope.message.index:
         _on_merged(store, peer, envelope)
-    elif peer is not None and peer.meta.id == envelope.to_peer and envelope.conf_ver > peer.region.epoch.conf_ver:
-        on_member_says_removed(store, peer, envelope.from_store)
+    elif peer is not None and peer.meta.id == envelope.to_peer:
+        # An empty replica has no epoch, so even a member that has yet to learn of it takes it for a removed one.
+        known = peer.region.epoch.conf_ver if peer.is_initialised else peer.heard_conf_ver
+        if envelope.conf_ver > known:
+            on_member_says_removed(store, peer, envelope.from_store)
 
 
 def _on_merged(store: StoreState, replica: Peer | Hibernated | None, envelope: RaftEnvelope) -> None:
