@@ -7,7 +7,7 @@ the ticks of this store, like election timeouts: after a pause of this process, 
 store is taken for dead.
 
 A store may get heartbeats from one that it shares no region with as far as it knows, because its replica has not been
-created yet. It answers for a while, so that it is not taken for dead.
+created yet. It answers for a while, so that neither it nor its connection is taken for dead.
 
 A heartbeat contains a random number that the sender drew at its start. A new number means that the store has
 restarted: its replicas are awake and know no leader, even if it was never silent for long.
@@ -61,8 +61,8 @@ class StoreLiveness:
         self._start_id = start_id
         self._started_ms = now_ms
         self._known: dict[StoreId, _Partner] = {}
-        self._strangers: dict[StoreId, int] = {}
-        """Other stores that sent a heartbeat, and for how many more ticks they are answered."""
+        self._strangers: dict[StoreId, _Partner] = {}
+        """Other stores that sent a heartbeat. They are answered until they are silent."""
         self._changes: list[StoreId] = []
 
     def set_partners(self, store_ids: Iterable[StoreId]) -> None:
@@ -87,7 +87,7 @@ class StoreLiveness:
         self.heard(beat.from_store)
         partner = self._known.get(beat.from_store)
         if partner is None and len(self._strangers) < STRANGERS_MAX:
-            self._strangers[beat.from_store] = self._patience_ticks
+            self._strangers[beat.from_store] = _Partner(beat_ms=beat.index, beat_came_ms=now_ms)
         if partner is not None and partner.start_id != beat.term:
             if partner.start_id:
                 self._changes.append(beat.from_store)
@@ -111,7 +111,10 @@ class StoreLiveness:
             partner.silent_ticks += 1
             if partner.silent_ticks == self._patience_ticks:
                 self._changes.append(store_id)
-        self._strangers = {store_id: left - 1 for store_id, left in self._strangers.items() if left > 1}
+        for store_id, stranger in list(self._strangers.items()):
+            stranger.silent_ticks += 1
+            if stranger.silent_ticks >= self._patience_ticks:
+                del self._strangers[store_id]
 
     @property
     def has_changes(self) -> bool:
@@ -159,7 +162,7 @@ class StoreLiveness:
         return [self._beat(own_id, store_id, now_ms) for store_id in dict.fromkeys((*self._known, *self._strangers))]
 
     def _beat(self, own_id: StoreId, store_id: StoreId, now_ms: int) -> Beat:
-        partner = self._known.get(store_id)
-        theirs_ms, came_ms = (partner.beat_ms, partner.beat_came_ms) if partner is not None else (0, 0)
+        partner = self._known.get(store_id) or self._strangers[store_id]
+        theirs_ms, came_ms = partner.beat_ms, partner.beat_came_ms
         nobody = PeerId(0)
         return Beat(NO_REGION, nobody, own_id, nobody, store_id, 0, came_ms, False, self._start_id, now_ms, theirs_ms)
