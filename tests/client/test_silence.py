@@ -146,3 +146,12 @@ async def test_a_rebuilt_cluster_with_the_same_addresses_and_ids_is_not_used(rig
     for call in (rig.db.get, lambda key: rig.db.put_if_absent(key, b""), lambda key: rig.db.watch(prefix=key)):
         with pytest.raises(ClusterChangedError):
             await call(b"k")
+
+
+async def test_a_route_to_a_former_store_at_the_same_address_does_not_end_writes_to_the_present_one(rig):
+    rig.stores[0].holds = True
+    put = asyncio.create_task(rig.db.put(b"k", b"1"))
+    rig.pd.stores[2] = store_to_pb(StoreMeta(2, rig.relay.address))
+    await eventually(lambda: len(rig.stores[0].held) > 1)  # the client asks store 2 who leads
+    rig.stores[0].release()
+    await put

@@ -112,7 +112,8 @@ class KvLinks:
         self._links: dict[int, KvLink] = {}
         self._sweeper: asyncio.TimerHandle | None = None
         self._swept_ms = 0
-        self._token = os.urandom(16)
+        self._tokens: dict[int, bytes] = {}
+        """One per store: a link to a former store must not fence that to its successor at the same address."""
         self._made = 0
         self._silent: set[int] = set()
         """Stores whose last link was silent when it ended."""
@@ -129,7 +130,7 @@ class KvLinks:
         link = self._links.get(store_id)
         if link is None:
             self._made += 1
-            metadata = link_metadata(self._token, self._made)
+            metadata = link_metadata(self._tokens.setdefault(store_id, os.urandom(16)), self._made)
             link = self._links[store_id] = KvLink(self, store_id, metadata, is_silent=store_id in self._silent)
         link.send(call)
         if self._sweeper is None:
