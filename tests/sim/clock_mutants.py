@@ -19,9 +19,10 @@ WRONG_CLOCKS = with_expiry(with_faults(wrong_clock_ms=500, order_ms=0))
 
 def calm_gc(life_ms):
     def shape(options):
+        options = with_faults(wrong_clock_ms=500, order_ms=0)(options)
         schedule = structs.replace(options.pd.schedule, gc_life_time_ms=life_ms)
         return replace(
-            with_faults(wrong_clock_ms=500, order_ms=0)(options),
+            options,
             workload=Workload(writers=1, pinned=0, think_ms=500, transactional=1, collects_garbage=True),
             pd=replace(options.pd, schedule=schedule),
             weather=Weather(),
