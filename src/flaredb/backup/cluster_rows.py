@@ -24,7 +24,7 @@ PATIENCE_S = 60.0
 
 RETRY_PAUSE_S = 0.2
 REFUSALS_MAX = 5
-"""A refusal may pass, too: a call that a stopping store cancels, or at version 0.1.0 a write whose leader is lost."""
+"""A refusal may pass, too: a call that a stopping store cancels, or at version 0.2 a write whose leader is lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class ClusterRows:
                 return
 
     async def write(self, rows: Write) -> None:
-        """Write rows, in one log entry for each region; with stores of version 0.1.0, one for each column family."""
+        """Write rows, in one log entry for each region; with stores of version 0.2, one for each column family."""
         if not self._has_old_store:
             try:
                 await self._write(rows, _write_families)

@@ -15,7 +15,7 @@ from flaredb.backup.manifest import RUNNING, backup_ids, new_id
 from flaredb.backup.storage import FileMissing, Storage, StorageError
 
 PRUNING = f"{RUNNING}0-prune-"
-"""Sorts below all ids, so that version 0.1.0 does not take it for a backup."""
+"""Sorts below all ids, so that version 0.2 does not take it for a backup."""
 
 RUNNING_S_MAX = 7 * 86_400
 """A backup or pruning that began longer ago counts as interrupted."""

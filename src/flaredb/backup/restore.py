@@ -71,7 +71,7 @@ class Options:
     on_progress: Callable[[Told], None] = lambda _told: None
     warn: Callable[[str], None] = lambda _text: None
     undecided: Literal["commit", "rollback"] | None = None
-    """What to do with transactions whose outcome a range backup of version 0.1.0 does not show. None: refuse it."""
+    """What to do with transactions whose outcome a range backup of version 0.2 does not show. None: refuse it."""
 
     raise_timestamps: Callable[[int], None] = lambda _timestamp: None
     """Called in a thread if PD's timestamps are below the backup's, to have PD raise them."""

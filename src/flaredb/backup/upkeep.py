@@ -24,7 +24,7 @@ from flaredb.backup.storage import FileMissing, Storage, StorageError
 
 READ_AT_ONCE = 4
 DELETES_PER_LOOK = 100
-"""Pruning looks for new backups this often, because those of version 0.1.0 do not read its marker."""
+"""Pruning looks for new backups this often, because those of version 0.2 do not read its marker."""
 
 
 def verify(storage: Storage, manifest: Manifest, on_chunk: Callable[[Chunk], None] = lambda _chunk: None) -> list[str]:

@@ -213,7 +213,7 @@ _BEHIND_TXN_ROWS = b"\x03"
 def split_point(key: bytes, behind_encoded: bool = True) -> bytes:
     """The highest key up to ``key`` at which a region may begin: all rows of a transactional key stay in one region.
 
-    ``behind_encoded``: it may continue an encoded key. Stores of FlareDB 0.1 cannot apply such a split.
+    ``behind_encoded``: it may continue an encoded key. Stores of FlareDB 0.2 cannot apply such a split.
     """
     whole = whole_key(key)
     return key if behind_encoded and key[len(whole) :] >= _BEHIND_TXN_ROWS else whole

@@ -235,7 +235,7 @@ def check_split_keys(region: Region, keys: Sequence[bytes], behind_encoded: bool
         if key != split_point(key):
             raise InvalidSplitKeys(region.id, f"{format_key(key)} would separate the rows of a transactional key")
         if key != split_point(key, behind_encoded):
-            raise InvalidSplitKeys(region.id, f"stores of FlareDB 0.1 cannot split at {format_key(key)}; upgrade all")
+            raise InvalidSplitKeys(region.id, f"stores of FlareDB 0.2 cannot split at {format_key(key)}; upgrade all")
         if key == region.start_key:
             raise InvalidSplitKeys(region.id, f"it begins at the key {format_key(key)} already")
     for left, right in pairwise(keys):

@@ -90,7 +90,7 @@ class WriteRows(msgspec.Struct, tag="write-rows", frozen=True):
 
 
 class WriteFamilies(msgspec.Struct, tag="write-families", frozen=True):
-    """Write rows of several column families, in this order and in one log entry. Result: None. Not in version 0.1.0."""
+    """Write rows of several column families, in this order and in one log entry. Result: None. Not in version 0.2."""
 
     target: Target
     rows: Annotated[list[tuple[Family, Key, bytes]], msgspec.Meta(min_length=1)]
@@ -106,7 +106,7 @@ class DeleteRows(msgspec.Struct, tag="delete-family-rows", frozen=True):
     """Empty: the end of the region."""
 
     keeps_outcomes: bool = False
-    """With the families of transactions: keep what decides locks elsewhere. Version 0.1.0 ignores it."""
+    """With the families of transactions: keep what decides locks elsewhere. Version 0.2 ignores it."""
 
 
 class RebuildReplica(msgspec.Struct, tag="rebuild-replica", frozen=True):

@@ -1,4 +1,4 @@
-"""Reads and writes PD's list of version gaps. A PD of version 0.1.0 has none."""
+"""Reads and writes PD's list of version gaps. A PD of version 0.2 has none."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ class _Moment(click.ParamType[int]):
 @click.option(
     "--undecided",
     type=click.Choice(["commit", "rollback"]),
-    help="what to assume of transactions whose outcome a range backup of version 0.1.0 lacks",
+    help="what to assume of transactions whose outcome a range backup of version 0.2 lacks",
 )
 @pass_session
 def restore(

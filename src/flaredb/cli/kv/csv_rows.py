@@ -1,6 +1,6 @@
 """Reads the data rows of a csv file: without its empty rows and repeated headings.
 
-Exports of version 0.1 wrote pairs that look like those as they are, such as the key "key" with the value "value". An
+Exports of version 0.2 wrote pairs that look like those as they are, such as the key "key" with the value "value". An
 export is sorted, so such a row is data if the file is sorted up to the row after it. Today's exports escape them.
 """
 
@@ -98,7 +98,7 @@ def _masked(line: str) -> str:
 def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exported: bool) -> Iterator[Row]:
     """All rows, also the skipped ones.
 
-    ``may_be_exported``: as objects by version 0.1, which wrote carriage returns without quotes.
+    ``may_be_exported``: as objects by version 0.2, which wrote carriage returns without quotes.
     """
     number = ended = layout.lines_before
     row_bytes, has_return, width = 0, False, len(layout.names)

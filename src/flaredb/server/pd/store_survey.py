@@ -52,7 +52,7 @@ class StoreSurvey:
         self._heard: dict[str, tuple[float, DataKinds]] = {}
 
     def knows_rounded_ids(self) -> bool:
-        """False while a store of FlareDB 0.1 is a member: it would not find a region by its rounded id."""
+        """False while a store of FlareDB 0.2 is a member: it would not find a region by its rounded id."""
         versions = {store.version for store in self._members()}
         return all(map(knows_all_bounds, versions))
 

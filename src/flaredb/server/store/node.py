@@ -90,7 +90,7 @@ from flaredb.wire.envelopes import Beat, RaftEnvelope
 
 STORE_VERSION = "6.5.1"
 """Version reported to PD and clients: that of the TiKV whose protocol this store speaks (wire facts 4.2).
-The last number tells PD what the store understands: FlareDB 0.1 has 0."""
+The last number tells PD what the store understands: FlareDB 0.2 has 0."""
 
 EXIT_EXPELLED = 1
 """Exit status if PD refuses this process, for example because its data directory is a copy."""
