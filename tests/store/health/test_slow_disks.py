@@ -3,7 +3,7 @@
 import pytest
 
 from flaredb.model.errors import NotLeader, RegionError, UndeterminedResult
-from flaredb.model.orders import ChangeKind, TransferLeader
+from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange, TransferLeader
 from flaredb.model.region import Peer
 from flaredb.store.config import StoreConfig
 from flaredb.store.health.slow_disks import HELD_MESSAGES_MAX
@@ -225,3 +225,15 @@ def test_a_slow_store_is_waited_for_if_the_outgoing_voters_of_a_move_need_it(slo
     for _ in range(3):
         cluster.write()
     assert cluster.terms() == terms
+
+
+@pytest.mark.parametrize("kind", [ChangeKind.ADD_LEARNER_NODE, ChangeKind.REMOVE_NODE])
+def test_a_stalled_leader_tries_another_successor_if_the_first_has_lost_its_vote(kind):
+    """The others commit and apply the change. The leader cannot, so it still sees a voter."""
+    first = region(1, stores=(1, 2, 3, 4))
+    cluster = Disks(first)
+    cluster.run_for(500)
+    cluster.sync_ms[1] = HANGS
+    cluster.order(1, ChangePeers((PeerChange(kind, first.peer_on(2)),)))
+    cluster.run_until(lambda: cluster.leader_of(1) in (cluster.nodes[3], cluster.nodes[4]), 4_000)
+    cluster.write()

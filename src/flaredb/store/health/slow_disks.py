@@ -11,7 +11,7 @@ begin later than they would have.
 from __future__ import annotations
 
 from flaredb.engine.base import CF_META
-from flaredb.model.ids import StoreId
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import PROBE_KEY
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole, Region
@@ -45,6 +45,8 @@ class SlowDisks:
         self._searched = 0
         """Readys that wait for syncs before this one were searched for heartbeat responses."""
         self._next_wake_ms = 0
+        self._transfers: dict[RegionId, int] = {}
+        """How many were begun during this stall."""
         self._unheard: tuple[StoreId, ...] = ()
 
     def tick(self, store: StoreState, running: int, last: int) -> None:
@@ -66,6 +68,8 @@ class SlowDisks:
                 peer.node.delay_election(_election_delay_ticks(store, peer) if is_delaying else 0)
         if speed.is_stalling:
             self._hand_over(store)
+        else:
+            self._transfers.clear()
 
     def _note_changes(self, store: StoreState, was_slow: bool) -> None:
         own = store.speed.own
@@ -81,7 +85,11 @@ class SlowDisks:
         for peer in store.awake.values():
             if peer.is_leader and not peer.node.is_transferring:
                 successors = _successors(store, peer.region)
-                if successors and transfer_leader(peer, successors) is None:
+                # They take turns: one may install a snapshot, or be demoted by an entry that cannot be applied here.
+                begun = self._transfers.get(peer.region.id, 0)
+                first = begun % max(len(successors), 1)
+                if successors and transfer_leader(peer, successors[first:] + successors[:first]) is None:
+                    self._transfers[peer.region.id] = begun + 1
                     store.touched.add(peer.region.id)
         if store.now_ms >= self._next_wake_ms:
             self._next_wake_ms = store.now_ms + store.speed.election_ms
