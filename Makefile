@@ -82,7 +82,7 @@ verify: $(DEV) ## lint, types, dependency rules; writes nothing
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-cache
 
-fix: $(DEV) ## format and mend what ruff can mend
+fix: $(DEV) ## format and fix what ruff can fix
 	@$(BIN)/ruff check --fix src tests scripts bench
 	@$(BIN)/ruff format src tests scripts bench
 
@@ -99,7 +99,8 @@ proto: ## regenerate src/flaredb/wire/pb from proto/, with the oldest compiler w
 bench: $(BENCH) ## FlareDB against etcd on this machine: bench/results/; about 9 minutes: ROUNDS=5
 	@$(BIN)/python -m bench --rounds $(ROUNDS)
 
-docs: $(DEV) ## make the pages on settings and errors, and the dashboard
+docs: $(DEV) ## generate the reference pages and the dashboard
+	@$(BIN)/python scripts/gen_references.py
 	@$(BIN)/python scripts/gen_docs.py && $(BIN)/python scripts/gen_dashboard.py
 
 site: $(DEV) ## the documentation as a site, in build/site

@@ -26,13 +26,16 @@ nav:
   - Recovery: docs/recovery.md
   - Upgrades: docs/upgrades.md
   - TLS and rights: docs/security.md
+  - Python API: docs/reference/python.md
+  - Commands: docs/reference/commands.md
+  - Metrics: docs/reference/metrics.md
   - Settings: docs/configuration.md
   - Errors: docs/errors.md
   - TiKV's clients and calls: docs/compatibility.md
   - Reliability: docs/reliability.md
   - The simulator: docs/sim.md
   - How it is tested: docs/testing.md
-  - Figures: bench/README.md
+  - Performance: bench/README.md
   - Contributing: CONTRIBUTING.md
   - Architecture: ARCHITECTURE.md
   - How things happen: docs/internals/paths.md

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 import sys
 
+import pytest
+
 from tests.tidy.sources import ROOT
 
 
-def test_pages_are_up_to_date() -> None:
+@pytest.mark.parametrize("script", ["gen_docs.py", "gen_references.py"])
+def test_pages_are_up_to_date(script: str) -> None:
     made = subprocess.run(
-        [sys.executable, str(ROOT / "scripts" / "gen_docs.py"), "--check"], capture_output=True, text=True, check=False
+        [sys.executable, str(ROOT / "scripts" / script), "--check"], capture_output=True, text=True, check=False
     )
     assert made.returncode == 0, made.stdout + made.stderr
 
@@ -19,3 +23,20 @@ def test_pages_are_up_to_date() -> None:
 def test_every_setting_has_a_meaning() -> None:
     text = (ROOT / "docs" / "configuration.md").read_text(encoding="utf-8")
     assert not re.findall(r"^\| `([\w-]+)`.*\|  \|$", text, re.MULTILINE)
+
+
+def test_the_references_have_what_running_releases_offered():
+    pages = {path.stem: path.read_text(encoding="utf-8") for path in (ROOT / "docs" / "reference").glob("*.md")}
+    classes = {part.partition("\n")[0]: part for part in pages["python"].split("\n### ")}
+    checked = set()
+    for record in (ROOT / "tests" / "releases" / "recorded").glob("*.json"):
+        for name, items in json.loads(record.read_text(encoding="utf-8")).items():
+            if found := re.fullmatch(r"metric of \w+ (\w+)", name):
+                assert f"| `{found[1]}` | {items[0]} |" in pages["metrics"]
+            elif found := re.fullmatch(r"command (flaredb(?: \S+)?) \*", name):
+                assert f"## {found[1]}\n" in pages["commands"]
+            elif found := re.fullmatch(r"python (\S+\.(?:Client|Transaction|Queue|Cluster))\.([a-z]\w*)", name):
+                assert f"**`{found[2]}`**" in classes[found[1]]
+            if found:
+                checked.add(name.split()[0])
+    assert checked == {"metric", "command", "python"}

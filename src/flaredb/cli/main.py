@@ -26,10 +26,10 @@ COMMANDS: Places = {
     "demo": ("flaredb.cli.demo_command:demo", "start a whole cluster to try"),
     "pd": ("flaredb.cli.pd_command:pd", "run one placement driver"),
     "server": ("flaredb.cli.server_command:server", "run one store"),
-    "status": ("flaredb.cli.status.command:status", "say how the cluster is, and what failures it survives"),
+    "status": ("flaredb.cli.status.command:status", "show the cluster's health, and what failures it survives"),
     "top": ("flaredb.cli.top.command:top", "watch stores, regions, load and moves live"),
     "bench": ("flaredb.cli.bench.command:bench", "measure the speed of a cluster"),
-    "doctor": ("flaredb.cli.doctor.command:doctor", "find what is wrong, and how to mend it"),
+    "doctor": ("flaredb.cli.doctor.command:doctor", "find what is wrong, and how to fix it"),
     "ctl": ("flaredb.cli.ctl.command:ctl", "show a cluster in detail, and give it orders"),
     "backup": ("flaredb.cli.backup.command:backup", "back a cluster up while it serves, and restore it"),
     "disk": ("flaredb.cli.disk.command:disk", "read and repair the directory of a stopped store"),
@@ -95,7 +95,7 @@ def cli(context: click.Context) -> None:
     """FlareDB: a replicated key-value store that speaks TiKV's protocol.
 
     `flaredb demo` starts a whole cluster on this machine. `flaredb kv` and `flaredb shell` read and write data.
-    `flaredb status` says how a cluster is, and `flaredb doctor` how to mend it.
+    `flaredb status` shows a cluster's health, and `flaredb doctor` how to fix it.
     """
     if context.invoked_subcommand is None:
         echo(context.get_help())

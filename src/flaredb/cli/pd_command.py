@@ -16,7 +16,7 @@ PLACES = {"cacert": "security.cacert-path", "split_keys": "bootstrap.split-keys"
 
 @click.group(
     cls=LazyCommands,
-    places={"recover": ("flaredb.cli.pd_recover:recover", "make PD anew from what is left of it")},
+    places={"recover": ("flaredb.cli.pd_recover:recover", "rebuild PD from what is left of it")},
     invoke_without_command=True,
     short_help="run one placement driver",
 )

@@ -12,7 +12,7 @@ import click
 from flaredb.cli.terminal import echo
 
 
-@click.command("recover", short_help="make PD anew from what is left of it")
+@click.command("recover", short_help="rebuild PD from what is left of it")
 @click.option("--data-dir", required=True, metavar="DIR", help="of a stopped member that is left, or an empty one")
 @click.option("--force-new-cluster", is_flag=True, help="let the member in DIR go on alone: the others are lost")
 @click.option("--from-backup", type=click.Path(path_type=Path, exists=True, dir_okay=False), metavar="FILE")

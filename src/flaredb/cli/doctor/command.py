@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 _WORDS = {0: ("ok", "green"), 1: ("warning", "yellow"), 2: ("problem", "bold red")}
 
 
-@click.command(cls=RootCommand, short_help="find what is wrong, and how to mend it")
+@click.command(cls=RootCommand, short_help="find what is wrong, and how to fix it")
 @click.option("--config", type=click.Path(path_type=Path), metavar="FILE", help="of a store or PD: its ports too")
 @click.option("--data-dir", type=click.Path(path_type=Path), metavar="DIR", help="measure this directory's disk")
 @pass_session
 def doctor(session: Session, config: Path | None, data_dir: Path | None) -> int:
-    """Find what is wrong, and how to mend it. On this machine: versions, file limits, disk, sync time, clock; with
+    """Find what is wrong, and how to fix it. On this machine: versions, file limits, disk, sync time, clock; with
     --config also the ports and addresses of the process that the file is for. In the cluster: whether PD and every
     store can be reached, and their versions.
 

@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 WATCH_S = 2.0
 
 
-@click.command(cls=RootCommand, short_help="say how the cluster is, and what failures it survives")
+@click.command(cls=RootCommand, short_help="show the cluster's health, and what failures it survives")
 @click.option("--watch", is_flag=True, help=f"every {WATCH_S:g} s until Ctrl-C; in a pipe, a line upon each change")
 @pass_session
 def status(session: Session, watch: bool) -> int:
-    """Say how the cluster is, what failures it survives, what moves, and how each store is.
+    """Show the cluster's health, what failures it survives, what moves, and how each store is.
 
     The exit status is 0 if the cluster is healthy, 1 if it is degraded (everything serves, but something is missing),
     and 2 if some regions cannot serve, or PD does not answer.

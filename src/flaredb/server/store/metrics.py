@@ -135,7 +135,9 @@ def _requests(counters: Counters) -> list[Metric]:
         histogram("tikv_pd_request_duration_seconds", "Calls to PD", counters.pd_calls),
         histogram("tikv_grpc_msg_duration_seconds", "Time from request to response", counters.calls),
         counter("tikv_grpc_msg_fail_total", "Requests that failed", counters.failures),
-        counter("flaredb_connections_refused_total", "Above the limit", counters.connections_refused, "port"),
+        counter(
+            "flaredb_connections_refused_total", "Connections over the limit", counters.connections_refused, "port"
+        ),
         counter("flaredb_region_errors_total", "Responses with a region error", counters.region_errors),
         counter(
             "flaredb_replica_checks_total", "Regions compared", _from_zero(CHECKS, counters.replica_checks), "result"

@@ -16,8 +16,8 @@ def member_metrics(is_leader: bool, connections_refused: int, is_slow: bool) -> 
     leads = float(is_leader)
     return [
         gauge("service_member_role", "1: this member leads PD", {"PD": leads}, label="service"),
-        plain("etcd_server_is_leader", "gauge", "The same, for rules that ask for it", leads),
-        plain("flaredb_connections_refused_total", "counter", "Above the limit", connections_refused),
+        plain("etcd_server_is_leader", "gauge", "1: this member leads PD", leads),
+        plain("flaredb_connections_refused_total", "counter", "Connections over the limit", connections_refused),
         disk_stalled(is_slow),
     ]
 
