@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import io
 import math
+import os
 import sys
 import time
 from collections.abc import AsyncIterator, Iterator
@@ -144,10 +145,12 @@ def open_target(name: str, force: bool) -> Iterator[TextIO]:
         return
     if Path(name).exists() and not force:
         raise click.UsageError(f"{name} exists: say --force to replace it")
-    unfinished = Path(f"{name}.part")
+    unfinished = Path(f"{name}.{os.getpid()}.part")
     try:
         with unfinished.open("w", encoding="utf-8", newline="") as file:
             yield file
+            file.flush()
+            os.fsync(file.fileno())
         unfinished.replace(name)
     except BaseException:
         unfinished.unlink(missing_ok=True)
