@@ -1,4 +1,4 @@
-"""Commands pass a frozen member of PD, and never send an order twice."""
+"""Commands pass a frozen or cut-off member of PD, and never send an order twice."""
 
 import threading
 from contextlib import ExitStack
@@ -6,8 +6,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
+from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status import responsive
-from flaredb.status.pd_http import Pd, PdUnreachable
+from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from tests.patience import HANG_S
 
 
@@ -18,9 +19,10 @@ class Member(BaseHTTPRequestHandler):
         if len(self.server.asked) > self.server.freezes_after:
             self.server.ended.wait()
             return
-        self.send_response(200)
+        refusal = "" if self.path.endswith("/ping") else self.server.refusal
+        self.send_response(503 if refusal else 200)
         self.end_headers()
-        self.wfile.write(b'"done"')
+        self.wfile.write(refusal.encode() or b'"done"')
 
     do_POST = do_GET  # noqa: N815
 
@@ -32,6 +34,7 @@ def members(monkeypatch):
         servers = [stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Member)) for _ in range(2)]
         for server in servers:
             server.asked, server.freezes_after, server.ended = [], float("inf"), threading.Event()
+            server.refusal = ""
             threading.Thread(target=server.serve_forever, args=(0.01,)).start()
             stack.callback(server.shutdown)
             stack.callback(server.ended.set)
@@ -51,3 +54,31 @@ def test_an_order_whose_member_freezes_is_reported_and_not_repeated(members):
     with pytest.raises(PdUnreachable, match=r"closed connection.*whether the order was carried out"):
         pd.post("/operators")
     assert "POST" not in second.asked
+
+
+@pytest.mark.parametrize("ask", [Pd.get, Pd.post])
+def test_a_member_without_a_leader_is_passed_and_not_asked_first_again(members, monkeypatch, ask):
+    monkeypatch.setattr(responsive, "STAGGER_S", HANG_S)
+    pd, first, _ = members
+    first.refusal = NO_LEADER
+    assert ask(pd, "/operators") == "done"
+    first.asked.clear()
+    assert ask(pd, "/operators") == "done"
+    assert not first.asked
+
+
+def test_only_a_read_is_repeated_if_the_leader_may_have_got_it(members, monkeypatch):
+    monkeypatch.setattr(responsive, "STAGGER_S", HANG_S)
+    pd, first, second = members
+    first.refusal = "PD's leader does not answer"
+    with pytest.raises(PdRefused, match=first.refusal):
+        pd.post("/operators")
+    assert "POST" not in second.asked
+    assert pd.get("/operators") == "done"
+
+
+def test_the_reason_is_reported_if_no_member_has_a_leader(members):
+    pd, first, second = members
+    first.refusal = second.refusal = NO_LEADER
+    with pytest.raises(PdRefused, match=NO_LEADER):
+        pd.get("/operators")

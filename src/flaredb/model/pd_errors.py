@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from flaredb.model.errors import FlareDBError
 
+NO_LEADER = "PD has no leader now: try again, and look at the other members"
+"""Body of the HTTP 503 for a request that was not carried out. Other versions compare this text."""
+
 
 class PdError(FlareDBError):
     """A call to PD failed. ``retryable`` tells whether the same call can succeed later."""

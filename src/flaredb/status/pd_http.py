@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError, FlareDBError
+from flaredb.model.pd_errors import NO_LEADER
 from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.status import pd_answers as answers
@@ -191,6 +192,7 @@ class Pd:
 
     def _ask(self, method: str, path: str, body: Any = None) -> Any:
         reasons = []
+        unavailable: PdRefused | None = None
         self._order = responsive_first(self._order, _PING, self.tls)
         for place in self._order:
             connection = http_connection(place, self._timeout_s, self.tls)
@@ -204,9 +206,12 @@ class Pd:
                 with unless_frozen(connection.sock, place, self._order, _PING, self.tls):
                     answer, date = _exchange(connection, method, path, body)
                 self._note_date(date)
+                self._order = [place, *(other for other in self._order if other != place)]
                 return answer
             except PdRefused as refused:
-                if refused.status not in _NO_SUCH_PAGE or not describe_strangers([place], self.tls):
+                if refused.status == http.client.SERVICE_UNAVAILABLE and (method == "GET" or str(refused) == NO_LEADER):
+                    unavailable = refused  # this member may be cut off from the others
+                elif refused.status not in _NO_SUCH_PAGE or not describe_strangers([place], self.tls):
                     raise
                 reasons.append(f"{place} ({refused})")
             except (OSError, http.client.HTTPException) as error:
@@ -218,6 +223,8 @@ class Pd:
                 reasons.append(f"{place} ({_reason(error)})")
             finally:
                 connection.close()
+        if unavailable is not None:
+            raise unavailable
         self._check_strangers()
         raise PdUnreachable(f"PD does not answer at {', '.join(reasons)}: name its address by --pd or FLAREDB_URL")
 

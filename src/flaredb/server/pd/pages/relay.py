@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import aiohttp
 from aiohttp import web
 
+from flaredb.model.pd_errors import NO_LEADER
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.pd.deposed import Deposed, unless_deposed
@@ -27,7 +28,6 @@ LOCAL = frozenset({f"{API}/ping", f"{API}/status", f"{API}/version", f"{API}/mem
 RELAYED = "PD-Redirector"
 """Header of a relayed request. It is not relayed again, so requests never go round in circles."""
 
-NO_LEADER = "PD has no leader now: try again, and look at the other members"
 _NO_LEADER_BODY = f"{NO_LEADER}\n".encode()
 LEADER_WAIT_SECONDS = 3.0
 LOOK_SECONDS = 0.05
