@@ -51,7 +51,7 @@ class Cluster:
     ) -> None:
         """``pds``: members of PD; of three one may be down. ``split_keys``: where the first regions begin, as
         `flaredb demo --split-keys` takes them. ``config``: tables for every store's file, such as {"coprocessor":
-        {"region-max-size": "1MiB"}}. ``directory``: where data and logs are kept; None: a temporary one that is
+        {"region-split-size": "1MiB"}}. ``directory``: where data and logs are kept; None: a temporary one that is
         deleted. ``partitions``: stores talk through this process, so that ``partition`` and ``isolate`` can cut them
         off. ``tls``: all connections use TLS; ``url`` names the certificates for clients.
         """

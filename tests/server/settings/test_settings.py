@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -24,6 +26,7 @@ from flaredb.server.settings.settings import (
 )
 from flaredb.server.store.snapshots import snapshot_limits
 from flaredb.store.config import StoreConfig
+from flaredb.testing import Cluster
 
 
 @pytest.mark.parametrize(
@@ -419,3 +422,8 @@ def test_an_unknown_profile_is_refused_with_the_nearest() -> None:
         load_store_settings(None, {"profile": "tikb"})
     with pytest.raises(ConfigError, match="there are: default, tikv"):
         load_store_settings(None, {"profile": "production"})
+
+
+def test_the_example_in_the_test_clusters_docstring_loads():
+    tables = json.loads(re.search(r"\{.*\}", Cluster.__init__.__doc__, re.DOTALL)[0])
+    assert load_store_settings(None, tables) != load_store_settings(None, {})
