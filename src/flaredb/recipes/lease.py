@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from flaredb.client.sync_calls import SyncCalls
-from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
+from flaredb.errors import ClientError, ClusterChangedError, ConnectionError, UndeterminedError
 from flaredb.recipes.arguments import check_at_least, check_client
 
 T = TypeVar("T")
@@ -62,8 +62,12 @@ class Lease:
     def take(self) -> bool:
         """Try once to get the lease. Errors: ClientError; take again then, because it may have succeeded."""
         began_s = time.monotonic()
-        self._may_be_ours = True
-        result = self._db.compare_and_swap(self._key, None, self._value, ttl=self._ttl)
+        before, self._may_be_ours = self._may_be_ours, True
+        try:
+            result = self._db.compare_and_swap(self._key, None, self._value, ttl=self._ttl)
+        except ClientError as error:
+            self._may_be_ours = before or error.undetermined
+            raise
         if result:
             self._until_s = began_s + self._ttl
             return True
@@ -115,17 +119,21 @@ class Lease:
 def wait_for(attempt: Callable[[], T | None], timeout: float | None) -> T | None:
     """Call ``attempt`` until it returns something, with growing pauses. None after ``timeout`` seconds.
 
-    Errors: a ClientError that no repetition can cure.
+    Errors: a ClientError that no repetition can cure. ConnectionError if the client has never reached its cluster:
+    after ``timeout``, or without one at the first attempt.
     """
     due_s = None if timeout is None else time.monotonic() + timeout
     pause_s = LOOK_S_MIN
     never = threading.Event()
     is_logged = False
     while True:
+        unreached = None
         try:
             found = attempt()
         except ClientError as error:
-            if not (error.retryable or error.undetermined):
+            if isinstance(error, ConnectionError) and error.never_connected:
+                unreached = error
+            if not (error.retryable or error.undetermined) or (unreached and due_s is None):
                 raise
             if not is_logged:
                 log.warning("waiting for a lease, but the cluster does not answer: %s", error)
@@ -133,6 +141,8 @@ def wait_for(attempt: Callable[[], T | None], timeout: float | None) -> T | None
         if found is not None:
             return found
         if due_s is not None and time.monotonic() + pause_s > due_s:
+            if unreached:
+                raise unreached
             return None
         never.wait(pause_s)
         pause_s = min(2 * pause_s, LOOK_S_MAX)

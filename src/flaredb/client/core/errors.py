@@ -41,6 +41,9 @@ class TimeoutError(ClientError, builtins.TimeoutError):
 class ConnectionError(TimeoutError, builtins.ConnectionError):
     """No server could be reached: neither PD nor, if its address was known, the store."""
 
+    never_connected: bool = False
+    """True if this client has not reached the cluster before either, so its address may be wrong."""
+
 
 class ClusterChangedError(ConnectionError):
     """Another cluster runs at this client's addresses now, such as one rebuilt from a backup.

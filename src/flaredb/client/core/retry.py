@@ -209,6 +209,12 @@ class Core:
             history.note(failure.cause, failure.reason, self.now_ms())
             raise out_of_time(key, 0, history)
 
+    def _given_up(self, key: bytes | None, region_id: int, history: History) -> ClientError:
+        error = out_of_time(key, region_id, history)
+        if isinstance(error, ConnectionError):
+            error.never_connected = not self._has_met_pd
+        return error
+
     def _redirect(self, rule: Rule, route: Route, outcome: Failure, history: History) -> bool:
         """Choose the next replica from what the failure says. True if the next attempt need not wait."""
         cache = self.cache
@@ -255,12 +261,12 @@ class Core:
         """Wait before the next attempt. Errors: TimeoutError or ConnectionError if the deadline has passed."""
         left_ms = deadline_ms - self.now_ms()
         if left_ms <= 0 or rule.ends:
-            raise out_of_time(key, region_id, history)
+            raise self._given_up(key, region_id, history)
         if cause is Cause.PD_ABSENT and tries_before + 1 == FIRST_CONTACT_TRIES:
             is_patient = self.options.timeout_ms > FIRST_CONTACT_MS_MAX or left_ms > self.default_call_ms_max
             if not (self._has_met_pd or is_patient):
                 # Its address is wrong, or the cluster does not run: waiting until the deadline would only hide that.
-                raise out_of_time(key, region_id, history)
+                raise self._given_up(key, region_id, history)
         duration_ms = wait_ms(rule, tries_before, self.rng.random(), asked_ms)
         if duration_ms:
             # Shorten a long wait, so that one more attempt fits before the deadline.
