@@ -8,6 +8,7 @@ from typing import Any
 
 from aiohttp import web
 
+from flaredb.model.pd_errors import NO_LEADER
 from flaredb.pd.cluster.messages import PdError
 from flaredb.server.browser_guard import guard
 from flaredb.server.door import NO_SECURITY, Security
@@ -22,7 +23,7 @@ from flaredb.server.pd.pages.gc import GcPages
 from flaredb.server.pd.pages.members import MemberPages
 from flaredb.server.pd.pages.orders import ConfigPages, OperatorPages, RegionOrderPages, SchedulerPages
 from flaredb.server.pd.pages.regions import RegionPages
-from flaredb.server.pd.pages.relay import NO_LEADER, relay
+from flaredb.server.pd.pages.relay import relay
 from flaredb.server.pd.pages.stores import StorePages, UnknownStore
 from flaredb.server.pd.pages.traffic import TrafficPages
 from flaredb.status.pd_http import PdRefused, PdUnreachable
