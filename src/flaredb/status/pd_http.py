@@ -57,7 +57,7 @@ class Pd:
         self._places = [_place(url.strip()) for url in _without_options(urls).split(",") if url.strip()]
         if not self._places:
             raise ConfigError(f"--pd names no address: write one such as {EXAMPLE}")
-        self._order = self._places
+        self._answered_last = self._places[0]
         self._timeout_s = timeout_s
         self.tls = _tls_of(urls) if tls is None else tls
         if "https://" in urls and not self.tls:
@@ -193,8 +193,8 @@ class Pd:
     def _ask(self, method: str, path: str, body: Any = None) -> Any:
         reasons = []
         unavailable: PdRefused | None = None
-        self._order = responsive_first(self._order, _PING, self.tls)
-        for place in self._order:
+        order = responsive_first(sorted(self._places, key=lambda place: place != self._answered_last), _PING, self.tls)
+        for place in order:
             connection = http_connection(place, self._timeout_s, self.tls)
             try:
                 connection.connect()
@@ -203,10 +203,10 @@ class Pd:
                 reasons.append(f"{place} ({error.strerror or error})")
                 continue
             try:
-                with unless_frozen(connection.sock, place, self._order, _PING, self.tls):
+                with unless_frozen(connection.sock, place, order, _PING, self.tls):
                     answer, date = _exchange(connection, method, path, body)
                 self._note_date(date)
-                self._order = [place, *(other for other in self._order if other != place)]
+                self._answered_last = place
                 return answer
             except PdRefused as refused:
                 if refused.status == http.client.SERVICE_UNAVAILABLE and (method == "GET" or str(refused) == NO_LEADER):
