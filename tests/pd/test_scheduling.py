@@ -390,3 +390,15 @@ def test_an_order_by_a_person_takes_the_region_over_and_can_be_cancelled() -> No
     cluster.run(70_000)
     assert len(cluster.regions[region_id].region.peers) == 3, "the left-over learner went"
     assert cluster.ask(GetStoreStatus(StoreId(spare)))[0].state_name == "Up"
+
+
+def test_why_names_the_silent_store_that_a_move_waits_for() -> None:
+    cluster = cluster_with(4, [20] * 4, ScheduleConfig(store_limit=UNLIMITED))
+    cluster.run(3_000)
+    region_id = RegionId(next(iter(cluster.regions)))
+    cluster.copy_ms = 600_000
+    spare = next(store_id for store_id in cluster.stores if not cluster.regions[region_id].region.peer_on(store_id))
+    cluster.ask(AddOperator(AddPeerOp(region_id, StoreId(spare))))
+    cluster.kill(spare)
+    cluster.run(25_000)
+    assert cluster.ask(Why(region_id=region_id)).endswith(f"It waits for store {spare}, which is silent.")

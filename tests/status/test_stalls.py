@@ -66,3 +66,11 @@ def test_a_store_that_shows_life_is_not_gone_by_the_word_of_others(third):
 def test_the_last_report_of_a_dead_leader_blocks_nothing():
     facts = cluster((replace(stuck(1, 1), state="Down"), store(2), store(3)))
     assert judge(facts).level is Level.DEGRADED
+
+
+@pytest.mark.parametrize(
+    ("third", "step"), [(store(3, silent_s=5.0), "frozen"), (store(3, silent_s=5.0, reach=Reach.GONE), "start store 3")]
+)
+def test_the_advice_for_a_missing_store_is_not_to_wait(third, step):
+    facts = cluster((misses(1, 3), misses(2, 3), third, store(4)))
+    assert step in advice(facts, judge(facts))

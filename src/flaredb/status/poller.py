@@ -79,7 +79,8 @@ class Poller:
                 regions = list_regions(self._pd)
                 self.listing_s = time.monotonic() - began_s
                 reach = reaches(self._listed, pages, self._pd.hosts)
-                held = held_regions(ask_stores(addresses, "/regions?sound", self._pd.tls))
+                answering = {store_id: addresses[store_id] for store_id in samples}
+                held = held_regions(ask_stores(answering, "/regions?sound", self._pd.tls))
                 self._facts = facts_of(self._pd, self._listed, reach, regions, held)
                 self._regions = tuple(regions)
             except (PdUnreachable, PdRefused) as error:

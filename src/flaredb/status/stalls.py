@@ -9,6 +9,8 @@ from typing import NamedTuple
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.words import ago, named, some_regions
 
+CHECK_SILENT = "check whether the process is frozen, its disk hangs, or its machine is cut off"
+
 
 class Stall(NamedTuple):
     """A clause for the verdict, and the next step."""
@@ -17,12 +19,10 @@ class Stall(NamedTuple):
     advice: str
 
 
-def unheard_stores(facts: ClusterFacts) -> frozenset[int]:
+def unheard_stores(stores: Collection[StoreFacts]) -> frozenset[int]:
     """Stores that have not reported to PD since another store found them silent, and do not answer here either."""
     return frozenset(
-        store.id
-        for store in facts.stores
-        if store.reach != Reach.ANSWERS and any(_misses(other, store) for other in facts.stores)
+        store.id for store in stores if store.reach != Reach.ANSWERS and any(_misses(other, store) for other in stores)
     )
 
 
@@ -64,11 +64,8 @@ def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
     """Each stall with its next step, as a sentence."""
     for what, advice in stalls(facts, gone):
         yield f"{what[0].upper()}{what[1:]}: {advice}."
-    if silent := unheard_stores(facts) - {store.id for store in facts.stores if store.reach == Reach.GONE}:
-        yield (
-            f"Other stores hear nothing from {named('store', silent)}: check whether the process is frozen, its disk "
-            "hangs, or its machine is cut off."
-        )
+    if silent := unheard_stores(facts.stores) - {store.id for store in facts.stores if store.reach == Reach.GONE}:
+        yield f"Other stores hear nothing from {named('store', silent)}: {CHECK_SILENT}."
 
 
 def last_resort(lost: Collection[int]) -> str:

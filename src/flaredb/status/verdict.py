@@ -11,7 +11,15 @@ from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.pd_members import missing, pd_sentence, restart_pd
-from flaredb.status.stalls import blocked_regions, last_resort, stall_notes, stalls, unheard_stores, with_weak_replicas
+from flaredb.status.stalls import (
+    CHECK_SILENT,
+    blocked_regions,
+    last_resort,
+    stall_notes,
+    stalls,
+    unheard_stores,
+    with_weak_replicas,
+)
 from flaredb.status.words import about, ago, count, named, some_regions
 
 SILENT_S_MAX = 20.0
@@ -81,7 +89,7 @@ class Verdict:
 
 def judge(facts: ClusterFacts) -> Verdict:
     """Judge a cluster whose PD answers."""
-    gone = frozenset(store.id for store in facts.stores if not is_alive(store)) | unheard_stores(facts)
+    gone = gone_stores(facts.stores)
     counts = count_regions(facts, gone)
     remaining_s = remaining(facts)
     level, sentence = _level(facts, counts, gone)
@@ -120,14 +128,24 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
         return restart_pd(absent)
     if facts.wrong_clocks and not verdict.gone:
         return SET_CLOCK
-    lack = _lack_of_stores(facts, verdict.gone)
-    return lack.partition(", so ")[2] or "wait, and look again by flaredb status: it says what moves"
+    awaited = [store for store in facts.stores if store.id in verdict.gone and store.state in ("Up", "Disconnected")]
+    start = _lack_of_stores(facts, verdict.gone).partition(", so ")[2]
+    if awaited and not start:
+        start = f"start {named('store', (store.id for store in awaited))} again"
+    if any(store.reach != Reach.GONE for store in awaited):
+        return f"{CHECK_SILENT}; {start}"
+    return start or "wait, and look again by flaredb status: it says what moves"
 
 
 def unreachable(reason: str) -> Verdict:
     """The verdict if PD does not answer."""
     sentence = f"Unknown: {reason}."
     return Verdict(Level.UNAVAILABLE, sentence, 0, "", 0, "", None, RegionCounts())
+
+
+def gone_stores(stores: Collection[StoreFacts]) -> frozenset[int]:
+    """The stores that do not serve."""
+    return frozenset(store.id for store in stores if not is_alive(store)) | unheard_stores(stores)
 
 
 def is_alive(store: StoreFacts) -> bool:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from flaredb.status.facts import Reach
-from flaredb.status.gather import reaches, region_of, status_addresses
+from flaredb.status.gather import reaches, region_of, status_addresses, store_of
 from flaredb.status.pd_answers import (
     Region,
 )
 from flaredb.status.pd_http import Pd
+from flaredb.status.stalls import last_resort
 from flaredb.status.store_pages import ask_stores
-from flaredb.status.verdict import restart_advice, spare
+from flaredb.status.verdict import gone_stores, restart_advice, spare
 from flaredb.status.words import named
 
 
@@ -33,8 +33,8 @@ def explain(pd: Pd, path: str) -> tuple[dict[str, Any], str]:
         text += f" But {named('store', silent)} {'does' if len(silent) == 1 else 'do'} not answer right now."
     lost = lost_majority(region, gone) if region else ""
     if lost:
-        text = lost
-        answer = {**answer, "why": lost}
+        text = f"{lost} Otherwise, and {last_resort(gone)}."
+        answer = {**answer, "why": text}
     return answer, text
 
 
@@ -51,10 +51,11 @@ def lost_majority(region: Region, gone: Collection[int]) -> str:
     )
 
 
-def _gone_stores(pd: Pd) -> tuple[set[int], set[int]]:
-    """The stores at whose addresses nothing listens, and the stores that are Up according to PD."""
+def _gone_stores(pd: Pd) -> tuple[frozenset[int], set[int]]:
+    """The stores that do not serve, and the stores that are Up according to PD."""
     listed = pd.stores()
     # Ask all stores: only if one of them answers, a missing answer means that a store is down.
     pages = ask_stores(status_addresses(listed, pd.hosts), "/status", pd.tls)
-    gone = {store_id for store_id, reach in reaches(listed, pages, pd.hosts).items() if reach == Reach.GONE}
+    reach, now_s = reaches(listed, pages, pd.hosts), pd.now_s()
+    gone = gone_stores([store_of(item, reach, now_s) for item in listed])
     return gone, {item.id for item in listed if item.state == "Up"}

@@ -18,13 +18,14 @@ from flaredb.cli.grammar import DEFAULT_PD
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.security.tls import Tls
-from flaredb.status.facts import ClusterFacts
+from flaredb.status.facts import ClusterFacts, Reach
 from flaredb.status.gather import gather, list_stores
 from flaredb.status.pd_answers import (
     Store,
 )
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from flaredb.status.pd_members import missing, restart_pd
+from flaredb.status.stalls import CHECK_SILENT
 from flaredb.status.store_pages import ask_store, is_loopback, is_own_host
 from flaredb.status.verdict import Level, Verdict, advice, judge
 from flaredb.status.words import count
@@ -75,7 +76,8 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
     yield from _certificates(subject, stores, pd)
     if verdict is not None:
         yield from _clock(pd)
-        yield from _members(stores, pd, verdict.counts.without_majority > 0)
+        silent = verdict.gone & {store.id for store in facts.stores if store.reach == Reach.UNKNOWN}
+        yield from _members(stores, pd, verdict.counts.without_majority > 0, silent)
 
 
 def _certificates(subject: Subject | None, stores: list[Store], pd: Pd) -> Iterator[Finding]:
@@ -175,7 +177,7 @@ def _clock(pd: Pd) -> Iterator[Finding]:
         yield machine.judge_clock(())
 
 
-def _members(stores: list[Store], pd: Pd, majority_lost: bool) -> Iterator[Finding]:
+def _members(stores: list[Store], pd: Pd, majority_lost: bool, silent: frozenset[int]) -> Iterator[Finding]:
     afar = not any(is_own_host(host) for host in pd.hosts)
     hosts = {_host(item.address) for item in stores}
     spread = len(hosts) > 1
@@ -183,6 +185,8 @@ def _members(stores: list[Store], pd: Pd, majority_lost: bool) -> Iterator[Findi
     for item in stores:
         looks = [_look(name, address, True) for name, address in _addresses(item)]
         findings += addresses.judge_store(item.id, looks, afar, spread, majority_lost)
+        if item.id in silent and all(look.dialled == Dialled.CONNECTED for look in looks):
+            findings.append(problem("reach", f"store {item.id} accepts connections but does not respond", CHECK_SILENT))
         findings += _store_disk(item)
     yield from _bad_or_summary(
         findings, "reach", f"{count(len(stores), 'store')} can be reached at all their addresses"

@@ -85,7 +85,9 @@ class Explainer:
         age_s = (self._view.now_ms - operator.step_since_ms) // 1000
         step = operator.step
         waits = ""
-        if isinstance(step, AddLearner) and step.at.role_in(record) is not None:
+        if isinstance(step, AddLearner) and step.at.store_id not in self._view.living():
+            waits = f" It waits for store {step.at.store_id}, which is silent."
+        elif isinstance(step, AddLearner) and step.at.role_in(record) is not None:
             waits = " The new replica is there and catches up."
         return (
             f"{name} is being changed by {operator.desc} ({operator.brief}): step {operator.current + 1} of "
