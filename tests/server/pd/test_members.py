@@ -14,11 +14,14 @@ from urllib.request import Request, urlopen
 import grpc
 import pytest
 
+from flaredb.client.driver import PD_TIMES
 from flaredb.local.ports import PortPicker
 from flaredb.model.region import PeerRole
 from flaredb.pd_member.membership import MEMBERS_MAX
 from flaredb.pd_member.start import REGION_ID
+from flaredb.rpc.pd import PdClient, PdClientTimes
 from flaredb.server.pd.node import PdNode
+from flaredb.status.pd_http import Pd
 from flaredb.wire.services import ETCD_CLUSTER_METHODS, PD_METHODS
 from tests.patience import HANG_S
 from tests.server.pd_rig import PdRig, pd_node, until
@@ -284,3 +287,28 @@ async def test_members_are_removed_and_preferred_by_the_calls_of_pd_ctl(members:
     assert removed == f"removed, pd: {leader.settings.name}"
     await until(lambda: len(third.loop.member.members()) == 2)
     await until(lambda: ended == [1])  # it stops by itself
+
+
+@pytest.mark.thorough
+async def test_an_idle_client_follows_when_the_only_member_is_replaced_at_once(tmp_path: Path) -> None:
+    async with contextlib.AsyncExitStack() as stack:
+        picker, ended = PortPicker(), []
+
+        async def start(name: str, **flags: str) -> PdNode:
+            flags["peer-urls"] = f"http://127.0.0.1:{picker.pick()}"
+            node = pd_node(tmp_path / name, name=name, **flags, **QUICK)
+            node._exit_process = ended.append
+            stack.push_async_callback(node.stop)
+            await node.start()
+            return node
+
+        old = await start("old")
+        client = PdClient([old.address], PdClientTimes(refresh_ms=PD_TIMES.refresh_ms))
+        stack.push_async_callback(client.close)
+        await client.connect()
+        new = await start("new", join=f"http://{old.address}")
+        await until(lambda: voters(old) == 2)
+        await asyncio.to_thread(Pd(old.address).delete, "/members/name/old")
+        await old.stop()
+        assert new.address in client.tracker.members
+        assert await client.alloc_id()

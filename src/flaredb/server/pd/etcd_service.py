@@ -75,6 +75,7 @@ class EtcdService:
         )
 
     async def _member_remove(self, request: etcd.MemberRemoveRequest, call: Stream) -> Any:
+        await self._loop.newcomers.wait_until_known(self._loop.member.members())
         await self._change(RemoveMember(request.ID))
         return etcd.MemberRemoveResponse(header=self._header(), members=self._members(call))
 

@@ -20,6 +20,7 @@ from flaredb.pd_member.messages import Effect, Input, MemberCall, NotLeading
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.observe.logs import log_event
+from flaredb.server.pd.newcomers import Newcomers
 from flaredb.server.store.loop import monotonic_ms
 from flaredb.server.syncer import Syncer
 from flaredb.store import messages as store
@@ -56,6 +57,7 @@ class PdLoop:
 
     def __init__(self, member: PdMember, syncer: Syncer, fatal: Callable[[str, int], None]) -> None:
         self.member = member
+        self.newcomers = Newcomers()
         self.links: GroupLinks | None = None
         """Set before ``start``."""
 

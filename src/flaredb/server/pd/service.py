@@ -148,7 +148,9 @@ class PdService:
         leader = await self._loop.wait_for_leader(leader_wait_seconds(wait_ms_of(stream.remaining_s)))
         if leader is None:
             raise CallFailed(Status.UNAVAILABLE, "no leader")
-        records = [as_seen_by(stream, record) for record in self._loop.member.members()]
+        known = self._loop.member.members()
+        self._loop.newcomers.note(known)
+        records = [as_seen_by(stream, record) for record in known]
         members = [member_to_pb(record) for record in records if record.client_urls]
         named = member_to_pb(as_seen_by(stream, leader))
         if kind_of(stream) and not named.client_urls:

@@ -60,6 +60,8 @@ class MemberPages:
         member = self._find(request)
         if member is None:
             return not_found(f"not found, pd: {self._named(request)}")
+        if member.priority != LEAVING_PRIORITY:  # or it has waited already, as the leader
+            await self._loop.newcomers.wait_until_known(self._loop.member.members())
         if member.id == self._loop.member.me.id and len(self._loop.member.members()) > 1:
             await self._ask(SetPriority(member.id, LEAVING_PRIORITY))  # or it would be made leader again
             await self._ask(TransferLeadership(0))
