@@ -14,7 +14,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} regions on {{ $labels.instance }} have no leader: their keys cannot be read or written."
+          summary: "{{ $value }} replicas on {{ $labels.instance }} find no leader: their regions are unavailable, or this store is cut off. flaredb status says which."
 
       - alert: FlareDBStoreLost
         expr: pd_cluster_status{type="store_disconnected_count"} > 0

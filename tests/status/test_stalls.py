@@ -31,6 +31,7 @@ MEMBERS = (PdMemberFacts("a"), PdMemberFacts("b"), PdMemberFacts("c", is_well=Fa
         (cluster((store(1), store(2), stuck(3, 1, 2))), "Degraded: store 3 hears no leader of 2", "peer addresses"),
         (cluster((store(1), store(2), stuck(3, 9))), "Degraded: store 3 keeps a stranded replica", "delete 3"),
         (cluster((store(1), store(2), store(3), stuck(4, 1))), "Degraded: store 4 keeps a stranded", "delete 4"),
+        (cluster((store(1), store(2), stuck(3, 9))), "Degraded: store 3 keeps a stranded replica", "peer addresses"),
         (cluster(moves=(replace(MOVE, stalled_s=70),)), "Degraded: the move of region 1 makes no", "operator remove 1"),
         (cluster((stuck(1, 1), store(2, "Down"), store(3, "Down"))), "Unavailable for 2", "remove-failed-stores 2"),
     ],

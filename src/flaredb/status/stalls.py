@@ -112,8 +112,8 @@ def _stuck_replicas(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stal
         if stuck - members:
             yield Stall(
                 f"store {store.id} keeps a stranded replica of {some_regions(stuck - members)}",
-                "start all stores, so that one can confirm its removal; if it stays, replace the store: flaredb ctl "
-                f"store delete {store.id}",
+                "another store must confirm its removal, so check that all run and reach each other's peer addresses; "
+                f"if it stays, replace the store: flaredb ctl store delete {store.id}",
             )
 
 
