@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from flaredb.model.address import Address
 from flaredb.model.keys import format_key
+from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.operator_line import ended_at_s, parse_operator, stalled_s
 from flaredb.status.pd_answers import (
@@ -77,8 +78,8 @@ def list_stores(pd: Pd) -> list[Store]:
     """PD's store objects; none while the cluster has no regions. Errors: PdUnreachable, PdRefused."""
     try:
         return pd.stores()
-    except PdRefused:
-        if _is_bootstrapped(pd):
+    except PdRefused as refused:
+        if str(refused) == NO_LEADER or _is_bootstrapped(pd):
             raise
         return []
 

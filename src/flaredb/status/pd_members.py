@@ -7,6 +7,11 @@ from collections.abc import Sequence
 from flaredb.status.facts import PdMemberFacts
 from flaredb.status.words import count
 
+RESTORE_MAJORITY = (
+    "more than half of its members must run and reach each other, so start the missing ones; only if their data is "
+    "lost for good, see flaredb pd recover --help"
+)
+
 
 def missing(members: Sequence[PdMemberFacts]) -> list[str]:
     """Names of the members that do not answer, unless it is known that they wait for their disks."""

@@ -6,11 +6,12 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.backups import backup_note, backup_sentence
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
-from flaredb.status.pd_members import missing, pd_sentence, restart_pd
+from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
 from flaredb.status.stalls import (
     CHECK_SILENT,
     blocked_regions,
@@ -139,6 +140,8 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
 
 def unreachable(reason: str) -> Verdict:
     """The verdict if PD does not answer."""
+    if reason == NO_LEADER:
+        reason = f"PD has no leader: {RESTORE_MAJORITY}"
     sentence = f"Unknown: {reason}."
     return Verdict(Level.UNAVAILABLE, sentence, 0, "", 0, "", None, RegionCounts())
 

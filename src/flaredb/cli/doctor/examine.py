@@ -17,6 +17,7 @@ from flaredb.cli.doctor.subject import Subject, load_subject
 from flaredb.cli.grammar import DEFAULT_PD
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError, FlareDBError
+from flaredb.model.pd_errors import NO_LEADER
 from flaredb.security.tls import Tls
 from flaredb.status.facts import ClusterFacts, Reach
 from flaredb.status.gather import gather, list_stores
@@ -24,7 +25,7 @@ from flaredb.status.pd_answers import (
     Store,
 )
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
-from flaredb.status.pd_members import missing, restart_pd
+from flaredb.status.pd_members import RESTORE_MAJORITY, missing, restart_pd
 from flaredb.status.stalls import CHECK_SILENT
 from flaredb.status.store_pages import ask_store, is_loopback, is_own_host
 from flaredb.status.verdict import Level, Verdict, advice, judge
@@ -67,6 +68,8 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         yield ok("pd", f"PD answers at {where}")
     elif subject is not None and subject.kind == "pd" and not running:
         yield warning("pd", "PD does not run", f"start it: flaredb pd --config {config}")
+    elif str(failure) == NO_LEADER:
+        yield problem("pd", "PD has no leader", RESTORE_MAJORITY)
     else:
         what, is_silent = str(failure).partition(": name its address")[0], str(failure).startswith("PD does not answer")
         name = "name where it is by --pd or FLAREDB_URL"
