@@ -221,7 +221,7 @@ TXN_MUTANTS = (
     Mutant("a read of a version newer than its snapshot", _newest_version_read, 5, "", CALM, seconds=10),
     Mutant("a decision on rows that are not there yet", _decided_too_early, 20, "", ELECTIONS, seconds=10),
     Mutant("a read beside the commit that it should see", _commits_not_awaited, 5, "", CALM, seconds=10),
-    Mutant("a commit below a read that pushed it", _pushes_forgotten, 20, "", CALM, seconds=10, first_seed=4),
+    Mutant("a commit below a read that pushed it", _pushes_forgotten, 20, "", READERS, seconds=10, first_seed=3),
     Mutant(
         "a repeated request that does not know its own commit",
         _own_commit_not_recognised,
