@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer. The cluster survives one such machine, not two."
+          summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer: it is down or frozen, or its disk hangs. Run flaredb doctor. The cluster survives one such machine, not two."
 
       - alert: FlareDBUnavailable
         expr: tikv_raftstore_leader_missing > 0
