@@ -33,7 +33,8 @@ class Failing(MemoryClient):
 
 
 @pytest.mark.parametrize(("wait", "is_silent"), [*((wait, False) for wait in WAITS), ("lock", True)])
-def test_a_wrong_address_is_raised(wait, is_silent):
+def test_a_wrong_address_is_raised(wait, is_silent, monkeypatch):
+    monkeypatch.setattr("flaredb.client.core.retry.STARTING_MS_MAX", 0)
     with socket.socket() as no_pd:
         no_pd.bind(("127.0.0.1", 0))
         if is_silent:
@@ -67,3 +68,10 @@ def test_a_lock_with_a_timeout_waits_for_a_cluster_that_starts():
 def test_a_lock_that_was_certainly_not_taken_is_not_released():
     with Failing(ConnectionError("down"), AssertionError("this call would wait for another timeout")) as db:
         assert Lock(db, b"l").acquire(0) is None
+
+
+def test_a_cluster_that_may_be_starting_is_no_error():
+    with socket.socket() as no_pd:
+        no_pd.bind(("127.0.0.1", 0))
+        with flaredb.connect(f"127.0.0.1:{no_pd.getsockname()[1]}", timeout=0.2) as db:
+            assert Lock(db, b"l").acquire(0) is None

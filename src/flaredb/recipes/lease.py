@@ -119,8 +119,8 @@ class Lease:
 def wait_for(attempt: Callable[[], T | None], timeout: float | None) -> T | None:
     """Call ``attempt`` until it returns something, with growing pauses. None after ``timeout`` seconds.
 
-    Errors: a ClientError that no repetition can cure. ConnectionError if the client has never reached its cluster:
-    after ``timeout``, or without one at the first attempt.
+    Errors: a ClientError that no repetition can cure. ConnectionError with ``never_connected``: after ``timeout``, or
+    without one at once.
     """
     due_s = None if timeout is None else time.monotonic() + timeout
     pause_s = LOOK_S_MIN

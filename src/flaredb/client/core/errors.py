@@ -42,7 +42,7 @@ class ConnectionError(TimeoutError, builtins.ConnectionError):
     """No server could be reached: neither PD nor, if its address was known, the store."""
 
     never_connected: bool = False
-    """True if this client has not reached the cluster before either, so its address may be wrong."""
+    """True if this client has tried for a minute and has never reached the cluster, so its address may be wrong."""
 
 
 class ClusterChangedError(ConnectionError):

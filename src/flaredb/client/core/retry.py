@@ -40,6 +40,9 @@ from flaredb.model.region import Region
 _MAYBE_APPLIED = tuple(cause for cause, rule in RULES.items() if rule.unknown)
 """Failures after which a write may have been applied."""
 
+STARTING_MS_MAX = 60_000
+"""For so long a cluster that was never reached may just be starting, as after a boot of its machines."""
+
 TTL_CURE = "set storage.enable-ttl = true before the first start of the TiKV cluster, or leave ttl out"
 
 
@@ -89,6 +92,7 @@ class Core:
         self.now_ms = now_ms
         self.rng = rng
         self.on_drop_store = on_drop_store
+        self._first_failure_ms = 0
         self._has_met_pd = False
         self.lacks_modify = False
         """True for a cluster of TiKV: values are changed by compare-and-swap (modifying.py)."""
@@ -211,8 +215,9 @@ class Core:
 
     def _given_up(self, key: bytes | None, region_id: int, history: History) -> ClientError:
         error = out_of_time(key, region_id, history)
-        if isinstance(error, ConnectionError):
-            error.never_connected = not self._has_met_pd
+        if isinstance(error, ConnectionError) and not self._has_met_pd:
+            self._first_failure_ms = self._first_failure_ms or self.now_ms()
+            error.never_connected = self.now_ms() - self._first_failure_ms >= STARTING_MS_MAX
         return error
 
     def _redirect(self, rule: Rule, route: Route, outcome: Failure, history: History) -> bool:
