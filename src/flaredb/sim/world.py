@@ -14,6 +14,8 @@ from typing import Protocol
 
 Action = Callable[[], None]
 
+EVENTS_AT_ONCE_MAX = 20_000
+
 
 class Owner(Protocol):
     """A process. Its actions are cancelled when it restarts, and wait while it is paused."""
@@ -106,11 +108,16 @@ class World:
     def run_until(self, end_us: int, is_done: Callable[[], bool] | None = None) -> None:
         """Run all actions up to ``end_us``, or until ``is_done`` returns true after one."""
         heap = self._heap
+        looked_us = -1
         while heap and heap[0][0] <= end_us:
             self.now_us, _, action, owner, incarnation = heappop(heap)
             self._events += 1
             if self._events > self._events_max:
                 raise Violation(f"more than {self._events_max} events: something runs in circles")
+            if not self._events % EVENTS_AT_ONCE_MAX:
+                if looked_us == self.now_us:
+                    raise Violation(f"{EVENTS_AT_ONCE_MAX} events while no time passes: a process spins")
+                looked_us = self.now_us
             if owner is None or (owner.incarnation == incarnation and not owner.hold(action, incarnation)):
                 action()
             if is_done is not None and is_done():
