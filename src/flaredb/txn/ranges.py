@@ -45,6 +45,7 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> S
             is_meant = lock.start_ts in command.txns
         else:
             is_meant = lock.start_ts == command.start_ts and lock.is_pessimistic
+            is_meant = is_meant and lock.for_update_ts <= command.for_update_ts
         if is_meant:
             keys.append(decode_key(row_key))
             size_bytes += len(row_key)

@@ -44,6 +44,7 @@ from flaredb.txn.commands import PessimisticLock, PessimisticRollback, Prewrite,
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.parts import InParts
 from flaredb.txn.ranges import next_slice
+from flaredb.txn.rows import encode_key
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 
 KEYS_PER_STEP = 256
@@ -145,9 +146,10 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     else:
         decision = decide(command, store.engine, pending.max_ts, store.read_times.safe_point)
     if not decision.operations:
-        if not (isinstance(command, PessimisticLock) and _waits(store, txns, pending, decision.answer)):
-            txns.drop(pending)
-            if pending.walk is None:
+        if pending.walk is not None and decision.answer == _WALKED[type(command)]():
+            txns.drop(pending)  # its locks went meanwhile
+        elif not (isinstance(command, PessimisticLock) and _waits(store, txns, pending, decision.answer)):
+            if txns.drop_request(pending):
                 _answer(store, peer, pending.request, decision.answer)
         return 0
     size_bytes = _entry_size_bytes(decision.operations)
@@ -197,8 +199,7 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
         peer.node.propose(b"", encode_write(version, operations))
     except ProposalDropped:
         for pending in batch:
-            txns.drop(pending)
-            if pending.walk is None:
+            if txns.drop_request(pending):
                 hold(store, peer.parked, pending.request, StaleCommand())
         return
     for pending in batch:
@@ -259,8 +260,9 @@ def _go_on(store: StoreState, peer: Peer, txns: RegionTxns, walk: Walk) -> None:
     if part.command is not None:
         walk.is_under_way = True
         txns.add(Pending(walk.request, part.command, part.command.keys, walk))
-    if part.next_start is not None:
+        walk.next_start = encode_key(part.command.keys[0])  # to look again: the part may never be applied
+    elif part.next_start is not None:
         walk.next_start = part.next_start
-    elif part.command is None:
+    else:
         txns.walks.remove(walk)
         _answer(store, peer, walk.request, _WALKED[type(command.command)]())
