@@ -1,5 +1,6 @@
 """A command on a whole region neither skips nor endlessly repeats a part that fails."""
 
+from flaredb.model.errors import NotLeader
 from flaredb.raft import ProposalDropped, RawNode
 from flaredb.txn.answers import CommitTsExpired
 from flaredb.txn.commands import PessimisticRollback, ResolveLock
@@ -21,7 +22,9 @@ def test_success_is_not_reported_after_a_part_that_raft_dropped(monkeypatch):
         raise ProposalDropped("leadership is being transferred")
 
     monkeypatch.setattr(RawNode, "propose", drop_once)
-    assert rig.do(write(ResolveLock({ts: rig.take_ts()}, []))).error is None
+    resolve = ResolveLock({ts: rig.take_ts()}, [])
+    assert isinstance(rig.do(write(resolve)), NotLeader), "its client repeats it"
+    assert rig.do(write(resolve)).error is None
     assert not rig.rows(rig.leader.id, "txn-lock")
 
 
