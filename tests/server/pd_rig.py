@@ -15,6 +15,7 @@ import grpc
 
 from flaredb.model.region import Region
 from flaredb.pd.core import PdCore
+from flaredb.server.pd.newcomers import Newcomers
 from flaredb.server.pd.node import PdNode
 from flaredb.server.settings.settings import load_pd_settings
 from flaredb.wire.convert import peer_to_pb, region_to_pb, store_to_pb
@@ -44,6 +45,7 @@ class AloneLoop:
         self.core = core
         self.me = MemberRecord(1, "pd", "http://127.0.0.1:2", ("http://127.0.0.1:1",), "0.1.0")
         self.member = SimpleNamespace(me=self.me, members=lambda: [self.me], alive_ids=lambda: {1}, learner_ids=set)
+        self.newcomers = Newcomers()
         self.on_order: Any = lambda _store, _order: None
         self.on_deposed: Any = lambda: None
 

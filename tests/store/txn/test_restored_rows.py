@@ -6,6 +6,7 @@ from flaredb.model.commands import PUT, TXN_LATEST, TxnDelete, Write
 from flaredb.model.errors import ServerIsBusy
 from flaredb.txn import rows
 from flaredb.txn.commands import CollectGarbage
+from flaredb.txn.doubts import InDoubt
 
 from .rig import KEY, OTHER, Rig, commit, prewrite, write
 
@@ -14,10 +15,11 @@ from .rig import KEY, OTHER, Rig, commit, prewrite, write
 def test_removing_a_witness_does_not_remove_the_restored_value(witness):
     rig = Rig()
     rig.put(KEY)
-    start_ts = rig.take_ts()
+    start_ts, deletion = rig.take_ts(), TxnDelete(b"", b"", is_guarded=True)
     if witness == "lock":
         rig.do(prewrite(start_ts, KEY))
-    assert rig.do(TxnDelete(b"", b"", is_guarded=True, referrals=1)) is None
+        assert isinstance(rig.do(deletion), InDoubt)
+    assert rig.do(deletion) is None
     ts = rig.take_ts()
     row = rows.encode_version(rows.PUT, 2, 1, ts, b"restored")
     removal = commit(start_ts, ts, KEY) if witness == "lock" else write(CollectGarbage(ts, [KEY]))
