@@ -15,7 +15,8 @@ LEARN_SECONDS = 4.0
 class Newcomers:
     """Knows when this member first named the newest address of a member."""
 
-    def __init__(self) -> None:
+    def __init__(self, learn_seconds: float = LEARN_SECONDS) -> None:
+        self._learn_seconds = learn_seconds
         self._urls: set[str] = set()
         self._known_at_s = 0.0
 
@@ -23,7 +24,7 @@ class Newcomers:
         """Note the members that callers are told now."""
         urls = {url for member in members for url in member.client_urls}
         if urls - self._urls:
-            self._known_at_s = time.monotonic() + LEARN_SECONDS
+            self._known_at_s = time.monotonic() + self._learn_seconds
         self._urls = urls
 
     async def wait_until_known(self, members: Collection[MemberRecord]) -> None:
