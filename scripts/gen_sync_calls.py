@@ -14,6 +14,8 @@ TWINS = {
     "aio_typed.py": "sync_typed.py",
     "aio_values.py": "sync_values.py",
     "aio_watch.py": "sync_watch.py",
+    "database/aio_database.py": "database/sync_database.py",
+    "database/aio_opening.py": "database/sync_opening.py",
     "txn/aio_begin.py": "txn/sync_begin.py",
     "txn/aio_runner.py": "txn/sync_runner.py",
     "txn/aio_transaction.py": "txn/sync_transaction.py",
@@ -30,7 +32,7 @@ REPLACED = (
     (r"\bSyncIterator\b", "Iterator"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"__a(iter|next|enter|exit)__", r"__\1__"),
-    (r"\baio_(scan|calls|values|watch|begin|runner|transaction)\b", r"sync_\1"),
+    (r"\baio_(scan|calls|values|watch|begin|runner|transaction|client|database)\b", r"sync_\1"),
 )
 
 

@@ -2,11 +2,12 @@
 
     import flaredb
 
-    with flaredb.connect("127.0.0.1:2379") as db:
+    with flaredb.open("./data") as db:
         db[b"hello"] = b"world"
         print(db.get(b"hello"))
 
-``flaredb.Client`` and ``flaredb.connect``: the synchronous client. ``flaredb.aio``: the same for asyncio.
+``flaredb.open``: a database, in a directory or on a cluster. ``flaredb.connect``: the client of a cluster's raw data.
+``flaredb.aio``: both for asyncio.
 ``flaredb.errors``: what they raise. ``flaredb.testing``: clusters and a client in memory for tests.
 Names are loaded when first used: the command line imports this package too.
 """
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from flaredb.client.core.limits import ClientOptions as ClientOptions
     from flaredb.client.core.results import RangeChecksum as RangeChecksum
     from flaredb.client.core.results import SwapResult as SwapResult
+    from flaredb.client.database.sync_database import Database as Database
+    from flaredb.client.database.sync_opening import open as open
     from flaredb.client.sync_client import Client as Client
     from flaredb.client.sync_client import connect as connect
     from flaredb.client.sync_typed import TypedClient as TypedClient
@@ -43,6 +46,8 @@ if TYPE_CHECKING:
 __version__ = "0.3.0"
 
 _HOMES = {
+    "open": "flaredb.client.database.sync_opening",
+    "Database": "flaredb.client.database.sync_database",
     "Client": "flaredb.client.sync_client",
     "connect": "flaredb.client.sync_client",
     "Snapshot": "flaredb.client.txn.sync_transaction",
@@ -73,7 +78,8 @@ def __getattr__(name: str) -> Any:
     if home is None:
         raise AttributeError(f"module 'flaredb' has no attribute {name!r}")
     value = getattr(importlib.import_module(home), name)
-    globals()[name] = value
+    if name != "open":  # "import *" takes what is kept here, and would hide the built-in one
+        globals()[name] = value
     return value
 
 

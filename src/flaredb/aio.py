@@ -1,18 +1,27 @@
-"""The asyncio client: ``async with flaredb.aio.connect() as db: await db.put(b"k", b"v")``."""
+"""For asyncio: ``async with flaredb.aio.open("./data") as db: await db.put(b"k", b"v")``, and the raw ``connect``."""
 
+import importlib
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.aio_client import Client, connect
 
 if TYPE_CHECKING:
+    from flaredb.client.database.aio_database import Database
+    from flaredb.client.database.aio_opening import open as open
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction
 
-__all__ = ["Client", "Snapshot", "Transaction", "connect"]
+# Without open: "import *" would hide the built-in one from programs that do it.
+__all__ = ["Client", "Database", "Snapshot", "Transaction", "connect"]
+
+_HOMES = {
+    "Database": "flaredb.client.database.aio_database",
+    "open": "flaredb.client.database.aio_opening",
+    "Snapshot": "flaredb.client.txn.aio_transaction",
+    "Transaction": "flaredb.client.txn.aio_transaction",
+}
 
 
 def __getattr__(name: str) -> Any:
-    if name in ("Snapshot", "Transaction"):
-        from flaredb.client.txn import aio_transaction
-
-        return getattr(aio_transaction, name)
+    if name in _HOMES:
+        return getattr(importlib.import_module(_HOMES[name]), name)
     raise AttributeError(f"module 'flaredb.aio' has no attribute {name!r}")

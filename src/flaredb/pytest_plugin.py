@@ -2,6 +2,7 @@
 
 ``flaredb_cluster``: one cluster of three stores for the whole test run. It starts when a test first needs it, and is
 healed before each test. ``flaredb_client``: a synchronous client of it that starts with an empty key space.
+``flaredb_database``: an empty database on it.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
+    from flaredb.client.database.sync_database import Database
     from flaredb.client.sync_client import Client
     from flaredb.testing.cluster import Cluster
 
@@ -41,3 +43,13 @@ def flaredb_client(flaredb_cluster: Cluster) -> Iterator[Client]:
         with client.transaction(timeout=30) as txn:
             txn.delete_many(list(txn.scan(keys_only=True)))
         yield client
+
+
+@pytest.fixture
+def flaredb_database(flaredb_cluster: Cluster) -> Iterator[Database]:
+    """The database of ``flaredb_cluster``, as ``flaredb.open`` gives it; all its keys are removed first."""
+    from flaredb.client.database.sync_opening import open
+
+    with open(flaredb_cluster.url) as database:
+        database.delete_range(everything=True, timeout=30)
+        yield database

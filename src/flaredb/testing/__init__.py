@@ -5,12 +5,13 @@
         cluster.kill(cluster.leader(b"k"))
         assert db.get(b"k") == b"v"
 
-    db = flaredb.testing.MemoryClient()        # the same calls, checks and errors, in microseconds
+    db = flaredb.testing.MemoryDatabase()      # the same calls, checks and errors, in microseconds; raw: MemoryClient
 
-With pytest the fixtures ``flaredb_cluster`` and ``flaredb_client`` are there by themselves (``plugin.py``).
+With pytest the fixtures ``flaredb_database``, ``flaredb_cluster`` and ``flaredb_client`` are there by themselves.
 """
 
 from flaredb.testing.cluster import Cluster
-from flaredb.testing.memory import AsyncMemoryClient, MemoryClient
+from flaredb.testing.memory import AsyncMemoryClient, MemoryClient, MemoryStore
+from flaredb.testing.memory_database import AsyncMemoryDatabase, MemoryDatabase
 
-__all__ = ["AsyncMemoryClient", "Cluster", "MemoryClient"]
+__all__ = ["AsyncMemoryClient", "AsyncMemoryDatabase", "Cluster", "MemoryClient", "MemoryDatabase", "MemoryStore"]

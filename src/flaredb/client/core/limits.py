@@ -11,6 +11,7 @@ from flaredb.client.core.errors import KeyTooLargeError, ValueTooLargeError, sho
 from flaredb.model.commands import CLIENT_CFS, TTL_MS_MAX
 from flaredb.model.errors import ConfigError
 from flaredb.model.limits import ENTRY_ROOM_BYTES, ENTRY_SIZE_BYTES_MAX, KEY_SIZE_BYTES_MAX, MIB
+from flaredb.model.modify import INTEGER_MAX
 
 Buffer = bytes | bytearray | memoryview
 """Types accepted for keys and values; bytes are used as they are, others are copied."""
@@ -206,6 +207,15 @@ def check_ttl(ttl: float | None) -> int:
         limits = f"above 0 and at most {TTL_MS_MAX // 1000} seconds"
         raise ValueError(f"ttl must be {limits}, not {ttl}; leave it out for a value that stays")
     return -int(-ttl // 1) * 1000
+
+
+def check_number(number: int) -> bytes:
+    """A counter's operand as decimal text. Errors: TypeError, ValueError."""
+    if isinstance(number, bool) or not isinstance(number, int):
+        raise TypeError(f"counters take integers, not {type(number).__name__}")
+    if not -INTEGER_MAX - 1 <= number <= INTEGER_MAX:
+        raise ValueError(f"counters take integers of 64 bits, from {-INTEGER_MAX - 1} to {INTEGER_MAX}, not {number}")
+    return b"%d" % number
 
 
 def check_timeout(timeout: float | None, options: ClientOptions) -> int:

@@ -16,6 +16,7 @@ from flaredb.client.core.limits import (
     check_deleted_range,
     check_key,
     check_keys,
+    check_number,
     check_pair,
     check_range,
     check_timeout,
@@ -41,7 +42,7 @@ from flaredb.model.commands import (
     Operation,
     Write,
 )
-from flaredb.model.modify import INTEGER_MAX, Action
+from flaredb.model.modify import Action
 from flaredb.model.region import Region
 
 if TYPE_CHECKING:
@@ -153,13 +154,7 @@ class Operations:
         idempotent: bool | None = None,
     ) -> Plan:
         """Result: bytes, the value afterwards."""
-        if isinstance(number, bool) or not isinstance(number, int):
-            raise TypeError(f"counters take integers, not {type(number).__name__}")
-        if not -INTEGER_MAX - 1 <= number <= INTEGER_MAX:
-            raise ValueError(
-                f"counters take integers of 64 bits, from {-INTEGER_MAX - 1} to {INTEGER_MAX}, not {number}"
-            )
-        return self.change(action, key, b"%d" % number, ttl, cf, timeout, idempotent)
+        return self.change(action, key, check_number(number), ttl, cf, timeout, idempotent)
 
     # ------------------------------------------------------------ many keys
 

@@ -10,11 +10,12 @@ from typing import Any, Literal, TypeVar, overload
 from flaredb.client.aio_scan import AsyncScan
 from flaredb.client.core.errors import TransactionError
 from flaredb.client.core.limits import Buffer
-from flaredb.client.core.results import Row
+from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.txn.operations import Repeats, TxnOperations
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.cores import timestamp_at, txn_core
+from flaredb.model.modify import Action
 
 T = TypeVar("T")
 
@@ -29,7 +30,7 @@ class _Reads(AsyncDictReads):
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
         if operations is not None:
-            operations.txn.is_abandoned = True
+            operations.abandon()
 
     async def get(self, key: Buffer) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
@@ -45,6 +46,13 @@ class _Reads(AsyncDictReads):
         """The pairs of those keys that have a value, in the order of ``keys``."""
         pairs: dict[bytes, bytes] = await self._client._run(self._operations.get_dict(keys))
         return pairs
+
+    async def count(
+        self, start: Buffer | None = None, end: Buffer | None = None, *, prefix: Buffer | None = None
+    ) -> int:
+        """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
+        rows: int = await self._client._run(self._operations.count(start, end, prefix))
+        return rows
 
     @overload
     def scan(
@@ -117,10 +125,17 @@ class Transaction(_Reads, AsyncDictWrites):
     """One transaction, by ``db.transaction()`` or ``db.run_transaction()``. Use it from one task or thread."""
 
     def __init__(
-        self, client: AsyncRunner, pessimistic: bool, timeout: float | None, until_ms: int | None = None
+        self,
+        client: AsyncRunner,
+        pessimistic: bool,
+        timeout: float | None,
+        until_ms: int | None = None,
+        serializable: bool = False,
     ) -> None:
         """See AsyncBegin.transaction."""
-        super().__init__(client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms))
+        super().__init__(
+            client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
+        )
 
     @property
     def start_ts(self) -> int:
@@ -153,9 +168,60 @@ class Transaction(_Reads, AsyncDictWrites):
         """Like delete, for many keys."""
         await self._client._run(self._operations.delete_many(keys))
 
+    async def delete_range(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        everything: bool = False,
+    ) -> None:
+        """Delete the keys that a scan of [start, end) or of a prefix finds. All keys need ``everything=True``."""
+        await self._client._run(self._operations.delete_range(start, end, prefix, everything))
+
     async def insert(self, key: Buffer, value: Buffer) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError, also put's."""
         await self._client._run(self._operations.insert(key, value))
+
+    # ------------------------------------------------------------ changes of one value: get_for_update, then a write
+
+    async def put_if_absent(self, key: Buffer, value: Buffer) -> bool:
+        """Write a pair unless the key has a value. True if it was written."""
+        return await self._client._run(self._operations.change(Action.CREATE, key, value)) is None
+
+    async def compare_and_swap(self, key: Buffer, old: Buffer | None, new: Buffer | None) -> SwapResult:
+        """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
+        result: SwapResult = await self._client._run(self._operations.compare_and_swap(key, old, new))
+        return result
+
+    async def increment(self, key: Buffer, by: int = 1) -> int:
+        """Add ``by`` to a counter and return the sum. No value counts as 0.
+
+        The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
+        """
+        return int(await self._client._run(self._operations.count_with(Action.INCREMENT, key, by)))
+
+    async def minimum(self, key: Buffer, number: int) -> int:
+        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
+        return int(await self._client._run(self._operations.count_with(Action.MINIMUM, key, number)))
+
+    async def maximum(self, key: Buffer, number: int) -> int:
+        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
+        return int(await self._client._run(self._operations.count_with(Action.MAXIMUM, key, number)))
+
+    async def append(self, key: Buffer, value: Buffer) -> int:
+        """Add ``value`` at the end of the key's value, and return the new length in bytes."""
+        return int(await self._client._run(self._operations.change(Action.APPEND, key, value)))
+
+    async def get_and_set(self, key: Buffer, value: Buffer) -> bytes | None:
+        """Write a pair and return the value before, None if there was none."""
+        before: bytes | None = await self._client._run(self._operations.change(Action.REPLACE, key, value))
+        return before
+
+    async def get_and_delete(self, key: Buffer) -> bytes | None:
+        """Remove a key and return the value that it had, None if it had none."""
+        before: bytes | None = await self._client._run(self._operations.change(Action.REMOVE, key, b""))
+        return before
 
     # ------------------------------------------------------------ locks
 
@@ -201,12 +267,18 @@ class Transaction(_Reads, AsyncDictWrites):
             await self.rollback()
 
 
-async def run(client: AsyncRunner, work: Callable[[Transaction], Awaitable[T]], pessimistic: bool, timeout: float) -> T:
+async def run(
+    client: AsyncRunner,
+    work: Callable[[Transaction], Awaitable[T]],
+    pessimistic: bool,
+    timeout: float,
+    serializable: bool = False,
+) -> T:
     """See AsyncBegin.run_transaction."""
     repeats = Repeats(txn_core(client._core), timeout)
     while True:
         try:
-            async with Transaction(client, pessimistic, None, repeats.until_ms) as txn:
+            async with Transaction(client, pessimistic, None, repeats.until_ms, serializable) as txn:
                 return await work(txn)
         except TransactionError as error:
             failure = error

@@ -9,12 +9,13 @@ from typing import Any, Literal, TypeVar, overload
 
 from flaredb.client.core.errors import TransactionError
 from flaredb.client.core.limits import Buffer
-from flaredb.client.core.results import Row
+from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.txn.operations import Repeats, TxnOperations
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_scan import SyncScan
 from flaredb.client.txn.cores import timestamp_at, txn_core
 from flaredb.client.txn.sync_runner import SyncRunner
+from flaredb.model.modify import Action
 
 T = TypeVar("T")
 
@@ -29,7 +30,7 @@ class _Reads(DictReads):
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
         if operations is not None:
-            operations.txn.is_abandoned = True
+            operations.abandon()
 
     def get(self, key: Buffer) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
@@ -45,6 +46,11 @@ class _Reads(DictReads):
         """The pairs of those keys that have a value, in the order of ``keys``."""
         pairs: dict[bytes, bytes] = self._client._run(self._operations.get_dict(keys))
         return pairs
+
+    def count(self, start: Buffer | None = None, end: Buffer | None = None, *, prefix: Buffer | None = None) -> int:
+        """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
+        rows: int = self._client._run(self._operations.count(start, end, prefix))
+        return rows
 
     @overload
     def scan(
@@ -115,10 +121,17 @@ class Transaction(_Reads, DictWrites):
     """One transaction, by ``db.transaction()`` or ``db.run_transaction()``. Use it from one task or thread."""
 
     def __init__(
-        self, client: SyncRunner, pessimistic: bool, timeout: float | None, until_ms: int | None = None
+        self,
+        client: SyncRunner,
+        pessimistic: bool,
+        timeout: float | None,
+        until_ms: int | None = None,
+        serializable: bool = False,
     ) -> None:
         """See SyncBegin.transaction."""
-        super().__init__(client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms))
+        super().__init__(
+            client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
+        )
 
     @property
     def start_ts(self) -> int:
@@ -151,9 +164,60 @@ class Transaction(_Reads, DictWrites):
         """Like delete, for many keys."""
         self._client._run(self._operations.delete_many(keys))
 
+    def delete_range(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        everything: bool = False,
+    ) -> None:
+        """Delete the keys that a scan of [start, end) or of a prefix finds. All keys need ``everything=True``."""
+        self._client._run(self._operations.delete_range(start, end, prefix, everything))
+
     def insert(self, key: Buffer, value: Buffer) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError, also put's."""
         self._client._run(self._operations.insert(key, value))
+
+    # ------------------------------------------------------------ changes of one value: get_for_update, then a write
+
+    def put_if_absent(self, key: Buffer, value: Buffer) -> bool:
+        """Write a pair unless the key has a value. True if it was written."""
+        return self._client._run(self._operations.change(Action.CREATE, key, value)) is None
+
+    def compare_and_swap(self, key: Buffer, old: Buffer | None, new: Buffer | None) -> SwapResult:
+        """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
+        result: SwapResult = self._client._run(self._operations.compare_and_swap(key, old, new))
+        return result
+
+    def increment(self, key: Buffer, by: int = 1) -> int:
+        """Add ``by`` to a counter and return the sum. No value counts as 0.
+
+        The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
+        """
+        return int(self._client._run(self._operations.count_with(Action.INCREMENT, key, by)))
+
+    def minimum(self, key: Buffer, number: int) -> int:
+        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
+        return int(self._client._run(self._operations.count_with(Action.MINIMUM, key, number)))
+
+    def maximum(self, key: Buffer, number: int) -> int:
+        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
+        return int(self._client._run(self._operations.count_with(Action.MAXIMUM, key, number)))
+
+    def append(self, key: Buffer, value: Buffer) -> int:
+        """Add ``value`` at the end of the key's value, and return the new length in bytes."""
+        return int(self._client._run(self._operations.change(Action.APPEND, key, value)))
+
+    def get_and_set(self, key: Buffer, value: Buffer) -> bytes | None:
+        """Write a pair and return the value before, None if there was none."""
+        before: bytes | None = self._client._run(self._operations.change(Action.REPLACE, key, value))
+        return before
+
+    def get_and_delete(self, key: Buffer) -> bytes | None:
+        """Remove a key and return the value that it had, None if it had none."""
+        before: bytes | None = self._client._run(self._operations.change(Action.REMOVE, key, b""))
+        return before
 
     # ------------------------------------------------------------ locks
 
@@ -197,12 +261,18 @@ class Transaction(_Reads, DictWrites):
             self.rollback()
 
 
-def run(client: SyncRunner, work: Callable[[Transaction], T], pessimistic: bool, timeout: float) -> T:
+def run(
+    client: SyncRunner,
+    work: Callable[[Transaction], T],
+    pessimistic: bool,
+    timeout: float,
+    serializable: bool = False,
+) -> T:
     """See SyncBegin.run_transaction."""
     repeats = Repeats(txn_core(client._core), timeout)
     while True:
         try:
-            with Transaction(client, pessimistic, None, repeats.until_ms) as txn:
+            with Transaction(client, pessimistic, None, repeats.until_ms, serializable) as txn:
                 return work(txn)
         except TransactionError as error:
             failure = error

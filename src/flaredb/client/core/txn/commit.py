@@ -7,6 +7,8 @@
 Two forms save round trips. If one request has all keys, the server commits them at once (one-phase commit). A small
 transaction is committed as soon as all of its keys are locked (asynchronous commit): the primary's lock lists the
 others, and the servers have chosen the commit timestamp.
+
+A serializable transaction that has read keys which it does not lock takes both phases, and validates its reads between.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from flaredb.client.core.txn.locking import release
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
+from flaredb.client.core.txn.validation import needs_validation, validate
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -74,6 +77,9 @@ class _Job:
     max_commit_ts: int = 0
     """For the servers' choice; 0: they choose none."""
 
+    validates: bool = False
+    """Its reads are checked at the commit timestamp."""
+
     chosen_ts: int = 0
     """The largest timestamp that a server has chosen."""
 
@@ -113,6 +119,12 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     """
     txn.check_open()
     if not txn.writes:
+        try:
+            if txn.locks and needs_validation(txn, txn.locks):  # its locks have read newer values than its snapshot
+                yield from validate(core, txn, txn.locks, (yield from core.timestamp(deadline_ms)), deadline_ms)
+        except ClientError:
+            yield from _end(core, txn, Phase.ROLLED_BACK)
+            raise
         yield from _end(core, txn, Phase.COMMITTED)
         return
     group = Group()
@@ -153,7 +165,7 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     except ClientError:
         yield from _end(core, txn, Phase.ROLLED_BACK)
         raise
-    if txn.size_bytes >= LARGE_BYTES and txn.primary is None:
+    if txn.commit_bytes >= LARGE_BYTES and txn.primary is None:
         txn.primary = job.primary
         yield from keep_alive(core, txn)
     try:
@@ -217,7 +229,10 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         is_async,
         max(txn.start_ts, txn.for_update_ts) + 1,
     )
-    if is_async or core.options.one_phase_commit:
+    if needs_validation(txn, mutations):
+        # Readers wait for its locks. If they could push its timestamp, each would undo the validation.
+        job.validates, job.is_async, job.min_commit_ts = True, False, 0
+    elif is_async or core.options.one_phase_commit:
         if not is_fresh:
             # The servers may choose a timestamp just above the last read of these keys. It must not be below that of a
             # transaction that has ended before this commit began.
@@ -232,7 +247,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
     mutations = [job.mutations[item[0]] for item in items]
     has_all = len(mutations) == len(job.mutations)
     has_primary = any(mutation.key == job.primary for mutation in mutations)
-    is_one_phase = has_all and core.options.one_phase_commit
+    is_one_phase = has_all and core.options.one_phase_commit and not job.validates
     tries = 0
 
     def make() -> Prewrite:
@@ -242,7 +257,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
             mutations,
             job.primary,
             txn.start_ts,
-            (LOCK_TTL_MS if txn.locks else _ttl_ms(txn.size_bytes)) + core.now_ms() - txn.began_ms,
+            (LOCK_TTL_MS if txn.locks else _ttl_ms(txn.commit_bytes)) + core.now_ms() - txn.began_ms,
             txn_size=len(mutations),
             min_commit_ts=job.min_commit_ts,
             for_update_ts=txn.for_update_ts,
@@ -304,7 +319,7 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan:
     parts: list[Items] = yield from cut(core, job.items(), job.deadline_ms)
     first = next(part for part in parts if part[0][0] <= job.primary <= part[-1][0])
     history = History(core.now_ms())
-    commit_ts = yield from core.timestamp(job.deadline_ms)
+    commit_ts = yield from _commit_timestamp(core, job)
     while True:
         try:
             error = yield from _commit_part(core, txn, commit_ts, first, job.deadline_ms, history)
@@ -321,11 +336,19 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan:
             yield from _look_for_record(core, job)
         if not isinstance(error, CommitTsExpired) or core.now_ms() >= job.deadline_ms:
             raise rolled_back(job.primary) if isinstance(error, LockNotFound) else error_of(error, job.primary)
-        commit_ts = yield from core.timestamp(job.deadline_ms)
+        commit_ts = yield from _commit_timestamp(core, job)
     done = {item[0] for item in first}
     rest = [item for item in job.items() if item[0] not in done]
     if rest:
         yield Background(_commit_rest(core, txn, commit_ts, rest))
+
+
+def _commit_timestamp(core: TxnCore, job: _Job) -> Plan:
+    """Result: a new timestamp, at which the reads of a serializable transaction hold. Errors: ConflictError."""
+    commit_ts = yield from core.timestamp(job.deadline_ms)
+    if job.validates:
+        yield from validate(core, job.txn, job.mutations, commit_ts, job.deadline_ms)
+    return commit_ts
 
 
 def _look_for_record(core: TxnCore, job: _Job) -> Plan:

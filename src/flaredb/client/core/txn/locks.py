@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from flaredb.client.core.errors import ClientError, LockTimeoutError, TimeoutError, shown
+from flaredb.client.core.errors import ClientError, ConflictError, LockTimeoutError, TimeoutError, shown
 from flaredb.client.core.steps import Background, Plan, Wait
-from flaredb.client.core.txn.key_errors import error_of
+from flaredb.client.core.txn.key_errors import AGAIN, error_of
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.view import SeenTxns
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -38,6 +38,9 @@ LARGE_TXN_KEYS = 16
 
 WAIT_MS_MIN = 2
 WAIT_MS_MAX = 100
+HOLDER_WAITS_MAX = 6
+"""A validation gives way to an older transaction at once, and to a younger one after so many waits."""
+
 CLEANUP_MS = 20_000
 """How long background requests go on."""
 
@@ -55,9 +58,11 @@ class Status:
 class LockWait:
     """Waits between attempts of one request that locks are in the way of."""
 
-    __slots__ = ("_lock", "_tries")
+    __slots__ = ("_lock", "_tries", "holder_ts")
 
     def __init__(self) -> None:
+        self.holder_ts = 0
+        """start_ts of the waiter if it validates its reads. The other one may be waiting for its locks in turn."""
         self._tries = 0
         self._lock: LockInfo | None = None
         """The last lock that was in the way."""
@@ -65,6 +70,10 @@ class LockWait:
     def wait(self, core: TxnCore, lock: LockInfo, ttl_ms: int, deadline_ms: int) -> Plan:
         """Wait before the next attempt. Errors: LockTimeoutError after the deadline."""
         self._lock = lock
+        if self.holder_ts and (lock.start_ts < self.holder_ts or self._tries >= HOLDER_WAITS_MAX):
+            raise ConflictError(
+                f"another transaction is changing key {shown(lock.key)}, which this one has read: {AGAIN}", key=lock.key
+            )
         left_ms = deadline_ms - core.now_ms()
         if left_ms <= 0:
             raise lock_timeout(lock)
@@ -94,9 +103,10 @@ def look_past(
 
     Errors: LockTimeoutError if one is held until the deadline; other ClientErrors.
     """
+    waits.holder_ts = seen.holder_ts
     for lock in {lock.start_ts: lock for lock in locks}.values():
         was_seen = lock.start_ts in seen.resolved or lock.start_ts in seen.committed
-        status: Status = yield from status_of(core, lock, read_ts, deadline_ms)
+        status: Status = yield from status_of(core, lock, read_ts, deadline_ms, seen.holder_ts)
         if status.ttl_ms:
             if status.is_pushed and not was_seen:
                 seen.resolved.add(lock.start_ts)
@@ -145,7 +155,7 @@ def by_txn(locks: Iterable[LockInfo]) -> Iterable[list[LockInfo]]:
 # ---------------------------------------------------------------- what became of a transaction
 
 
-def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: int) -> Plan:
+def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: int, holder_ts: int = 0) -> Plan:
     """Ask the primary what became of the transaction that holds ``lock``; an expired one is rolled back.
 
     Result: Status.
@@ -156,6 +166,7 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
     is_pessimistic = lock.op == Op.PESSIMISTIC_LOCK
     rolls_back = force_sync = False
     waits = LockWait()
+    waits.holder_ts = holder_ts
     while True:
         current_ts = (yield from core.timestamp(deadline_ms)) if lock.ttl else MAX_TS
         question = CheckTxnStatus(

@@ -6,16 +6,28 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from flaredb.client.core.errors import TransactionError
-from flaredb.client.core.limits import check_key, check_keys, check_pair, check_range, check_timeout
+from flaredb.client.core.limits import (
+    check_deleted_range,
+    check_key,
+    check_keys,
+    check_number,
+    check_pair,
+    check_range,
+    check_timeout,
+)
+from flaredb.client.core.results import SwapResult
+from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import commit, reads
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
+from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Phase, TxnState
 from flaredb.client.core.txn.view import ReadView
+from flaredb.model.modify import Action, modify
 
 RETRY_MS_MIN = 2
 RETRY_MS_MAX = 500
@@ -31,6 +43,7 @@ class TxnOperations:
         timeout: float | None,
         until_ms: int | None = None,
         past_ts: int | None = None,
+        is_serializable: bool = False,
     ) -> None:
         """``timeout``: seconds for each call. ``until_ms``: time after which no call goes on. ``past_ts``: the
         timestamp that a snapshot reads at; None: the present one.
@@ -40,6 +53,8 @@ class TxnOperations:
         self._options = core.options
         name = f"{core.rng.getrandbits(64):016x}"
         self.txn = TxnState(core.options, is_pessimistic, check_timeout(timeout, core.options), until_ms, id=name)
+        if is_serializable:
+            self.txn.reads = ReadSet()
 
     # ------------------------------------------------------------ reads
 
@@ -62,7 +77,10 @@ class TxnOperations:
             view = yield from self._view(deadline_ms)
         if txn.is_pessimistic:
             txn.note_read([key])
-        return (yield from reads.get(self.core, view, key, deadline_ms))
+        value = yield from reads.get(self.core, view, key, deadline_ms)
+        if txn.reads is not None:
+            txn.reads.note(key, value)
+        return value
 
     def get_many(self, keys: Iterable[Any]) -> Plan:
         """Result: list of bytes | None, parallel to ``keys``."""
@@ -91,6 +109,9 @@ class TxnOperations:
             view = yield from self._view(deadline_ms)
             txn.note_read(others)
             found.update((yield from reads.get_many(self.core, view, others, deadline_ms)))
+            if txn.reads is not None:
+                for key in others:
+                    txn.reads.note(key, found.get(key))
         return found
 
     def cursor(self, start: Any, end: Any, prefix: Any, reverse: bool, keys_only: bool, limit: int | None) -> TxnCursor:
@@ -108,7 +129,25 @@ class TxnOperations:
         self.txn.check_open()
         deadline_ms = self.txn.deadline_ms(self.core.now_ms())
         cursor.view = yield from self._view(deadline_ms)
-        return (yield from reads.next_page(self.core, cursor, deadline_ms))
+        if self.txn.reads is None or cursor.is_over:
+            return (yield from reads.next_page(self.core, cursor, deadline_ms))
+        if cursor.passed is None:
+            own_keys = frozenset(key for key, _ in cursor.changes)
+            cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, own_keys)
+        rows = yield from reads.next_page(self.core, cursor, deadline_ms)
+        if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
+            self.txn.reads.note_page(cursor.passed, rows, is_last=cursor.is_over and cursor.limit != 0)
+        return rows
+
+    def count(self, start: Any, end: Any, prefix: Any) -> Plan:
+        """Result: int."""
+        return self._count(self.cursor(start, end, prefix, False, True, None))
+
+    def _count(self, cursor: TxnCursor) -> Plan:
+        count = 0
+        while rows := (yield from self.page(cursor)):
+            count += len(rows)
+        return count
 
     def _view(self, deadline_ms: int) -> Plan:
         """What plain reads see: everything committed when the first of them began. Result: ReadView."""
@@ -158,6 +197,20 @@ class TxnOperations:
         for key, value in pairs.items():
             txn.write(key, value)
 
+    def delete_range(self, start: Any, end: Any, prefix: Any, everything: bool) -> Plan:
+        """Result: None."""
+        low, high = check_deleted_range(start, end, prefix, everything, self._options)
+        return self._delete_range(self.cursor(low, high, None, False, True, None))
+
+    def _delete_range(self, cursor: TxnCursor) -> Plan:
+        keys: list[bytes] = []
+        size_bytes = 0
+        while rows := (yield from self.page(cursor)):
+            keys += [key for key, _ in rows]
+            size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
+            self.txn.check_size(size_bytes, keys[-1])
+        yield from self._write(dict.fromkeys(keys))
+
     def insert(self, key: Any, value: Any) -> Plan:
         """Result: None. Errors: KeyExistsError."""
         return self._insert(*check_pair(key, value, self._options))
@@ -171,6 +224,39 @@ class TxnOperations:
             # The commit fails if another transaction has written the key since.
             raise key_exists(key)
         txn.write(key, value)
+
+    # ------------------------------------------------------------ changes of one value
+
+    def change(self, action: Action, key: Any, operand: Any) -> Plan:
+        """Result: the action's answer, bytes | None. Errors: RequestRefusedError if the value does not allow it."""
+        return self._change(action, *check_pair(key, operand, self._options))
+
+    def count_with(self, action: Action, key: Any, number: int) -> Plan:
+        """Result: bytes, the value afterwards."""
+        return self.change(action, key, check_number(number))
+
+    def _change(self, action: Action, key: bytes, operand: bytes) -> Plan:
+        value = yield from self._get_for_update(key)
+        result = modify(action, value, operand)
+        if result.error:
+            raise refused(result.error, key, 0)
+        if result.value != value or action == Action.REPLACE:
+            if result.value is not None:
+                check_pair(key, result.value, self._options)
+            self.txn.write(key, result.value)
+        return result.answer
+
+    def compare_and_swap(self, key: Any, old: Any, new: Any) -> Plan:
+        """Result: SwapResult."""
+        key, expected = check_pair(key, b"" if old is None else old, self._options)
+        _, wanted = check_pair(key, b"" if new is None else new, self._options)
+        return self._swap(key, None if old is None else expected, None if new is None else wanted)
+
+    def _swap(self, key: bytes, old: bytes | None, new: bytes | None) -> Plan:
+        value = yield from self._get_for_update(key)
+        if value == old:
+            self.txn.write(key, new)
+        return SwapResult(value == old, value)
 
     # ------------------------------------------------------------ locks
 
@@ -226,6 +312,10 @@ class TxnOperations:
     def roll_back(self) -> Plan:
         """Result: None."""
         return commit.roll_back(self.core, self.txn)
+
+    def abandon(self) -> None:
+        """Stop keeping its locks and old versions alive."""
+        self.txn.is_abandoned = True
 
     @property
     def is_open(self) -> bool:

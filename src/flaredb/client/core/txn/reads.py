@@ -12,6 +12,7 @@ from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAG
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.locks import LockWait, look_past
+from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.view import Changes, ReadView
 from flaredb.model.region import Region
@@ -104,6 +105,9 @@ class TxnCursor(Cursor):
 
     limit: int | None = None
     """Rows that the caller still wants. ``rows_left`` is not used, because a change can hide a row."""
+
+    passed: ReadRange | None = None
+    """In a serializable transaction: what the scan has read so far."""
 
     is_over: bool = False
     """All rows have been returned."""

@@ -8,6 +8,7 @@ from enum import Enum
 from flaredb.client.core.errors import ClosedError, ConflictError, TransactionTooLargeError, shown
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.key_errors import AGAIN
+from flaredb.client.core.txn.read_set import ReadSet
 from flaredb.client.core.txn.view import Changes, ReadView
 
 PAIR_OVERHEAD_BYTES = 64
@@ -86,6 +87,9 @@ class TxnState:
     read_ranges: list[tuple[bytes, bytes]] = field(default_factory=list)
     """The same for scans."""
 
+    reads: ReadSet | None = None
+    """Serializable: what it has read. None: snapshot isolation."""
+
     is_abandoned: bool = False
     """Its object was collected before it ended: let its locks expire."""
 
@@ -97,6 +101,11 @@ class TxnState:
 
     keeps_versions: bool = False
     """PD has been asked to keep the versions that it reads."""
+
+    @property
+    def commit_bytes(self) -> int:
+        """The size of what its commit writes, and of what it reads again."""
+        return self.size_bytes if self.reads is None else self.size_bytes + self.reads.size_bytes
 
     def check_open(self) -> None:
         """Errors: ClosedError if the transaction has ended."""
@@ -114,6 +123,12 @@ class TxnState:
         size_bytes = self.size_bytes + len(value or b"") - len(before or b"")
         if key not in self.writes:
             size_bytes += len(key) + PAIR_OVERHEAD_BYTES
+        self.check_size(size_bytes, key)
+        self.writes[key] = value
+        self.size_bytes = size_bytes
+
+    def check_size(self, size_bytes: int, key: bytes) -> None:
+        """Errors: TransactionTooLargeError if a transaction cannot have writes of this size."""
         if size_bytes > self.options.transaction_bytes_max:
             raise TransactionTooLargeError(
                 "this transaction",
@@ -122,8 +137,6 @@ class TxnState:
                 "client option transaction_bytes_max; split the work into several transactions",
                 key=key,
             )
-        self.writes[key] = value
-        self.size_bytes = size_bytes
 
     def changes(self) -> Changes:
         """What this transaction sees in place of its snapshot: values that it has locked, and its writes."""

@@ -18,11 +18,16 @@ class SeenTxns:
     committed: set[int] = field(default_factory=set)
     """start_ts of those that have committed below it: their locks count as their values."""
 
+    holder_ts: int = 0
+    """start_ts of the reader's own transaction if it holds locks, for which others may be waiting."""
+
     def forget_some(self, keep_max: int = 256) -> None:
         """Bound the requests' size. A forgotten transaction is asked about again."""
         for seen in (self.resolved, self.committed):
             while len(seen) > keep_max:
                 seen.pop()
+        if self.holder_ts:
+            self.resolved.add(self.holder_ts)
 
 
 @dataclass(slots=True)

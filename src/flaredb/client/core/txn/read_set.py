@@ -1,0 +1,95 @@
+"""What a serializable transaction has read, in a form that its commit can compare with a second read (ADR 53)."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable
+from dataclasses import dataclass, field
+from hashlib import blake2b
+
+from flaredb.client.core.results import Row
+
+KEPT_BYTES_MAX = 1_024
+"""Of longer values only a digest is kept."""
+
+ROW_OVERHEAD_BYTES = 64
+
+Mark = bytes | tuple[bytes] | None
+"""Stands for a value: the value itself, its digest in a tuple, or None for no value."""
+
+
+def mark_of(value: bytes | None) -> Mark:
+    """Equal values, and no others, have equal marks."""
+    return value if value is None or len(value) <= KEPT_BYTES_MAX else (blake2b(value).digest(),)
+
+
+class RowsDigest:
+    """A digest of rows in their order."""
+
+    def __init__(self) -> None:
+        self.rows = 0
+        self.size_bytes = 0
+        self._hash = blake2b()
+
+    def add(self, rows: Iterable[Row], left_out: Container[bytes]) -> None:
+        """Add the next rows, except those of the keys ``left_out``."""
+        parts = [b"%d,%d:%b%b" % (len(key), len(value), key, value) for key, value in rows if key not in left_out]
+        data = b"".join(parts)
+        self.rows += len(parts)
+        self.size_bytes += len(data) + len(parts) * ROW_OVERHEAD_BYTES
+        self._hash.update(data)
+
+    def matches(self, other: RowsDigest) -> bool:
+        """True if both are of the same rows."""
+        return self._hash.digest() == other._hash.digest()
+
+
+@dataclass(slots=True, eq=False)
+class ReadRange:
+    """A scan of [low, high), and the rows that it has found."""
+
+    low: bytes
+    high: bytes
+    reverse: bool
+    keys_only: bool
+    own_keys: frozenset[bytes]
+    """Keys for which the scan saw the transaction's own writes or locks, not the snapshot."""
+
+    digest: RowsDigest = field(default_factory=RowsDigest)
+    last: bytes | None = None
+    """The last key that it has returned; None: it has reached the end."""
+
+    def passed(self) -> tuple[bytes, bytes]:
+        """The part of the range on which its rows depend."""
+        if self.last is None:
+            return self.low, self.high
+        return (self.last, self.high) if self.reverse else (self.low, self.last + b"\x00")
+
+
+@dataclass(slots=True)
+class ReadSet:
+    """All that a transaction has read from its snapshot."""
+
+    keys: dict[bytes, Mark] = field(default_factory=dict)
+    ranges: dict[ReadRange, None] = field(default_factory=dict)
+    key_bytes: int = 0
+
+    def note(self, key: bytes, value: bytes | None) -> None:
+        """Remember the value of a key."""
+        if key not in self.keys:
+            self.keys[key] = mark_of(value)
+            self.key_bytes += len(key) + len(value or b"") + ROW_OVERHEAD_BYTES
+
+    def note_page(self, scan: ReadRange, rows: list[Row], is_last: bool) -> None:
+        """Remember the next rows of a scan. ``is_last``: it has found that there are no more."""
+        self.ranges[scan] = None
+        scan.digest.add(rows, scan.own_keys)
+        scan.last = None if is_last else rows[-1][0]
+
+    @property
+    def size_bytes(self) -> int:
+        """About how much it takes to read all of it again."""
+        return self.key_bytes + sum(each.digest.size_bytes for each in self.ranges)
+
+    def is_within(self, keys: Container[bytes]) -> bool:
+        """True if nothing but ``keys`` was read."""
+        return not self.ranges and all(key in keys for key in self.keys)

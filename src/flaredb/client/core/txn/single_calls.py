@@ -1,0 +1,100 @@
+"""The single calls of a database as plans: each is one transaction. Arguments are checked at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from flaredb.client.core.errors import TransactionError
+from flaredb.client.core.limits import check_key, check_timeout
+from flaredb.client.core.steps import AnyOf, Group, Plan
+from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.operations import Repeats, TxnOperations
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.view import ReadView
+
+Call = Callable[[TxnOperations], Plan]
+
+
+def get(core: TxnCore, key: Any, timeout: float | None) -> Plan:
+    """Result: bytes | None."""
+    return _get(core, check_key(key, core.options), core.now_ms() + check_timeout(timeout, core.options))
+
+
+def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
+    # Not at MAX_TS: that read would leave no trace, and a later commit could choose a timestamp before it (ADR 53).
+    view = ReadView((yield from core.timestamp(deadline_ms)))
+    return (yield from reads.get(core, view, key, deadline_ms))
+
+
+def once(core: TxnCore, call: Call, timeout: float | None) -> Plan:
+    """Run a call that only reads or only writes. Its commit repeats what conflicts. Result: the call's."""
+    until_ms = core.now_ms() + check_timeout(timeout, core.options)
+    operations = TxnOperations(core, False, timeout, until_ms)
+    return _attempt(operations, call(operations))
+
+
+def repeated(core: TxnCore, call: Call, timeout: float | None, then_locks: bool = True) -> Plan:
+    """Run a call that writes what depends on its reads, again after each conflict. Result: the call's.
+
+    ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
+    """
+    repeats = Repeats(core, check_timeout(timeout, core.options) / 1000)
+
+    def attempt(is_pessimistic: bool) -> Plan:
+        operations = TxnOperations(core, is_pessimistic, timeout, repeats.until_ms, is_serializable=True)
+        return _attempt(operations, call(operations))
+
+    def attempts(plan: Plan) -> Plan:
+        while True:
+            try:
+                return (yield from plan)
+            except TransactionError as error:
+                yield from repeats.pause(error)
+            plan = _to_its_end(attempt(True)) if then_locks else attempt(False)
+
+    return attempts(attempt(False))
+
+
+def _attempt(operations: TxnOperations, plan: Plan) -> Plan:
+    try:
+        try:
+            result = yield from plan
+        except Exception:
+            yield from operations.roll_back()
+            raise
+        yield from operations.commit()
+        return result
+    finally:
+        operations.abandon()
+
+
+def _to_its_end(plan: Plan) -> Plan:
+    """Run a plan that goes on if the caller gives up, because others would have to wait until its locks expire."""
+    group = Group()
+    yield AnyOf(group, (plan,))
+    if isinstance(group.ended[0], Exception):
+        raise group.ended[0]
+    return group.ended[0]
+
+
+class Scanning:
+    """A scan with a snapshot of its own, which lasts until its last page, or until nobody refers to this."""
+
+    def __init__(self, core: TxnCore, timeout: float | None, arguments: Iterable[Any]) -> None:
+        """``arguments``: those of TxnOperations.cursor."""
+        self._operations = TxnOperations(core, False, timeout)
+        self.cursor = self._operations.cursor(*arguments)
+
+    def __del__(self) -> None:
+        if hasattr(self, "_operations"):
+            self._operations.abandon()
+
+    def page(self) -> Plan:
+        """Result: list of Row, [] at the end."""
+        if self.cursor.is_over:
+            return []
+        rows = yield from self._operations.page(self.cursor)
+        if self.cursor.is_over:
+            self._operations.abandon()
+        return rows

@@ -1,0 +1,63 @@
+"""Serializable commits: between the two phases, read again at the commit timestamp what the transaction has read.
+
+If all is as it was, the transaction could as well have run at that one moment (ADR 53). Keys that it locks need no
+second read: their prewrite has failed if they changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container
+
+from flaredb.client.core.errors import ConflictError, shown
+from flaredb.client.core.scans import BEYOND_ALL_KEYS
+from flaredb.client.core.steps import Plan, Together
+from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.key_errors import AGAIN
+from flaredb.client.core.txn.read_set import ReadRange, ReadSet, RowsDigest, mark_of
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.view import ReadView, SeenTxns
+
+
+def needs_validation(txn: TxnState, locked: Container[bytes]) -> bool:
+    """True if the transaction is serializable and has read more than the keys that its commit locks."""
+    return txn.reads is not None and not txn.reads.is_within(locked)
+
+
+def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline_ms: int) -> Plan:
+    """Check that the transaction's reads hold at ``ts``. Errors: ConflictError; other ClientErrors."""
+    assert txn.reads is not None
+    view = ReadView(ts, SeenTxns(holder_ts=txn.start_ts, resolved={txn.start_ts}))
+    plans = [_check_range(core, view, each, deadline_ms) for each in txn.reads.ranges]
+    keys = [key for key in txn.reads.keys if key not in locked]
+    if keys:
+        plans.append(_check_keys(core, view, txn.reads, keys, deadline_ms))
+    if len(plans) == 1:
+        yield from plans[0]
+        return
+    for outcome in (yield Together(plans, core.options.batches_at_once)):
+        if isinstance(outcome, Exception):
+            raise outcome
+
+
+def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline_ms: int) -> Plan:
+    found = yield from reads.get_many(core, view, keys, deadline_ms)
+    for key in keys:
+        if mark_of(found.get(key)) != before.keys[key]:
+            raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
+
+
+def _check_range(core: TxnCore, view: ReadView, before: ReadRange, deadline_ms: int) -> Plan:
+    rows_max = before.digest.rows + len(before.own_keys) + 1
+    low, high = before.passed()
+    cursor = reads.open_cursor(low, high, rows_max, before.reverse, before.keys_only, {})
+    cursor.view = view
+    now = RowsDigest()
+    while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
+        now.add(rows, before.own_keys)
+    if not now.matches(before.digest):
+        end = f"up to {shown(high)}" if high and high != BEYOND_ALL_KEYS else "on"
+        raise ConflictError(
+            f"the rows from {shown(low)} {end} have changed since this transaction scanned them: {AGAIN}",
+            key=low,
+        )

@@ -1,0 +1,1 @@
+"""``flaredb.open``: a database on the transactional data, in which every call is a transaction."""

@@ -1,0 +1,271 @@
+"""Generated from database/aio_database.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import datetime
+from types import TracebackType
+from typing import Any, Literal, Self, TypeVar, overload
+
+from flaredb.client.core.limits import Buffer
+from flaredb.client.core.results import RangeChecksum, Row, SwapResult
+from flaredb.client.core.txn import single_calls
+from flaredb.client.database.isolation import Isolation, is_serializable
+from flaredb.client.dict_syntax import DictReads, DictWrites
+from flaredb.client.sync_calls import SyncCalls
+from flaredb.client.sync_scan import SyncScan
+from flaredb.client.txn.cores import txn_core
+from flaredb.client.txn.sync_transaction import Snapshot, Transaction, run
+from flaredb.model.modify import Action
+
+T = TypeVar("T")
+
+
+class Database(DictReads, DictWrites):
+    """A database, by ``open``. Every call is one transaction, on the data that transactions see.
+
+    Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that
+    of ``open``. A call that conflicts with another is repeated until then.
+
+    Errors of all calls: TypeError and ValueError for invalid arguments, LimitError for what is too large, and other
+    ClientErrors (flaredb.errors). Nothing was applied, except after UndeterminedError: then all or nothing was.
+    """
+
+    def __init__(self, client: SyncCalls, isolation: Isolation = "serializable") -> None:
+        """``client``: its connections are used, and closed with the database. ``isolation``: of transactions."""
+        is_serializable(isolation)
+        self._client = client
+        self.isolation = isolation
+
+    def close(self) -> None:
+        """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
+        self._client.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return f"<Database of {self._client!r}>"
+
+    def ping(self, *, timeout: float | None = None) -> float:
+        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve."""
+        began = time.perf_counter()
+        self.get(b"\x00", timeout=timeout)
+        return time.perf_counter() - began
+
+    def _once(self, call: single_calls.Call, timeout: float | None) -> Any:
+        return self._client._run(single_calls.once(txn_core(self._client._core), call, timeout))
+
+    def _repeated(self, call: single_calls.Call, timeout: float | None, then_locks: bool = True) -> Any:
+        return self._client._run(single_calls.repeated(txn_core(self._client._core), call, timeout, then_locks))
+
+    # ------------------------------------------------------------ transactions
+
+    def transaction(
+        self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: float | None = None
+    ) -> Transaction:
+        """A transaction, for ``with``: it commits at the end, and rolls back if an exception leaves the block.
+
+        Its reads see one moment and its own writes. Its commit raises ConflictError if another transaction has changed
+        a key that it writes, or anything that it has read or scanned; run_transaction repeats it then. One that only
+        reads never conflicts. With ``isolation="snapshot"`` reads are not checked, which allows write skew. With
+        ``pessimistic`` each write and get_for_update locks its key at once, and waits for others that hold it.
+        ``timeout``: seconds that each call and the commit may take.
+        """
+        serializable = is_serializable(self.isolation if isolation is None else isolation)
+        return Transaction(self._client, pessimistic, timeout, None, serializable)
+
+    def run_transaction(
+        self,
+        work: Callable[[Transaction], T],
+        *,
+        pessimistic: bool = False,
+        isolation: Isolation | None = None,
+        timeout: float = 30.0,
+    ) -> T:
+        """Call ``work`` with a transaction, commit it, and return the result of ``work``.
+
+        After a conflict or deadlock everything is repeated, until ``timeout`` seconds have passed; then the last error
+        is raised. So ``work`` must change nothing but its transaction.
+        """
+        serializable = is_serializable(self.isolation if isolation is None else isolation)
+        return run(self._client, work, pessimistic, timeout, serializable)
+
+    def snapshot(self, at: datetime | int | None = None, *, timeout: float | None = None) -> Snapshot:
+        """Reads of one moment, for ``with``: the present one, or ``at``, a datetime or a timestamp (``commit_ts``)."""
+        return Snapshot(self._client, at, timeout)
+
+    # ------------------------------------------------------------ one key
+
+    def get(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
+        """The value of a key; None if it has none. b"" is a value."""
+        value: bytes | None = self._client._run(single_calls.get(txn_core(self._client._core), key, timeout))
+        return value
+
+    def put(self, key: Buffer, value: Buffer, *, timeout: float | None = None) -> None:
+        """Write a pair. When this returns, a majority of the replicas has it on disk."""
+        self._once(lambda txn: txn.put(key, value), timeout)
+
+    def delete(self, key: Buffer, *, timeout: float | None = None) -> None:
+        """Remove a key; removing an absent one succeeds."""
+        self._once(lambda txn: txn.delete(key), timeout)
+
+    def put_if_absent(self, key: Buffer, value: Buffer, *, timeout: float | None = None) -> bool:
+        """Write a pair unless the key has a value. True if it was written."""
+        return self._repeated(lambda txn: txn.change(Action.CREATE, key, value), timeout) is None
+
+    def compare_and_swap(
+        self, key: Buffer, old: Buffer | None, new: Buffer | None, *, timeout: float | None = None
+    ) -> SwapResult:
+        """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
+        result: SwapResult = self._repeated(lambda txn: txn.compare_and_swap(key, old, new), timeout)
+        return result
+
+    def increment(self, key: Buffer, by: int = 1, *, timeout: float | None = None) -> int:
+        """Add ``by`` to a counter and return the sum. No value counts as 0.
+
+        The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
+        """
+        return int(self._repeated(lambda txn: txn.count_with(Action.INCREMENT, key, by), timeout))
+
+    def minimum(self, key: Buffer, number: int, *, timeout: float | None = None) -> int:
+        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
+        return int(self._repeated(lambda txn: txn.count_with(Action.MINIMUM, key, number), timeout))
+
+    def maximum(self, key: Buffer, number: int, *, timeout: float | None = None) -> int:
+        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
+        return int(self._repeated(lambda txn: txn.count_with(Action.MAXIMUM, key, number), timeout))
+
+    def append(self, key: Buffer, value: Buffer, *, timeout: float | None = None) -> int:
+        """Add ``value`` at the end of the key's value, and return the new length in bytes."""
+        return int(self._repeated(lambda txn: txn.change(Action.APPEND, key, value), timeout))
+
+    def get_and_set(self, key: Buffer, value: Buffer, *, timeout: float | None = None) -> bytes | None:
+        """Write a pair and return the value before, None if there was none."""
+        before: bytes | None = self._repeated(lambda txn: txn.change(Action.REPLACE, key, value), timeout)
+        return before
+
+    def get_and_delete(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
+        """Remove a key and return the value that it had, None if it had none."""
+        before: bytes | None = self._repeated(lambda txn: txn.change(Action.REMOVE, key, b""), timeout)
+        return before
+
+    # ------------------------------------------------------------ many keys
+
+    def get_many(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> list[bytes | None]:
+        """The values of many keys at one moment, in the order of ``keys``; None for a key without a value."""
+        values: list[bytes | None] = self._once(lambda txn: txn.get_many(keys), timeout)
+        return values
+
+    def get_dict(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> dict[bytes, bytes]:
+        """The pairs of those keys that have a value, at one moment, in the order of ``keys``."""
+        pairs: dict[bytes, bytes] = self._once(lambda txn: txn.get_dict(keys), timeout)
+        return pairs
+
+    def put_many(
+        self, pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]], *, timeout: float | None = None
+    ) -> None:
+        """Write all pairs or none. If a key is given twice, its last value counts. Errors: TransactionTooLargeError."""
+        self._once(lambda txn: txn.put_many(pairs), timeout)
+
+    def delete_many(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> None:
+        """Remove all keys or none."""
+        self._once(lambda txn: txn.delete_many(keys), timeout)
+
+    # ------------------------------------------------------------ ranges
+
+    def delete_range(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        everything: bool = False,
+        timeout: float | None = None,
+    ) -> None:
+        """Remove all keys of [start, end), or with a prefix, or none of them. Errors: TransactionTooLargeError.
+
+        An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
+        usually a variable that was not set. To remove all keys, pass only ``everything=True``.
+        """
+        self._repeated(lambda txn: txn.delete_range(start, end, prefix, everything), timeout, then_locks=False)
+
+    def count(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """The number of keys in [start, end) or with a prefix at one moment. Fetches the keys to count them."""
+        rows: int = self._once(lambda txn: txn.count(start, end, prefix), timeout)
+        return rows
+
+    def checksum(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        timeout: float | None = None,
+    ) -> RangeChecksum:
+        """Checksum, number and size of the rows in [start, end) or with a prefix. Fetches them, as scan does."""
+        from flaredb.wire.crc64 import crc64_xz  # most programs never need it
+
+        checksum = rows = size_bytes = 0
+        for key, value in self.scan(start, end, prefix=prefix, timeout=timeout):
+            checksum ^= crc64_xz(key, value)
+            rows += 1
+            size_bytes += len(key) + len(value)
+        return RangeChecksum(checksum, rows, size_bytes)
+
+    @overload
+    def scan(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        reverse: bool = False,
+        keys_only: Literal[False] = False,
+        limit: int | None = None,
+        timeout: float | None = None,
+    ) -> Iterator[Row]: ...
+
+    @overload
+    def scan(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        reverse: bool = False,
+        keys_only: Literal[True],
+        limit: int | None = None,
+        timeout: float | None = None,
+    ) -> Iterator[bytes]: ...
+
+    def scan(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
+        limit: int | None = None,
+        timeout: float | None = None,
+    ) -> Iterator[Any]:
+        """Iterate over (key, value) in [start, end) or with a prefix, in key order; with ``keys_only``, over the keys.
+
+        All rows are of one moment, that of the first, however long it takes. They are fetched lazily in pages;
+        ``timeout`` applies to each page.
+        """
+        arguments = start, end, prefix, reverse, keys_only, limit
+        scanning = single_calls.Scanning(txn_core(self._client._core), timeout, arguments)
+        return SyncScan(lambda: self._client._begin(scanning.page()), scanning.cursor)
