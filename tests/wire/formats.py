@@ -30,6 +30,8 @@ from flaredb.pd_member import members as member_keys
 from flaredb.raft import Entry, EntryType, HardState, Message, MessageType
 from flaredb.raft.types import ConfState, Snapshot, SnapshotMetadata
 from flaredb.server.peers import snapshot_files
+from flaredb.txn import effects, rows
+from flaredb.txn.commands import Op
 from flaredb.wire import (
     entries,
     frames,
@@ -188,6 +190,19 @@ def data_directory() -> dict[str, Sample]:
     }
 
 
+def txn_rows() -> dict[str, Sample]:
+    """The rows of a transactional key, with and without an expiry."""
+    encoded = rows.encode_key(b"key")
+    samples: dict[str, Sample] = {}
+    for name, value, expires_ms in (("put", b"v", 0), ("long", None, 0), ("expiring", b"v", 9), ("both", None, 9)):
+        lock = rows.Lock(Op.PUT, 5, b"primary", 3000, value=value, expires_ms=expires_ms)
+        samples[f"lock {name}"] = rows.encode_lock(lock), rows.decode_lock
+        latest, *marks = effects.commit(encoded, lock, None, 7)
+        samples[f"version {name}"] = latest[3], rows.decode_version
+        samples |= {f"mark {name}": (mark[2], rows.parse_history_key) for mark in marks}
+    return samples
+
+
 def pd_directory() -> dict[str, Sample]:
     store = full(
         StoreMeta(
@@ -259,6 +274,13 @@ def forms() -> list[Form]:
             log_entries(),
         ),
         Form("store's data", record, raise_record, data_directory(), may_grow=True),
+        Form(
+            "rows of transactions",
+            1,
+            "give the new row a kind of its own in src/flaredb/txn/rows.py",
+            txn_rows(),
+            may_grow=True,
+        ),
         Form("PD's data", record, raise_record, pd_directory(), may_grow=True),
     ]
 

@@ -59,6 +59,12 @@ RESERVED = {
 
 
 OWN = {
+    "kvrpcpb.GetRequest 1001 asks_expiry bool",
+    "kvrpcpb.GetResponse 1001 expires_ms uint64",
+    "kvrpcpb.GetResponse 1002 can_expire bool",
+    "kvrpcpb.KvPair 1001 expires_ms uint64",
+    "kvrpcpb.Mutation 1001 expires_ms uint64",
+    "kvrpcpb.PessimisticLockResponse 1001 expires_ms repeated:uint64",
     "pdpb.StoreStats 1201 stuck_regions repeated:uint64",
     "pdpb.RegionHeartbeatResponse 1001 merge_into metapb.Region",
     "pdpb.StoreHeartbeatRequest 1001 clock bytes",

@@ -26,6 +26,9 @@ from flaredb.txn.rows import (
     decode_lock,
     decode_version,
     encode_version,
+    expiry_key,
+    expiry_of,
+    is_expiry_key,
     parse_history_key,
     version_key,
     versions_end,
@@ -75,11 +78,13 @@ def _key_as_of(timestamp: int, encoded: bytes, found: dict[int, Rows]) -> Iterat
     locks = [row for row in found[TXN_LOCK] if decode_lock(row[1]).start_ts <= timestamp]
     for row in locks:
         yield TXN_LOCK, row
+    expires_ms = 0
     if kept:
         newest_ts = kept[0][0].commit_ts
         visible = next((record for record in kept if record[0].kind != LOCK), None)
         version, value = visible or (ABSENT, b"")
         latest = encode_version(version.kind, version.commit_ts, version.start_ts, newest_ts, value[HEAD_BYTES:])
+        expires_ms = expiry_of(latest)
         yield TXN_LATEST, (encoded, latest)
         for record in kept:
             if record is not visible:
@@ -87,5 +92,7 @@ def _key_as_of(timestamp: int, encoded: bytes, found: dict[int, Rows]) -> Iterat
     long_values = {version.start_ts for version, _ in kept} | {decode_lock(value).start_ts for _, value in locks}
     for row in found[TXN_HISTORY][len(in_history) :]:
         _, is_value, start_ts = parse_history_key(row[0])
-        if start_ts in long_values or (start_ts <= timestamp and not is_value):
+        if not is_expiry_key(row[0]) and (start_ts in long_values or (start_ts <= timestamp and not is_value)):
             yield TXN_HISTORY, row
+    if expires_ms:
+        yield TXN_HISTORY, (expiry_key(encoded, expires_ms), b"")

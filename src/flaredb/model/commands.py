@@ -189,6 +189,9 @@ class TxnRead:
     command: Any
     """A flaredb.txn.commands.ReadCommand."""
 
+    awaits_question: int = 0
+    """Of a read at MAX_TS: the number of the question to PD whose answer tells what has expired; 0: none."""
+
 
 @dataclass(slots=True)
 class TxnWrite:

@@ -63,6 +63,9 @@ def take_request(store: StoreState, request: Request) -> None:
             return
     store.waiting_requests += 1
     store.waiting_write_bytes += size_bytes
+    if not store.expiring.is_allowed and (refusal := store.expiring.refusal(command)) is not None:
+        store.answer(request, refusal)
+        return
     if isinstance(command, (TxnRead, TxnWrite)) and _is_early(store, command):
         request.deadline_ms = store.now_ms + store.config.read_timeout_ms
         if store.read_times.must_ask(RegionId(0), 0, store.now_ms):
@@ -81,6 +84,7 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
     times = store.read_times
     times.learn(granted.ts, store.now_ms)
     times.learn_garbage(granted.region_id, granted.term, granted.safe_point)
+    store.expiring.note_answer(granted)
     peer = store.awake.get(granted.region_id)
     if peer is not None and peer.txns is not None:
         peer.txns.timestamp_granted(granted.term)

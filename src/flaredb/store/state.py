@@ -41,6 +41,7 @@ from flaredb.store.replication.outbox import Outbox
 from flaredb.store.replication.syncs import Syncs
 from flaredb.store.snapshots.install import SnapshotInstaller
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
+from flaredb.store.txn.expiring import Expiring
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.wait_graph import WaitGraph
 from flaredb.store.watches.queue import Watches
@@ -136,6 +137,7 @@ class StoreState:
         """Traffic of the regions led here that was reported to PD since the start."""
         self.watches = Watches()
         self.read_times = ReadTimes()
+        self.expiring = Expiring(self.read_times)
         self.waits = WaitGraph()
         """All transactions' waits for locks, while this store leads the first region."""
         self.waiting_requests = 0

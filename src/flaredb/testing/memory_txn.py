@@ -10,6 +10,7 @@ from typing import Any
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import Deadlock, Locked, PessimisticLockAnswer, WaitForEntry
 from flaredb.txn.commands import (
+    MAX_TS,
     CollectGarbage,
     KvBatchGet,
     KvGet,
@@ -52,6 +53,8 @@ class MemoryTransactions:
         """Carry out a command of the transactional protocol."""
         with self._lock:
             self._max_ts = max(self._max_ts, ts_read(command))
+            if isinstance(command, KvGet | KvBatchGet | KvScan) and command.version == MAX_TS:
+                command.present_ts = self.timestamp()
             if isinstance(command, KvGet | KvBatchGet | KvScan | ScanLock):
                 return read(command, self._rows)
             if isinstance(command, ResolveLock | PessimisticRollback | CollectGarbage) and not command.keys:

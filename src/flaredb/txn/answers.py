@@ -168,6 +168,10 @@ class GetAnswer:
     commit_ts: int = 0
     """Of the value, if it was asked for."""
     error: TxnKeyError | None = None
+    expires_ms: int = 0
+    """Unix time at which the value expires; 0: never."""
+    can_expire: bool = False
+    """For ``asks_expiry``: all stores know values that expire."""
 
 
 @dataclass(slots=True)
@@ -181,6 +185,8 @@ class PairsAnswer:
     commit_ts: list[int] = field(default_factory=list)
     error: TxnKeyError | None = None
     """The whole request failed; ``pairs`` is empty."""
+    expiries: dict[bytes, int] = field(default_factory=dict)
+    """Key -> expires_ms, of the values that expire."""
 
 
 @dataclass(slots=True)
@@ -303,6 +309,8 @@ class PessimisticLockAnswer:
     not_founds: list[bool] = field(default_factory=list)
     results: list[LockResult] = field(default_factory=list)
     """Of a request with ``force_lock``, instead of the two above."""
+    expires_ms: list[int] = field(default_factory=list)
+    """One for each of ``values``, or none if none of them expires."""
 
 
 @dataclass(slots=True)

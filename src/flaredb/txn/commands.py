@@ -14,6 +14,11 @@ NO_LOCKS: frozenset[int] = frozenset()
 FOLLOWS_RULE = "flaredb-fate"
 """``request_source`` of a client that ends transactions by the rule of fate.py, so that stores need not check it."""
 
+EXPIRING_OP = 100
+"""Added on the wire to the Op of a mutation that expires. Stores of 0.2 would skip a field, but refuse this."""
+
+CANNOT_EXPIRE = "values of transactions can expire only if all stores run FlareDB 0.3 or newer"
+
 
 class Op(IntEnum):
     """What a mutation does, and the type of a lock. Numbers as in kvrpcpb.Op."""
@@ -78,6 +83,10 @@ class KvGet:
     """start_ts of transactions that have committed below ``version``: their locks count as their values."""
     isolation: Isolation = Isolation.SI
     need_commit_ts: bool = False
+    present_ts: int = 0
+    """A read at MAX_TS sees what has not expired at this timestamp. The server sets it."""
+    asks_expiry: bool = False
+    """Read nothing, but answer ``can_expire``. Other servers than FlareDB's skip this and read the key."""
 
 
 @dataclass(slots=True)
@@ -90,6 +99,7 @@ class KvBatchGet:
     committed_locks: frozenset[int] = NO_LOCKS
     isolation: Isolation = Isolation.SI
     need_commit_ts: bool = False
+    present_ts: int = 0
 
 
 @dataclass(slots=True)
@@ -111,6 +121,7 @@ class KvScan:
     committed_locks: frozenset[int] = NO_LOCKS
     isolation: Isolation = Isolation.SI
     need_commit_ts: bool = False
+    present_ts: int = 0
 
 
 @dataclass(slots=True)
@@ -132,6 +143,8 @@ class Mutation:
     key: bytes
     value: bytes = b""
     assertion: Assertion = Assertion.NONE
+    expires_ms: int = 0
+    """Of PUT and INSERT: reads whose timestamp has this Unix time or a later one do not see the value; 0: all do."""
 
 
 @dataclass(slots=True)

@@ -10,12 +10,16 @@ from flaredb.txn.rows import (
     DELETE,
     LOCK,
     PUT,
+    PUT_EXPIRING,
     PUT_LONG,
+    PUT_LONG_EXPIRING,
     SHORT_VALUE_BYTES_MAX,
     Lock,
     decode_version,
     encode_lock,
     encode_version,
+    expiry_key,
+    expiry_of,
     rollback_key,
     value_key,
     version_key,
@@ -49,11 +53,15 @@ def commit(encoded: bytes, lock: Lock, latest: bytes | None, commit_ts: int) -> 
     Does not remove the lock. A value that is stored apart stays where it is.
     """
     kind = _KINDS[Op(lock.op)]
-    if kind == PUT and lock.value is None:
+    body = lock.value or b""
+    if kind == PUT and lock.expires_ms:
+        kind = PUT_LONG_EXPIRING if lock.value is None else PUT_EXPIRING
+        body = lock.expires_ms.to_bytes(8, "big") + body
+    elif kind == PUT and lock.value is None:
         kind = PUT_LONG
     newest = None if latest is None else decode_version(latest)
     newest_ts = commit_ts if newest is None else max(newest.newest_ts, commit_ts)
-    row = encode_version(kind, commit_ts, lock.start_ts, newest_ts, lock.value or b"")
+    row = encode_version(kind, commit_ts, lock.start_ts, newest_ts, body)
     into_history: Operation = (PUT_ROW, TXN_HISTORY, version_key(encoded, commit_ts), row)
     if kind == LOCK:
         if latest is None:
@@ -68,6 +76,18 @@ def commit(encoded: bytes, lock: Lock, latest: bytes | None, commit_ts: int) -> 
         operations.append((PUT_ROW, TXN_HISTORY, version_key(encoded, newest.commit_ts), latest))
     elif kind == DELETE and newest is None:
         operations.append(into_history)  # garbage collection finds deleted keys by their history
+    if kind >= PUT_EXPIRING or (newest is not None and newest.kind >= PUT_EXPIRING):
+        operations += _move_mark(encoded, expiry_of(latest), expiry_of(row))
+    return operations
+
+
+def _move_mark(encoded: bytes, before_ms: int, after_ms: int) -> list[Operation]:
+    """Keep the mark of a key at the expiry of its newest version."""
+    operations: list[Operation] = []
+    if before_ms and before_ms != after_ms:
+        operations.append((DELETE_ROW, TXN_HISTORY, expiry_key(encoded, before_ms)))
+    if after_ms and before_ms != after_ms:
+        operations.append((PUT_ROW, TXN_HISTORY, expiry_key(encoded, after_ms), b""))
     return operations
 
 

@@ -9,11 +9,13 @@ from flaredb.txn.commands import CollectGarbage
 from flaredb.txn.decision import Decision
 from flaredb.txn.rows import (
     ABSENT,
-    DELETE,
     LOCK,
-    PUT_LONG,
+    LONG_KINDS,
     decode_version,
     encode_key,
+    expiry_key,
+    expiry_of,
+    has_value,
     rollback_key,
     value_key,
     version_key,
@@ -54,15 +56,24 @@ def _old_versions(view: View, encoded: bytes, safe_point: int, rows_max: int) ->
     first, end = version_key(encoded, safe_point), versions_end(encoded)
     found = list(view.scan("txn-history", first, end, reverse=True, limit=rows_max + 1))
     is_all = len(found) <= rows_max
-    old = [(row_key, decode_version(row)) for row_key, row in found[:rows_max]]
-    kept = next((row_key for row_key, version in reversed(old) if version.kind != LOCK), None)
-    """The newest of them. A read at the safe point sees it, unless it is a deletion or txn-latest is as old."""
-    for row_key, version in old:
-        if row_key == kept and not (is_all and (version.kind == DELETE or latest.commit_ts <= safe_point)):
+    old = found[:rows_max]
+    kept = next((row_key for row_key, old_row in reversed(old) if old_row[0] != LOCK), None)
+    """The newest of them. A read at the safe point sees it, unless it has no value then or txn-latest is as old."""
+    for row_key, old_row in old:
+        if row_key == kept and not (is_all and (latest.commit_ts <= safe_point or not has_value(old_row, safe_point))):
             continue
         operations.append((DELETE_ROW, TXN_HISTORY, row_key))
-        if version.kind == PUT_LONG:
-            operations.append((DELETE_ROW, TXN_HISTORY, value_key(encoded, version.start_ts)))
-    if row is not None and is_all and latest.kind == DELETE and latest.newest_ts <= safe_point:
+        operations += _long_value(encoded, old_row)
+    if row is not None and is_all and latest.newest_ts <= safe_point and not has_value(row, safe_point):
         operations.append((DELETE_ROW, TXN_LATEST, encoded))
+        operations += _long_value(encoded, row)
+        if expires_ms := expiry_of(row):
+            operations.append((DELETE_ROW, TXN_HISTORY, expiry_key(encoded, expires_ms)))
     return operations
+
+
+def _long_value(encoded: bytes, row: bytes) -> list[Operation]:
+    """Delete the value of a version if it is stored apart."""
+    if row[0] not in LONG_KINDS:
+        return []
+    return [(DELETE_ROW, TXN_HISTORY, value_key(encoded, decode_version(row).start_ts))]

@@ -21,7 +21,7 @@ from flaredb.txn.commands import Assertion, Mutation, Op, PessimisticLock, Pessi
 from flaredb.txn.decision import Decision
 from flaredb.txn.effects import put_lock, remove_lock
 from flaredb.txn.requests import check_pessimistic_lock
-from flaredb.txn.rows import ABSENT, Lock, decode_version, encode_key
+from flaredb.txn.rows import ABSENT, Lock, decode_version, encode_key, expiry_of, has_value
 from flaredb.txn.versions import is_rolled_back, lock_on, newest_record, value_of, version_row
 from flaredb.txn.view import View
 
@@ -68,7 +68,7 @@ def _lock_key(
     elif lock.locked_with_conflict:
         conflict_ts = lock.for_update_ts
     seen = version_row(view, encoded, row, max(for_update_ts, conflict_ts))
-    value = value_of(view, encoded, seen)
+    value = value_of(view, encoded, seen) if has_value(seen, max(for_update_ts, conflict_ts)) else None
     if value is not None and mutation.assertion == Assertion.NOT_EXIST:
         if conflict_ts:
             latest = decode_version(row or b"")
@@ -80,6 +80,9 @@ def _lock_key(
         if new is not None:
             operations.append(put_lock(encoded, new))
     _add_result(command, answer, value, conflict_ts)
+    if value is not None and answer.values and (expires_ms := expiry_of(seen)):
+        answer.expires_ms = answer.expires_ms or [0] * len(command.mutations)
+        answer.expires_ms[len(answer.values) - 1] = expires_ms
     return None
 
 

@@ -17,7 +17,17 @@ from flaredb.txn.commands import Assertion, AssertionLevel, Mutation, Op, Pessim
 from flaredb.txn.decision import Decision
 from flaredb.txn.effects import commit, put_lock, remove_lock, store_long_value
 from flaredb.txn.requests import check_prewrite
-from flaredb.txn.rows import ABSENT, PUT, PUT_LONG, Lock, Version, decode_lock, decode_version, encode_key
+from flaredb.txn.rows import (
+    ABSENT,
+    DELETE,
+    PUT_EXPIRING,
+    Lock,
+    Version,
+    decode_lock,
+    decode_version,
+    encode_key,
+    has_value,
+)
 from flaredb.txn.versions import ROLLED_BACK, UNKNOWN, is_rolled_back, newest_record, outcome
 from flaredb.txn.view import View
 
@@ -140,9 +150,16 @@ class _Prewriting:
             is_optimistic = action == _OPTIMISTIC
             reason = ConflictReason.OPTIMISTIC if is_optimistic else ConflictReason.LAZY_UNIQUENESS_CHECK
             return self._conflict(key, record, reason)
-        if is_checked and mutation.op in (Op.INSERT, Op.CHECK_NOT_EXISTS) and latest.kind in (PUT, PUT_LONG):
+        if is_checked and mutation.op in (Op.INSERT, Op.CHECK_NOT_EXISTS) and self._exists(key, latest):
             return AlreadyExist(key)
         return self._check_assertion(mutation, latest, is_checked)
+
+    def _exists(self, key: bytes, latest: Version) -> bool:
+        """Whether the newest version has a value that the transaction would read."""
+        if latest.kind < PUT_EXPIRING:
+            return latest.kind != DELETE
+        ts = max(self._command.start_ts, self._command.for_update_ts)
+        return has_value(self._view.get("txn-latest", encode_key(key)), ts)
 
     def _look_for_commit(self, encoded: bytes, latest: Version) -> None:
         found = outcome(self._view, encoded, latest, self._command.start_ts)
@@ -157,8 +174,9 @@ class _Prewriting:
         )
 
     def _check_assertion(self, mutation: Mutation, latest: Version, is_checked: bool) -> AssertionFailed | None:
-        exists = latest.kind in (PUT, PUT_LONG)
-        if not self._asserts(mutation, is_checked) or exists == (mutation.assertion == Assertion.EXIST):
+        if not self._asserts(mutation, is_checked):
+            return None
+        if self._exists(mutation.key, latest) == (mutation.assertion == Assertion.EXIST):
             return None
         start_ts = self._command.start_ts
         return AssertionFailed(start_ts, mutation.key, mutation.assertion, latest.start_ts, latest.commit_ts)
@@ -189,6 +207,7 @@ class _Prewriting:
             command.for_update_ts,
             mutation.value if op == Op.PUT else None,
         )
+        lock.expires_ms = mutation.expires_ms
         if old is not None:
             lock.ttl = max(lock.ttl, old.ttl)
             lock.min_commit_ts = max(lock.min_commit_ts, old.min_commit_ts)

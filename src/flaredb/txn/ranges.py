@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from flaredb.txn.commands import CollectGarbage, PessimisticRollback, RangeCommand, ResolveLock
-from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, parse_history_key
+from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, is_expiry_key, parse_history_key
 from flaredb.txn.view import View
 
 KEYS_MAX = 256
@@ -61,12 +61,12 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> S
 
 
 def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> Slice:
-    """Find the keys with versions or rollback records up to the safe point, garbage or not."""
+    """Find the keys with versions, rollback records or an expiry up to the safe point, garbage or not."""
     found: dict[bytes, int] = {}
     rows = list(view.scan("txn-history", start, end or None, limit=READ_ROWS_MAX, keys_only=True))
     for row_key, _ in rows:
         place = parse_history_key(row_key)
-        if not place.is_value and place.ts <= command.safe_point:
+        if place.ts <= command.safe_point and (not place.is_value or is_expiry_key(row_key)):
             found[place.encoded] = found.get(place.encoded, 0) + 1
     next_start = rows[-1][0] + b"\x00" if len(rows) == READ_ROWS_MAX else None
     if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == READ_ROWS_MAX:

@@ -17,7 +17,19 @@ from flaredb.txn.answers import (
     WriteConflict,
 )
 from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvGet, KvScan, Op, ReadCommand, ScanLock
-from flaredb.txn.rows import DELETE, HEAD_BYTES, PUT, Lock, decode_key, decode_keys, decode_lock, encode_key
+from flaredb.txn.rows import (
+    DELETE,
+    HEAD_BYTES,
+    PUT,
+    Lock,
+    decode_key,
+    decode_keys,
+    decode_lock,
+    encode_key,
+    expiry_of,
+    has_value,
+)
+from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import value_of, value_of_lock, version_row
 from flaredb.txn.view import View
 
@@ -36,8 +48,10 @@ SLICE_BYTES = 256 * 1024
 _RC, _RC_CHECK_TS = Isolation.RC, Isolation.RC_CHECK_TS  # looked up here, because the enum takes its time for it
 
 _Bounds = tuple[bytes, bytes]
-_Met = tuple[bytes | TxnKeyError | None, int]
-"""What a read sees of a key: value, error, or None if the key does not exist; and the commit_ts of the value."""
+_Met = tuple[bytes | TxnKeyError | None, int, int]
+"""What a read sees of a key: value, error, or None if it does not exist; the value's commit_ts and expires_ms."""
+
+_NOTHING: _Met = (None, 0, 0)
 
 
 def refuse_old(command: ReadCommand, safe_point: int) -> GetAnswer | PairsAnswer | None:
@@ -92,29 +106,35 @@ def _too_old(version: int, safe_point: int) -> Abort:
 
 def get(command: KvGet, view: View) -> bytes | GetAnswer | None:
     """Answer one of the commands of :func:`read`, the most frequent one."""
-    version = command.version
+    if command.asks_expiry:
+        return GetAnswer(can_expire=True)
     encoded = encode_key(command.key)
     if command.isolation is not _RC:
         row = view.get("txn-lock", encoded)
         if row is not None:
             met = _through_lock(command, view, command.key, encoded, decode_lock(row))
             if met is not None:
-                seen = met[0]
-                return seen if seen is None or isinstance(seen, bytes) else GetAnswer(error=seen)
+                return _get_answer(command, met)
     latest = view.get("txn-latest", encoded)
     if latest is None:
         return None
-    if command.isolation is _RC_CHECK_TS:
-        newer = _newer_version(command, command.key, latest)
-        if newer is not None:
-            return GetAnswer(error=newer)
-    if latest[0] == PUT and not command.need_commit_ts and int.from_bytes(latest[1:9], "big") <= version:
+    if latest[0] == PUT and not command.need_commit_ts and int.from_bytes(latest[1:9], "big") <= command.version:
         return latest[HEAD_BYTES:]
-    row = version_row(view, encoded, latest, version)
-    value = value_of(view, encoded, row)
-    if row is not None and value is not None and command.need_commit_ts:
-        return GetAnswer(value, int.from_bytes(row[1:9], "big"))
-    return value
+    return _get_answer(command, _look_up(command, view, command.key, encoded, latest, False))
+
+
+def _get_answer(command: KvGet, met: _Met) -> bytes | GetAnswer | None:
+    seen, commit_ts, expires_ms = met
+    if not isinstance(seen, bytes):
+        return None if seen is None else GetAnswer(error=seen)
+    if command.need_commit_ts:
+        return GetAnswer(seen, commit_ts, expires_ms=expires_ms)
+    return GetAnswer(seen, expires_ms=expires_ms) if expires_ms else seen
+
+
+def judged_at(command: KvGet | KvBatchGet | KvScan) -> int:
+    """The timestamp by which a read tells whether a value has expired."""
+    return command.present_ts if command.version == MAX_TS else command.version
 
 
 def _through_lock(
@@ -125,14 +145,16 @@ def _through_lock(
         return None
     version = command.version
     if command.isolation is _RC_CHECK_TS:
-        return WriteConflict(version, lock.start_ts, 0, key, lock.primary, ConflictReason.RC_CHECK_TS), 0
+        return WriteConflict(version, lock.start_ts, 0, key, lock.primary, ConflictReason.RC_CHECK_TS), 0, 0
     if lock.start_ts > version or lock.min_commit_ts > version or lock.start_ts in command.resolved_locks:
         return None
     if lock.start_ts in command.committed_locks and not command.need_commit_ts:
-        return (value_of_lock(view, encoded, lock) if lock.op == Op.PUT else None), 0
+        if lock.op == Op.DELETE or 0 < lock.expires_ms <= physical_ms(judged_at(command)):
+            return _NOTHING
+        return value_of_lock(view, encoded, lock), 0, lock.expires_ms
     if version == MAX_TS and lock.primary == key and not lock.use_async_commit:
         return None  # it is not committed yet, since the primary commits first
-    return Locked(lock.info(key)), 0
+    return Locked(lock.info(key)), 0, 0
 
 
 def _newer_version(command: KvGet | KvBatchGet | KvScan, key: bytes, latest: bytes) -> WriteConflict | None:
@@ -255,13 +277,15 @@ def _add_pairs(
                 continue
             if kind == DELETE:
                 continue
-        seen, commit_ts = locked[encoded] if encoded in locked else _look_up(command, view, key, encoded, row, key_only)
+        seen, commit_ts, expires_ms = locked.get(encoded) or _look_up(command, view, key, encoded, row, key_only)
         if seen is None:
             continue
         if isinstance(seen, bytes):
             size_bytes += len(seen)
             seen = b"" if key_only else seen
         pairs.append((key, seen))
+        if expires_ms:
+            answer.expiries[key] = expires_ms
         if command.need_commit_ts:
             answer.commit_ts.append(commit_ts)
         if size_bytes >= SLICE_BYTES:
@@ -272,18 +296,18 @@ def _add_pairs(
 
 def _look_up(
     command: KvBatchGet | KvScan, view: View, key: bytes, encoded: bytes, latest: bytes | None, key_only: bool
-) -> tuple[bytes | TxnKeyError | None, int]:
-    """The value of an unlocked key at the version wanted, and its commit_ts."""
+) -> _Met:
+    """What the read sees of an unlocked key."""
     if latest is None:
-        return None, 0
+        return _NOTHING
     if command.isolation is _RC_CHECK_TS:
         newer = _newer_version(command, key, latest)
         if newer is not None:
-            return newer, 0
+            return newer, 0, 0
     row = version_row(view, encoded, latest, command.version)
-    if row is None or row[0] == DELETE:
-        return None, 0
-    return b"" if key_only else value_of(view, encoded, row), int.from_bytes(row[1:9], "big")
+    if row is None or not has_value(row, judged_at(command)):
+        return _NOTHING
+    return b"" if key_only else value_of(view, encoded, row), int.from_bytes(row[1:9], "big"), expiry_of(row)
 
 
 # --- locks ------------------------------------------------------------------------------------------------------------

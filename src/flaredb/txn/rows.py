@@ -5,9 +5,11 @@
     txn-history  enc(key) 00 ~commit_ts         older Version, or one of kind LOCK
                  enc(key) 01 ~start_ts          value of a lock or version of kind PUT_LONG
                  enc(key) 02 ~start_ts          rollback record: the transaction can never lock the key again
+                 enc(key) 03 ~expiry_ts         mark: the version in txn-latest expires then (ADR 56)
 
 ``enc`` is the memcomparable encoding, ``~ts`` the complement in eight bytes, which sorts newer ones first.
 A Version is its kind, commit_ts, start_ts, newest_ts (8 bytes each, big-endian), and the value of kind PUT.
+The kinds that expire have the Unix time in milliseconds, in 8 bytes, before the value.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ import msgspec
 
 from flaredb.model.commands import TXN_HISTORY
 from flaredb.model.keys import encode_memcomparable
+from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, Op
 
@@ -31,6 +34,7 @@ encode_key = encode_memcomparable
 _VERSION = b"\x00"
 _VALUE = b"\x01"
 _ROLLBACK = b"\x02"
+_EXPIRY = b"\x03"
 SUFFIX_BYTES = 9
 """What follows the encoded key in ``txn-history``."""
 
@@ -83,18 +87,29 @@ def rollback_key(encoded: bytes, start_ts: int) -> bytes:
     return encoded + _ROLLBACK + _pack_ts(MAX_TS - start_ts)
 
 
+def expiry_key(encoded: bytes, expires_ms: int) -> bytes:
+    """Key in ``txn-history`` of the mark by which garbage collection finds a newest version that expires."""
+    return encoded + _EXPIRY + _pack_ts(MAX_TS - (expires_ms << LOGICAL_BITS))
+
+
+def is_expiry_key(key: bytes) -> bool:
+    """Whether a key of ``txn-history`` was made by :func:`expiry_key`."""
+    return key[-SUFFIX_BYTES] == _EXPIRY[0]
+
+
 class HistoryKey(NamedTuple):
     """A key of ``txn-history``, taken apart."""
 
     encoded: bytes
     is_value: bool
+    """The row is a long value or the mark of an expiry, so it is no record of a transaction."""
     ts: int
-    """commit_ts of a version, otherwise start_ts."""
+    """commit_ts of a version, first timestamp at which a marked version has expired, otherwise start_ts."""
 
 
 def parse_history_key(key: bytes) -> HistoryKey:
     """Take a key of ``txn-history`` apart."""
-    return HistoryKey(key[:-SUFFIX_BYTES], key[-SUFFIX_BYTES] == 1, MAX_TS - int.from_bytes(key[-8:], "big"))
+    return HistoryKey(key[:-SUFFIX_BYTES], key[-SUFFIX_BYTES] in (1, 3), MAX_TS - int.from_bytes(key[-8:], "big"))
 
 
 def split_key(cf: int, key: bytes) -> bytes:
@@ -120,6 +135,8 @@ class Lock(msgspec.Struct, array_like=True):
     secondaries: list[bytes] = []
     locked_with_conflict: bool = False
     """The pessimistic lock was taken although a newer version existed."""
+    expires_ms: int = 0
+    """Unix time at which the new value of an Op.PUT expires; 0: never."""
 
     @property
     def is_pessimistic(self) -> bool:
@@ -149,9 +166,17 @@ PUT = 1
 PUT_LONG = 2
 DELETE = 3
 LOCK = 4
+PUT_EXPIRING = 5
+PUT_LONG_EXPIRING = 6
+
+LONG_KINDS = (PUT_LONG, PUT_LONG_EXPIRING)
+"""Their value has a row of its own."""
+
+EXPIRES_MS_MAX = MAX_TS >> LOGICAL_BITS
 
 _HEAD = struct.Struct(">BQQQ")
 HEAD_BYTES = _HEAD.size
+EXPIRING_HEAD_BYTES = HEAD_BYTES + 8
 
 
 class Version(NamedTuple):
@@ -165,13 +190,27 @@ class Version(NamedTuple):
 
 
 def encode_version(kind: int, commit_ts: int, start_ts: int, newest_ts: int, value: bytes = b"") -> bytes:
-    """The value of a row in ``txn-latest``, or of a version in ``txn-history``."""
+    """The value of a row in ``txn-latest``, or of a version in ``txn-history``. ``value`` is all behind the head."""
     return _HEAD.pack(kind, commit_ts, start_ts, newest_ts) + value
 
 
 def decode_version(row: bytes) -> Version:
     """The head of a row made by :func:`encode_version`; its value begins at HEAD_BYTES."""
     return Version(*_HEAD.unpack_from(row))
+
+
+def expiry_of(row: bytes | None) -> int:
+    """Unix time in milliseconds at which the value of a version's row expires; 0: never, or it has none."""
+    if row is None or row[0] < PUT_EXPIRING:
+        return 0
+    return int.from_bytes(row[HEAD_BYTES:EXPIRING_HEAD_BYTES], "big")
+
+
+def has_value(row: bytes | None, ts: int) -> bool:
+    """Whether the row of a version has a value that has not expired at timestamp ``ts``."""
+    if row is None or row[0] in (DELETE, LOCK):
+        return False
+    return row[0] < PUT_EXPIRING or ts >> LOGICAL_BITS < expiry_of(row)
 
 
 ABSENT = Version(DELETE, 0, 0, 0)

@@ -5,10 +5,12 @@ from __future__ import annotations
 from flaredb.txn.commands import MAX_TS
 from flaredb.txn.rows import (
     ABSENT,
+    EXPIRING_HEAD_BYTES,
     HEAD_BYTES,
     LOCK,
+    LONG_KINDS,
     PUT,
-    PUT_LONG,
+    PUT_EXPIRING,
     Lock,
     Version,
     decode_lock,
@@ -40,7 +42,10 @@ def latest_version(view: View, encoded: bytes) -> Version:
 
 
 def version_row(view: View, encoded: bytes, latest: bytes | None, ts: int) -> bytes | None:
-    """The row of the version that a read at ``ts`` sees: ``latest``, the key's row in txn-latest, or an older one."""
+    """The row of the version that a read at ``ts`` sees: ``latest``, the key's row in txn-latest, or an older one.
+
+    Its value may have expired: see ``rows.has_value``.
+    """
     if latest is None or int.from_bytes(latest[1:9], "big") <= ts:
         return latest
     for _, row in view.scan("txn-history", version_key(encoded, ts), versions_end(encoded)):
@@ -50,13 +55,15 @@ def version_row(view: View, encoded: bytes, latest: bytes | None, ts: int) -> by
 
 
 def value_of(view: View, encoded: bytes, row: bytes | None) -> bytes | None:
-    """The value of a version's row; None if the key does not exist in that version."""
+    """The value of a version's row, expired or not; None if the key does not exist in that version."""
     if row is None:
         return None
     kind = row[0]
     if kind == PUT:
         return row[HEAD_BYTES:]
-    if kind == PUT_LONG:
+    if kind == PUT_EXPIRING:
+        return row[EXPIRING_HEAD_BYTES:]
+    if kind in LONG_KINDS:
         return long_value(view, encoded, int.from_bytes(row[9:17], "big"))
     return None
 

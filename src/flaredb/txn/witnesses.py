@@ -103,7 +103,7 @@ def restore_evidence(evidence: dict[Witness, Evidence], safe_point: int) -> list
     for (key, start_ts), found in evidence.items():
         if not isinstance(found, Fate):
             assert isinstance(found, Lock)
-            operations.append(put_lock(key, replace(found, op=Op.LOCK, value=None)))
+            operations.append(put_lock(key, replace(found, op=Op.LOCK, value=None, expires_ms=0)))
         elif found.state is State.ROLLED_BACK and start_ts >= safe_point:
             operations += roll_back(key, None, start_ts)
         elif (ts := found.commit_ts) > safe_point:

@@ -112,6 +112,10 @@ def _decode_get(data: bytes) -> Any:
         return refusal_from_pb(response.region_error)
     if response.HasField("error"):
         return answers.GetAnswer(error=key_error_from_pb(response.error))
+    if response.expires_ms:
+        return answers.GetAnswer(response.value, expires_ms=response.expires_ms)
+    if response.can_expire:
+        return answers.GetAnswer(can_expire=True)
     return None if response.not_found else response.value
 
 
@@ -119,13 +123,16 @@ def _pairs_answer(response: Any) -> answers.PairsAnswer:
     if response.HasField("error"):
         return answers.PairsAnswer([], error=key_error_from_pb(response.error))
     pairs: list[tuple[bytes, bytes | TxnKeyError]] = []
+    expiries: dict[bytes, int] = {}
     for pair in response.pairs:
         if pair.HasField("error"):
             error = key_error_from_pb(pair.error)
             pairs.append((error.lock.key if isinstance(error, answers.Locked) else pair.key, error))
         else:
             pairs.append((pair.key, pair.value))
-    return answers.PairsAnswer(pairs)
+            if pair.expires_ms:
+                expiries[pair.key] = pair.expires_ms
+    return answers.PairsAnswer(pairs, expiries=expiries)
 
 
 def _status_answer(response: Any) -> answers.TxnStatusAnswer:
@@ -139,7 +146,9 @@ def _status_answer(response: Any) -> answers.TxnStatusAnswer:
 
 
 def _lock_answer(response: Any) -> answers.PessimisticLockAnswer:
-    return answers.PessimisticLockAnswer(_errors_in(response), list(response.values), list(response.not_founds))
+    return answers.PessimisticLockAnswer(
+        _errors_in(response), list(response.values), list(response.not_founds), expires_ms=list(response.expires_ms)
+    )
 
 
 _GET = RawMethod("KvGet", _decode_get)
@@ -212,7 +221,10 @@ def _seen(command: Any) -> pb.Context | None:
 
 
 def _get(command: commands.KvGet) -> _Request:
-    return _GET, pb.GetRequest(key=command.key, version=command.version), _seen(command)
+    request = pb.GetRequest(key=command.key, version=command.version)
+    if command.asks_expiry:
+        request.asks_expiry = True
+    return _GET, request, _seen(command)
 
 
 def _batch_get(command: commands.KvBatchGet) -> _Request:
@@ -237,7 +249,18 @@ def _scan(command: commands.KvScan) -> _Request:
 
 def _mutations(given: list[commands.Mutation]) -> list[Any]:
     make: Any = pb.Mutation  # the enums are ours
-    return [make(op=each.op, key=each.key, value=each.value, assertion=each.assertion) for each in given]
+    return [
+        make(
+            op=each.op + commands.EXPIRING_OP,
+            key=each.key,
+            value=each.value,
+            assertion=each.assertion,
+            expires_ms=each.expires_ms,
+        )
+        if each.expires_ms
+        else make(op=each.op, key=each.key, value=each.value, assertion=each.assertion)
+        for each in given
+    ]
 
 
 def _prewrite(command: commands.Prewrite) -> _Request:

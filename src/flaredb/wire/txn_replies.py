@@ -129,6 +129,8 @@ def encode_get(answer: bytes | a.GetAnswer | None) -> bytes:
         value=answer.value or b"",
         not_found=answer.value is None and answer.error is None,
         commit_ts=answer.commit_ts,
+        expires_ms=answer.expires_ms,
+        can_expire=answer.can_expire,
     ).SerializeToString()
 
 
@@ -163,6 +165,8 @@ def _add_pairs(add: Any, answer: a.PairsAnswer) -> None:
             pair = add(key=key, error=key_error_to_pb(seen))
         if answer.commit_ts:
             pair.commit_ts = answer.commit_ts[at]
+        if answer.expiries:
+            pair.expires_ms = answer.expiries.get(key, 0)
 
 
 def encode_scan_lock(answer: a.ScanLockAnswer) -> bytes:
@@ -237,7 +241,11 @@ def encode_pessimistic_lock(answer: a.PessimisticLockAnswer) -> bytes:
         for each in answer.results
     ]
     return pb.PessimisticLockResponse(
-        errors=_errors(answer.errors), values=answer.values, not_founds=answer.not_founds, results=results
+        errors=_errors(answer.errors),
+        values=answer.values,
+        not_founds=answer.not_founds,
+        results=results,
+        expires_ms=answer.expires_ms,
     ).SerializeToString()
 
 

@@ -16,6 +16,7 @@ from flaredb.model.errors import InvalidRequest
 from flaredb.model.keys import encode_memcomparable, format_range
 from flaredb.txn import answers as a
 from flaredb.txn import commands as c
+from flaredb.txn.rows import EXPIRES_MS_MAX
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.requests import Immediate, RequestRules
 
@@ -82,6 +83,8 @@ def read_get(request: pb.GetRequest, _rules: RequestRules) -> TxnRead:
             context.committed_locks,
             context.isolation,
             request.need_commit_ts,
+            0,
+            request.asks_expiry,
         )
     )
 
@@ -170,10 +173,18 @@ def _mutations(given: Iterable[pb.Mutation], rules: RequestRules) -> tuple[list[
     for each in given:
         key, value = each.key, each.value
         size_bytes += len(key) + len(value)
-        op = _number(c.Op, each.op, "operation")
-        mutations.append(c.Mutation(op, key, value, _number(c.Assertion, each.assertion, "assertion")))
+        expires_ms = each.expires_ms
+        op = _expiring_op(each) if expires_ms else _number(c.Op, each.op, "operation")
+        mutations.append(c.Mutation(op, key, value, _number(c.Assertion, each.assertion, "assertion"), expires_ms))
     rules.check_keys([each.key for each in mutations])
     return mutations, size_bytes
+
+
+def _expiring_op(mutation: pb.Mutation) -> c.Op:
+    number = mutation.op - c.EXPIRING_OP
+    if number not in (c.Op.PUT, c.Op.INSERT) or mutation.expires_ms > EXPIRES_MS_MAX:
+        raise InvalidRequest(f"operation {mutation.op} cannot expire at {mutation.expires_ms} ms")
+    return c.Op(number)
 
 
 def read_pessimistic_lock(request: pb.PessimisticLockRequest, rules: RequestRules) -> TxnWrite | Immediate:

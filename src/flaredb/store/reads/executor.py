@@ -24,7 +24,7 @@ from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, SLICE_BYTES, ReadJob, clip
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import GetAnswer, PairsAnswer
-from flaredb.txn.commands import KvGet
+from flaredb.txn.commands import MAX_TS, KvGet
 from flaredb.txn.reads import get
 
 STEP_BYTES = 4 * SLICE_BYTES
@@ -44,8 +44,8 @@ ROOM_LOOK_MS = 10
 
 
 class ReadExecutor:
-    """Invariants: every read given to ``run`` is answered once, or waits here; ``held_bytes`` is the size of all rows
-    that jobs have found so far.
+    """Invariants: every read given to ``run`` is answered once, or waits here, or is in ``may_have_expired``;
+    ``held_bytes`` is the size of all rows that jobs have found so far.
     """
 
     __slots__ = (
@@ -71,6 +71,7 @@ class ReadExecutor:
         "_wall_ms",
         "empty_ranges",
         "held_bytes",
+        "may_have_expired",
     )
 
     def __init__(
@@ -112,6 +113,8 @@ class ReadExecutor:
         """Scans that wait until deleted rows are purged, by region and column family."""
         self.empty_ranges = EmptyRanges()
         self.held_bytes = 0
+        self.may_have_expired: list[tuple[Request, Any, int]] = []
+        """Reads at MAX_TS with values that expire, their answers, and the earliest expiry. The caller answers them."""
 
     def has_work(self) -> bool:
         """True while the next step could go on with a read."""
@@ -178,7 +181,17 @@ class ReadExecutor:
         peer.stats.traffic.keys_read += 1
         peer.stats.traffic.bytes_read += size_bytes
         self._left_bytes -= size_bytes + 2 * GET_BYTES
-        self._answer(request, answer)
+        if command.version == MAX_TS and isinstance(answer, GetAnswer) and answer.expires_ms:
+            self.may_have_expired.append((request, answer, answer.expires_ms))
+        else:
+            self._answer(request, answer)
+
+    def _answer_job(self, job: ReadJob, result: Any) -> None:
+        command: Any = job.request.command
+        if isinstance(result, PairsAnswer) and result.expiries and command.command.version == MAX_TS:
+            self.may_have_expired.append((job.request, result, min(result.expiries.values())))
+        else:
+            self._answer(job.request, result)
 
     def take_late(self) -> Iterator[Request]:
         """Yield the waiting reads of earlier steps while there is time. Some are run even in a busy step."""
@@ -217,7 +230,7 @@ class ReadExecutor:
             job = self._finished.popleft()
             self.held_bytes -= job.size_bytes
             self._left_bytes -= job.size_bytes
-            self._answer(job.request, job.result)
+            self._answer_job(job, job.result)
 
     def _run_round(self) -> bool:
         """Run a slice of each long read. False if the step's time or memory is used up, or none of them can go on."""
@@ -280,7 +293,7 @@ class ReadExecutor:
             job.close()
             self._room_bytes -= job.size_bytes
             if job.is_new or not self._is_shared():
-                self._answer(job.request, done.value)
+                self._answer_job(job, done.value)
             else:
                 self.held_bytes += job.size_bytes
                 job.result = done.value

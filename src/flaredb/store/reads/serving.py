@@ -17,7 +17,7 @@ from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.watches.watching import run_watch
-from flaredb.txn.commands import ReadCommand
+from flaredb.txn.commands import MAX_TS, ReadCommand, ScanLock
 from flaredb.txn.decide import ts_read
 from flaredb.txn.reads import refuse_old
 
@@ -44,6 +44,22 @@ def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[Regio
         for request in executor.take_late():
             _run_late(store, executor, request)
         executor.run_slices(others_wait=store.has_effects())
+    if executor.may_have_expired:
+        _answer_or_ask(store, executor)
+
+
+def _answer_or_ask(store: StoreState, executor: ReadExecutor) -> None:
+    """Answer the reads at MAX_TS that found values which expire, or repeat them with PD's time (txn/expiring.py)."""
+    found, executor.may_have_expired = executor.may_have_expired, []
+    for request, answer, expires_ms in found:
+        assert isinstance(request.command, TxnRead)
+        if not store.expiring.is_in_doubt(request.command, expires_ms, store.now_ms, store.wall_ms):
+            store.answer(request, answer)
+            continue
+        request.deadline_ms = store.now_ms + store.config.read_timeout_ms
+        question = store.expiring.hold(request, store.now_ms)
+        if question is not None:
+            store.emit(question)
 
 
 def _run_late(store: StoreState, executor: ReadExecutor, request: Request) -> None:
@@ -75,6 +91,8 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
         if not _can_see_versions(store, peer, request, command.command):
             return
         store.read_times.note(ts_read(command.command), store.now_ms)
+        if type(command.command) is not ScanLock and command.command.version == MAX_TS:
+            store.expiring.set_present(command)
         if peer.txns is not None and peer.txns.bars(request):
             return
     elif not store.time.is_known and peer.stats.has_expiring and read_depends_on_time(command, store.engine):

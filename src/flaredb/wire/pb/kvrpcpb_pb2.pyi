@@ -236,16 +236,18 @@ class SourceStmt(_message.Message):
     def __init__(self, start_ts: _Optional[int] = ..., connection_id: _Optional[int] = ..., stmt_id: _Optional[int] = ..., session_alias: _Optional[str] = ...) -> None: ...
 
 class KvPair(_message.Message):
-    __slots__ = ("error", "key", "value", "commit_ts")
+    __slots__ = ("error", "key", "value", "commit_ts", "expires_ms")
     ERROR_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
     error: KeyError
     key: bytes
     value: bytes
     commit_ts: int
-    def __init__(self, error: _Optional[_Union[KeyError, _Mapping]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., commit_ts: _Optional[int] = ...) -> None: ...
+    expires_ms: int
+    def __init__(self, error: _Optional[_Union[KeyError, _Mapping]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ...) -> None: ...
 
 class KeyRange(_message.Message):
     __slots__ = ("start_key", "end_key")
@@ -760,30 +762,36 @@ class LockInfo(_message.Message):
     def __init__(self, primary_lock: _Optional[bytes] = ..., lock_version: _Optional[int] = ..., key: _Optional[bytes] = ..., lock_ttl: _Optional[int] = ..., txn_size: _Optional[int] = ..., lock_type: _Optional[_Union[Op, str]] = ..., lock_for_update_ts: _Optional[int] = ..., use_async_commit: bool = ..., min_commit_ts: _Optional[int] = ..., secondaries: _Optional[_Iterable[bytes]] = ..., duration_to_last_update_ms: _Optional[int] = ..., shared_lock_infos: _Optional[_Iterable[_Union[LockInfo, _Mapping]]] = ..., is_txn_file: bool = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ("context", "key", "version", "need_commit_ts")
+    __slots__ = ("context", "key", "version", "need_commit_ts", "asks_expiry")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     NEED_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
+    ASKS_EXPIRY_FIELD_NUMBER: _ClassVar[int]
     context: Context
     key: bytes
     version: int
     need_commit_ts: bool
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ...) -> None: ...
+    asks_expiry: bool
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., asks_expiry: bool = ...) -> None: ...
 
 class GetResponse(_message.Message):
-    __slots__ = ("region_error", "error", "value", "not_found", "commit_ts")
+    __slots__ = ("region_error", "error", "value", "not_found", "commit_ts", "expires_ms", "can_expire")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     NOT_FOUND_FIELD_NUMBER: _ClassVar[int]
     COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
+    CAN_EXPIRE_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     error: KeyError
     value: bytes
     not_found: bool
     commit_ts: int
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ...) -> None: ...
+    expires_ms: int
+    can_expire: bool
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step")
@@ -838,16 +846,18 @@ class BatchGetResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ...) -> None: ...
 
 class Mutation(_message.Message):
-    __slots__ = ("op", "key", "value", "assertion")
+    __slots__ = ("op", "key", "value", "assertion", "expires_ms")
     OP_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     ASSERTION_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
     op: Op
     key: bytes
     value: bytes
     assertion: Assertion
-    def __init__(self, op: _Optional[_Union[Op, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., assertion: _Optional[_Union[Assertion, str]] = ...) -> None: ...
+    expires_ms: int
+    def __init__(self, op: _Optional[_Union[Op, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., assertion: _Optional[_Union[Assertion, str]] = ..., expires_ms: _Optional[int] = ...) -> None: ...
 
 class ForUpdateTSConstraint(_message.Message):
     __slots__ = ("index", "expected_for_update_ts")
@@ -974,7 +984,7 @@ class PessimisticLockRequest(_message.Message):
     def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., is_first_lock: bool = ..., wait_timeout: _Optional[int] = ..., force: bool = ..., return_values: bool = ..., min_commit_ts: _Optional[int] = ..., check_existence: bool = ..., lock_only_if_exists: bool = ..., wake_up_mode: _Optional[_Union[PessimisticLockWakeUpMode, str]] = ...) -> None: ...
 
 class PessimisticLockResponse(_message.Message):
-    __slots__ = ("region_error", "errors", "commit_ts", "value", "values", "not_founds", "results")
+    __slots__ = ("region_error", "errors", "commit_ts", "value", "values", "not_founds", "results", "expires_ms")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
     COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
@@ -982,6 +992,7 @@ class PessimisticLockResponse(_message.Message):
     VALUES_FIELD_NUMBER: _ClassVar[int]
     NOT_FOUNDS_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     errors: _containers.RepeatedCompositeFieldContainer[KeyError]
     commit_ts: int
@@ -989,7 +1000,8 @@ class PessimisticLockResponse(_message.Message):
     values: _containers.RepeatedScalarFieldContainer[bytes]
     not_founds: _containers.RepeatedScalarFieldContainer[bool]
     results: _containers.RepeatedCompositeFieldContainer[PessimisticLockKeyResult]
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., errors: _Optional[_Iterable[_Union[KeyError, _Mapping]]] = ..., commit_ts: _Optional[int] = ..., value: _Optional[bytes] = ..., values: _Optional[_Iterable[bytes]] = ..., not_founds: _Optional[_Iterable[bool]] = ..., results: _Optional[_Iterable[_Union[PessimisticLockKeyResult, _Mapping]]] = ...) -> None: ...
+    expires_ms: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., errors: _Optional[_Iterable[_Union[KeyError, _Mapping]]] = ..., commit_ts: _Optional[int] = ..., value: _Optional[bytes] = ..., values: _Optional[_Iterable[bytes]] = ..., not_founds: _Optional[_Iterable[bool]] = ..., results: _Optional[_Iterable[_Union[PessimisticLockKeyResult, _Mapping]]] = ..., expires_ms: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class PessimisticLockKeyResult(_message.Message):
     __slots__ = ("type", "value", "existence", "locked_with_conflict_ts", "skip_resolving_lock")

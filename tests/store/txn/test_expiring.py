@@ -1,0 +1,71 @@
+"""A store lets values expire once all stores can, and asks PD what has expired for reads that have no timestamp."""
+
+from __future__ import annotations
+
+import pytest
+
+from flaredb.model.commands import TxnRead
+from flaredb.model.errors import ServerIsBusy
+from flaredb.store.messages import ClusterVersionHeard
+from flaredb.txn.answers import Abort, GetAnswer, PairsAnswer
+from flaredb.txn.commands import CANNOT_EXPIRE, MAX_TS, KvBatchGet, KvGet, KvScan
+
+from .rig import KEY, Rig, prewrite
+
+
+def hear(rig: Rig, version: str = "6.5.1") -> Rig:
+    for node in rig.live():
+        node.inbox.append(ClusterVersionHeard(version))
+    return rig
+
+
+def put(rig: Rig, ttl_ms: int):
+    command = prewrite(rig.take_ts(), KEY, try_one_pc=True)
+    command.command.mutations[0].expires_ms = rig.now_ms + ttl_ms
+    return rig.do(command)
+
+
+def test_nothing_is_written_before_all_stores_know_expiry():
+    rig, question = Rig(), KvGet(KEY, MAX_TS, asks_expiry=True)
+    assert isinstance(rig.do(TxnRead(question)), ServerIsBusy)
+    hear(rig, "6.5.0")
+    assert rig.do(TxnRead(question)) == GetAnswer(can_expire=False)
+    assert put(rig, 1_000).errors == [Abort(CANNOT_EXPIRE)]
+    assert not rig.rows(rig.leader.id, "txn-latest")
+    hear(rig)
+    assert rig.do(TxnRead(question)) == GetAnswer(can_expire=True)
+    assert not put(rig, 1_000).errors
+
+
+@pytest.mark.parametrize("read", [KvGet(KEY, MAX_TS), KvBatchGet([KEY], MAX_TS), KvScan(b"", b"", 9, MAX_TS)])
+def test_a_value_expires_although_all_reads_are_of_the_newest_version(read):
+    rig = hear(Rig())
+    end_ms = rig.now_ms + 1_000
+    put(rig, 1_000)
+    nothing = (None, PairsAnswer([]))
+    assert rig.do(TxnRead(read)) not in nothing
+    rig.run_until(lambda: rig.now_ms >= end_ms)
+    assert rig.do(TxnRead(read)) in nothing
+
+
+def test_only_values_near_their_end_need_pd():
+    rig = hear(Rig())
+    put(rig, 3_600_000 + rig.leader.store.wall_ms)
+    rig.grants_timestamps = False
+    assert rig.read(ts=MAX_TS).value == b"v"
+    put(rig, 5_000)
+    assert isinstance(rig.read(ts=MAX_TS), ServerIsBusy)
+    rig.grants_timestamps = True
+    assert rig.read(ts=MAX_TS).value == b"v"
+
+
+def test_what_has_expired_stays_so_under_a_new_leader():
+    rig = hear(Rig())
+    end_ms = rig.now_ms + 300
+    put(rig, 300)
+    rig.run_until(lambda: rig.now_ms >= end_ms)
+    assert rig.read() is None
+    before = rig.leader
+    rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
+    rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
+    assert rig.read(ts=MAX_TS) is None
