@@ -13,6 +13,18 @@ from flaredb.rpc.pd_search import LeaderSearch, Membership
 log = logging.getLogger(__name__)
 
 
+class MovingEndpoints(tuple[str, ...]):
+    """In place of endpoints: a single PD whose address ``locate`` finds, before each search. It holds a name for it."""
+
+    locate: Callable[[], Awaitable[str]]
+
+    def __new__(cls, name: str, locate: Callable[[], Awaitable[str]]) -> MovingEndpoints:
+        """``locate`` raises PdError if PD is nowhere."""
+        endpoints = super().__new__(cls, (name,))
+        endpoints.locate = locate
+        return endpoints
+
+
 class PdLeader:
     """Searches when the leader is unknown, and every ``refresh_s`` once PD has answered. One search runs at a time."""
 
@@ -79,6 +91,8 @@ class PdLeader:
         known = dict.fromkeys(filter(None, (self._address, *self._endpoints, *self.members)))
         ordered = sorted(known, key=lambda address: address == self._failed)
         try:
+            if isinstance(self._endpoints, MovingEndpoints):
+                ordered = [await self._endpoints.locate()]
             self._address, said = await LeaderSearch(self._ask, self.members).run(ordered)
         except Exception as error:
             self._end(error)
