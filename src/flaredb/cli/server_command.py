@@ -49,6 +49,7 @@ PLACES = {
 @click.option(
     "--processes", type=click.IntRange(1, 10), metavar="N", help="run N stores on this machine, a core for each"
 )
+@click.option("--memory-usage-limit", metavar="SIZE", help="for all stores  [default: a quarter of the machine's]")
 @click.pass_context
 def server(context: click.Context, /, config: Path | None, processes: int | None, **flags: Any) -> int:
     """Run one store until SIGTERM.
@@ -61,12 +62,14 @@ def server(context: click.Context, /, config: Path | None, processes: int | None
     from flaredb.cli.serving import serve
     from flaredb.cli.startup import begin_server
     from flaredb.parent import end_with_parent
+    from flaredb.server.settings.fitting import load_fitted_settings
     from flaredb.server.settings.settings import load_store_settings
 
     begin_server()
     flags["pd_endpoints"] = comma_list(flags["pd_endpoints"])
     flags["labels"] = labels(flags["labels"])
-    settings = load_store_settings(config, tables_of(flags, PLACES))
+    load = load_fitted_settings if processes is None else load_store_settings
+    settings = load(config, tables_of(flags, PLACES))
     end_with_parent()
     if processes is not None:
         return _run_several(context, settings, processes)
@@ -84,14 +87,16 @@ def _run_several(context: click.Context, settings: StoreSettings, count: int) ->
 
     from flaredb.local import store_processes
     from flaredb.server.observe.logs import setup_logging
+    from flaredb.server.settings.memory import budget_of_each
 
     store_processes.check(settings, count)
+    memory = {"memory-usage-limit": str(budget_of_each(settings.memory_usage_limit_bytes, count))}
     given: list[str] = []
     for parameter in context.command.params:
         value = context.params.get(parameter.name or "")
         if value is not None and parameter.name != "processes":
             given += [parameter.opts[-1]] if value is True else [parameter.opts[-1], str(value)]
-    own = (store_processes.flags_of(settings, number) for number in range(1, count + 1))
+    own = (store_processes.flags_of(settings, number) | memory for number in range(1, count + 1))
     commands = [["server", *given, *(f"--{name}={value}" for name, value in flags.items())] for flags in own]
     setup_logging(settings.log.level, None, settings.log.format)
     return asyncio.run(store_processes.keep_running(commands))

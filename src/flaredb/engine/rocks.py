@@ -57,6 +57,7 @@ from flaredb.engine.rocks_errors import (
 )
 from flaredb.engine.rocks_load import LOADING_DIRECTORY, RocksLoad, clear_loading
 from flaredb.engine.rocks_mark import SyncMark
+from flaredb.engine.rocks_memtables import Memtables
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_range import RocksRangeReader
 from flaredb.engine.rocks_scan import ByName, Reader
@@ -120,7 +121,7 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
         for open_file in opened:
             open_file.close()
         raise_open_error(directory, error)
-    return RocksEngine(directory, database, families, options.sst_file_size_bytes, mark)
+    return RocksEngine(directory, database, families, options, mark)
 
 
 class RocksBatch:
@@ -242,6 +243,7 @@ class RocksEngine(Reader):
         "_family_options",
         "_handles",
         "_mark",
+        "_memtables",
         "_purge_lock",
         "_snapshots",
         "_sync_lock",
@@ -249,13 +251,14 @@ class RocksEngine(Reader):
     )
 
     def __init__(
-        self, path: str, database: Any, family_options: dict[str, Any], table_size_bytes: int, mark: SyncMark
+        self, path: str, database: Any, family_options: dict[str, Any], options: RocksOptions, mark: SyncMark
     ) -> None:
         super().__init__(path, ByName((cf, database.get_column_family(cf)) for cf in ALL_CFS))
         self._database: Any | None = database
         self._mark = mark
         self._family_options = ByName(family_options)
-        self._table_size_bytes = table_size_bytes
+        self._table_size_bytes = options.sst_file_size_bytes
+        self._memtables = Memtables(options)
         self._handles = ByName((cf, database.get_column_family_handle(cf)) for cf in ALL_CFS)
         self._snapshots: WeakSet[RocksSnapshot | RocksRangeReader] = WeakSet()
         self._failure = ""
@@ -293,6 +296,7 @@ class RocksEngine(Reader):
         try:
             if ranges:
                 self._flush_before_deletion(ranges)
+            self._memtables.before_write(native.size_in_bytes(), self._sources)
             database.write(native)
         except Exception as error:
             self._fail("write", error)
@@ -421,7 +425,7 @@ class RocksEngine(Reader):
         self._check_usable()
         families = self._sources.values()
         return Pressure(
-            max(_property(family, "rocksdb.num-immutable-mem-table") for family in families),
+            self._memtables.unflushed(self._sources),
             max(_level0_files(family) for family in families),
             self._family_sum("rocksdb.estimate-pending-compaction-bytes"),
         )
@@ -574,7 +578,7 @@ def _table_options(tuning: RocksOptions, cache: Any, *, bloom: bool) -> Any:
     table.set_block_cache(cache)
     table.set_cache_index_and_filter_blocks(True)
     table.set_pin_l0_filter_and_index_blocks_in_cache(True)
-    table.set_block_size(16 * 1024)
+    table.set_block_size(8 * 1024)
     table.set_format_version(5)
     if bloom:
         table.set_bloom_filter(tuning.bloom_bits_per_key, False)

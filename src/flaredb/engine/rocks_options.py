@@ -22,6 +22,10 @@ class RocksOptions:
     write_buffer_size_bytes: int = 32 * _MIB
     """One memtable of one column family."""
 
+    first_write_buffers_size_bytes: int = 64 * _MIB
+    """If write_buffers_size_bytes is larger, memtables begin at this size and grow with the data
+    (rocks_memtables.py)."""
+
     wal_size_bytes_max: int = 256 * _MIB
     """Beyond it the column families with data in the oldest log are flushed. This bounds the replay at a start."""
 
@@ -48,6 +52,20 @@ class RocksOptions:
 
     mark_every_s: float = 1.0
     """How often the number of the last synced write is recorded (rocks_mark.py)."""
+
+    @classmethod
+    def with_memory(cls, cache_bytes: int, buffers_bytes: int) -> RocksOptions:
+        """Options for a block cache and memtables of these sizes; 0: the default."""
+        small = cls()
+        buffers_bytes = buffers_bytes or small.write_buffers_size_bytes
+        grows = buffers_bytes > small.write_buffers_size_bytes
+        return cls(
+            block_cache_size_bytes=cache_bytes or small.block_cache_size_bytes,
+            write_buffers_size_bytes=buffers_bytes,
+            write_buffer_size_bytes=buffers_bytes if grows else min(buffers_bytes, small.write_buffer_size_bytes),
+            wal_size_bytes_max=max(buffers_bytes, small.wal_size_bytes_max),
+            level1_size_bytes=max(buffers_bytes, small.level1_size_bytes),
+        )
 
     def validate(self) -> None:
         """Check the relations between fields. Errors: ValueError that names the fields."""

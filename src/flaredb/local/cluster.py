@@ -34,7 +34,9 @@ QUICK_STORE: dict[str, Any] = {
         "pd-heartbeat-tick-interval": "5s",
         "pd-store-heartbeat-tick-interval": "1s",
         "abnormal-leader-missing-duration": "5s",
-    }
+    },
+    # Several stores share a machine with other programs, so they do not size their memory by it.
+    "rocksdb": {"write-buffer-size": "64MiB", "block-cache-size": "64MiB"},
 }
 # A dead store is replaced within seconds, so that a user can watch it, and a dead PD leader within a second.
 QUICK_PD: dict[str, Any] = {

@@ -14,6 +14,8 @@ from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.limits import ENTRY_SIZE_BYTES_MAX, GIB, MIB, lease_ms_max
 from flaredb.model.sections import Count, Positive, Section
 
+REGIONS_PER_DOUBLING = 4
+
 
 class RaftstoreConfig(Section, frozen=True, kw_only=True):
     """[raftstore]: the Raft groups of a store."""
@@ -60,6 +62,10 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
     raft_log_gc_threshold: Positive = 1_024
     """Entries that all replicas hold before the log is compacted. TiKV's default is 50; here each compaction costs an
     entry of its own and a range deletion in the loop that serves all regions, so it is done less often."""
+
+    raft_log_gc_size_threshold_bytes: Positive = MIB
+    """Fewer entries are compacted too if they are this large together, mostly before they reach a table file. No
+    setting of TiKV's."""
 
     raft_log_gc_count_limit: Positive = 73_728
     """A longer log is compacted although a replica lacks its entries; that replica then needs a snapshot."""
@@ -193,7 +199,11 @@ class CoprocessorConfig(Section, frozen=True, kw_only=True):
     """[coprocessor]: when regions split. TiKV keeps these keys here; its own sizes are 256MiB and 384MiB."""
 
     region_split_size_bytes: Count = 32 * MIB
-    """What a piece of a split should hold; 0: no region splits by itself."""
+    """What a piece of a split should hold, on a store with few regions; 0: no region splits by itself."""
+
+    region_split_size_limit_bytes: Count = 0
+    """The split size doubles with every four regions of the store, up to this size, and the three limits below grow
+    with it. 0: 256MiB, but no growth if region-split-size or one of those three is set. No setting of TiKV's."""
 
     region_max_size_bytes: Count = 0
     """A region larger than this is split; 0: one and a half times region-split-size."""
@@ -222,8 +232,27 @@ class CoprocessorConfig(Section, frozen=True, kw_only=True):
         """region-max-keys, or what stands for it."""
         return self.region_max_keys or self.split_keys * 3 // 2
 
+    def grown(self, regions: int) -> CoprocessorConfig:
+        """The sizes for a store with so many regions (docs/adr/0060)."""
+        first_bytes = self.region_split_size_bytes
+        size_bytes = min(first_bytes << min(regions // REGIONS_PER_DOUBLING, 40), self.region_split_size_limit_bytes)
+        if size_bytes <= first_bytes:
+            return self
+        return msgspec.structs.replace(
+            self,
+            region_split_size_bytes=size_bytes,
+            region_max_size_bytes=self.max_size_bytes * size_bytes // first_bytes,
+            region_split_keys=self.split_keys * size_bytes // first_bytes,
+            region_max_keys=self.max_keys * size_bytes // first_bytes,
+        )
+
     def problems(self) -> Iterator[str]:
         """What contradicts itself, each with both values."""
+        if 0 < self.region_split_size_limit_bytes < self.region_split_size_bytes:
+            yield (
+                f"coprocessor.region-split-size-limit = {self.region_split_size_limit_bytes} must not be less than "
+                f"coprocessor.region-split-size = {self.region_split_size_bytes} (bytes)"
+            )
         if self.max_size_bytes < self.region_split_size_bytes:
             yield (
                 f"coprocessor.region-max-size = {self.max_size_bytes} must not be less than "

@@ -159,6 +159,7 @@ class Store(StoreState):
         self._upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
         self._slow_disks = SlowDisks()
         self._load()
+        self.split_checks.fit_limits(len(self.peers))
         if eager:
             let_first_members_campaign(self)
 
@@ -435,8 +436,9 @@ class Store(StoreState):
             tick_watches(self)
         if self.now_ms >= self._next_split_check_ms:
             self._next_split_check_ms = self.now_ms + self.config.raftstore.split_region_check_tick_interval_ms
+            self.split_checks.fit_limits(len(self.peers))
             for peer in self.awake.values():
-                if outgrown(self.config, peer) and self.split_checks.start(peer.region):
+                if outgrown(self.split_checks.limits, peer) and self.split_checks.start(peer.region):
                     peer.stats.check_begun()
 
     def _tick_stores(self) -> None:

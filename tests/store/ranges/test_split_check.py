@@ -305,3 +305,16 @@ def test_the_store_asks_for_as_many_ids_as_there_are_cuts() -> None:
         asked += [effect for effect in cluster.step_node(node, inputs) if isinstance(effect, AskSplit)]
     assert all(node.answers[token] is None for token in tokens)
     assert asked == [AskSplit(alone, 2)]
+
+
+def test_regions_get_larger_as_the_store_gets_more() -> None:
+    cluster = Cluster([WHOLE], config=SMALL.changed(region_split_size_limit_bytes=4000))
+    fill(cluster, [b"%06d" % n for n in range(50)])
+    cluster.run_until(lambda: all(len(cluster.regions_of(store)) >= 4 for store in (1, 2, 3)))
+    cluster.run_for(500)
+    count = len(cluster.regions_of(1))
+    fill(cluster, [b"%06d" % n for n in range(50, 58)])
+    cluster.run_for(500)
+    assert len(cluster.regions_of(1)) == count, "the last region is beyond the first maximum, within the doubled one"
+    fill(cluster, [b"%06d" % n for n in range(58, 90)])
+    cluster.run_until(lambda: len(cluster.regions_of(1)) > count)

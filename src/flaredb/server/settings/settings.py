@@ -21,6 +21,7 @@ from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd_member.start import InitialMember
 from flaredb.server.settings import toml_file
 from flaredb.server.settings.addresses import check_listener, check_ports_differ, from_url, read_address, shifted
+from flaredb.server.settings.memory import budget_of_each
 from flaredb.server.settings.profiles import profile_tables
 from flaredb.server.settings.security import PdSecuritySettings, StoreSecuritySettings
 from flaredb.store.config import StoreConfig
@@ -155,12 +156,12 @@ class RocksSettings(Section, frozen=True, kw_only=True):
     max_open_files: Annotated[int, msgspec.Meta(ge=-1)] = 512
     """Table files that RocksDB keeps open, at most half of the process's limit (ulimit -n). -1: that half."""
 
-    write_buffer_size_bytes: Positive = 64 * MIB
-    """Size of all memtables together; at this size the largest is flushed. In TiKV the setting of this name applies to
-    one column family."""
+    write_buffer_size_bytes: Count = 0
+    """Largest size of all memtables together; above 64MiB they grow with the store's data. 0: about an eighth of
+    memory-usage-limit, at most 640MiB. In TiKV the setting of this name applies to one column family."""
 
-    block_cache_size_bytes: Positive = 64 * MIB
-    """Cache of uncompressed blocks for reads."""
+    block_cache_size_bytes: Count = 0
+    """Cache of uncompressed blocks, indexes and filters for reads. 0: about a third of memory-usage-limit."""
 
 
 class StoreSettings(Section, frozen=True, kw_only=True):
@@ -176,6 +177,11 @@ class StoreSettings(Section, frozen=True, kw_only=True):
     """A request that takes this long is logged, with where the time went, if it is among the eight slowest of its
     minute. 0: none."""
 
+    memory_usage_limit_bytes: Count = 0
+    """Memory that the store's caches, memtables and queues are sized for, unless they are set themselves; with
+    --processes, of all stores together. At least 256MiB for each. 0: a quarter of the machine's memory, at most half
+    of the limit of a container (cgroup)."""
+
     server: ServerSettings = ServerSettings()
     storage: StorageSettings = StorageSettings()
     pd: PdClientSettings = PdClientSettings()
@@ -188,6 +194,7 @@ class StoreSettings(Section, frozen=True, kw_only=True):
     @property
     def core(self) -> StoreConfig:
         """The configuration of the store core."""
+        caches_bytes = CORE.log_caches_bytes_max
         return StoreConfig(
             raftstore=self.raftstore,
             coprocessor=self.coprocessor,
@@ -195,6 +202,7 @@ class StoreSettings(Section, frozen=True, kw_only=True):
             snapshots_sending_max=self.server.concurrent_send_snap_limit,
             answer_bytes_max=self.server.max_answer_size_bytes,
             answers_bytes_max=self.server.max_answers_size_bytes,
+            log_caches_bytes_max=min(self.memory_usage_limit_bytes // 24, caches_bytes) or caches_bytes,
         )
 
     @property
@@ -222,6 +230,8 @@ class StoreSettings(Section, frozen=True, kw_only=True):
         )
         if not self.pd_addresses:
             raise ConfigError("pd.endpoints is empty: name at least one PD, such as 127.0.0.1:2379")
+        if self.memory_usage_limit_bytes:
+            budget_of_each(self.memory_usage_limit_bytes, 1)
         for section in (self.raftstore, self.coprocessor, self.storage.flow_control):
             for problem in section.problems():
                 raise ConfigError(problem)

@@ -14,6 +14,7 @@ import shutil
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -497,11 +498,8 @@ def _open_snapshots(settings: StoreSettings, counters: Counters) -> StoreSnapsho
 
 def _rocks_options(settings: StoreSettings, descriptors: Descriptors) -> RocksOptions:
     rocks = settings.rocksdb
-    buffer_bytes = min(rocks.write_buffer_size_bytes, RocksOptions().write_buffer_size_bytes)
-    return RocksOptions(
-        block_cache_size_bytes=rocks.block_cache_size_bytes,
-        write_buffers_size_bytes=rocks.write_buffer_size_bytes,
-        write_buffer_size_bytes=buffer_bytes,
+    return replace(
+        RocksOptions.with_memory(rocks.block_cache_size_bytes, rocks.write_buffer_size_bytes),
         background_jobs_max=max(rocks.max_background_jobs, 2),
         open_files_max=descriptors.engine,
     )

@@ -103,7 +103,7 @@ def _can_hibernate(store: StoreState, peer: Peer) -> bool:
         and region_id not in store.syncs.waiting_regions
         and region_id not in store.syncs.unsaved_changes
         and peer.node.is_settled()
-        and not (peer.is_leader and (is_compactable(store.config, peer) or outgrown(store.config, peer)))
+        and not (peer.is_leader and (is_compactable(store.config, peer) or outgrown(store.split_checks.limits, peer)))
     )
 
 

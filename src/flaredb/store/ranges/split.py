@@ -138,7 +138,7 @@ def give_up_split(store: StoreState, peer: Peer, error: RegionError) -> None:
     """Give up the split under way. If it is proposed already, it may still be applied, and its proposal is answered."""
     if peer.split is not None and not peer.split.is_proposed:
         store.answer(peer.split.request, error)
-        peer.stats.allow_check(store.config.coprocessor.region_split_size_bytes)
+        peer.stats.allow_check(store.split_checks.limits.region_split_size_bytes)
     peer.split = None
 
 
@@ -266,7 +266,7 @@ def finish_split(store: StoreState, applied: SplitApplied) -> None:
         is_parent = region.id == parent.region.id
         peer = parent if is_parent else store.add_peer(region, first_start=True, eager=parent.is_leader)
         peer.stats.split_from(parent.stats, share)
-        peer.stats.allow_check(store.config.coprocessor.region_split_size_bytes)
+        peer.stats.allow_check(store.split_checks.limits.region_split_size_bytes)
     # The ranges of the parent's replicas differ until all have applied the split.
     parent.node.void_lease()
     # Let the followers apply the split now, not after the next write or heartbeat: the new regions need their votes.

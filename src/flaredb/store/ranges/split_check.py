@@ -26,6 +26,7 @@ from flaredb.store.config import StoreConfig
 from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.settings import CoprocessorConfig
 
 SLICE_BYTES = 256 * 1024
 SLICE_ROWS_MAX = 512
@@ -37,15 +38,15 @@ GROWTH_SHARE = 16
 Rows = list[tuple[bytes, bytes]]
 
 
-def outgrown(config: StoreConfig, peer: Peer) -> bool:
+def outgrown(limits: CoprocessorConfig, peer: Peer) -> bool:
     """True if the region should be checked for a split."""
-    if not config.coprocessor.region_split_size_bytes or not peer.is_leader or peer.split is not None:
+    if not limits.region_split_size_bytes or not peer.is_leader or peer.split is not None:
         return False
     if peer.stats.is_miscounted:
         return True
-    if peer.stats.grown_bytes < config.coprocessor.region_split_size_bytes // GROWTH_SHARE:
+    if peer.stats.grown_bytes < limits.region_split_size_bytes // GROWTH_SHARE:
         return False
-    return peer.stats.size_bytes >= config.coprocessor.max_size_bytes or peer.stats.keys >= config.coprocessor.max_keys
+    return peer.stats.size_bytes >= limits.max_size_bytes or peer.stats.keys >= limits.max_keys
 
 
 @dataclass(slots=True)
@@ -85,10 +86,10 @@ class Cutter:
         "size_bytes",
     )
 
-    def __init__(self, config: StoreConfig, behind_encoded: bool = False) -> None:
+    def __init__(self, limits: CoprocessorConfig, behind_encoded: bool = False) -> None:
         self._behind_encoded = behind_encoded
-        self._limits = config.coprocessor
-        self._split_keys = config.coprocessor.split_keys
+        self._limits = limits
+        self._split_keys = limits.split_keys
         self._last_key: bytes | None = None
         self._piece_bytes = 0
         self._piece_keys = 0
@@ -207,7 +208,7 @@ class _Job:
 class SplitChecks:
     """Regions being read, one at a time and a slice per step, so that at most one snapshot is held."""
 
-    __slots__ = ("_config", "_engine", "_jobs", "_queued", "behind_encoded")
+    __slots__ = ("_config", "_engine", "_jobs", "_queued", "behind_encoded", "limits")
 
     def __init__(self, config: StoreConfig, engine: Engine) -> None:
         self._config = config
@@ -216,6 +217,12 @@ class SplitChecks:
         self._queued: set[RegionId] = set()
         self.behind_encoded = False
         """All stores can apply a split at a raw key that continues an encoded one."""
+        self.limits = config.coprocessor
+        """The sizes at which regions split now."""
+
+    def fit_limits(self, regions: int) -> None:
+        """Take the number of the store's regions."""
+        self.limits = self._config.coprocessor.grown(regions)
 
     def learn_version(self, cluster_version: str) -> None:
         """Take the version of the cluster's oldest store."""
@@ -234,7 +241,7 @@ class SplitChecks:
         return True
 
     def _job(self, region: Region, halve: bool) -> _Job:
-        cutter = HalfCutter(self.behind_encoded) if halve else Cutter(self._config, self.behind_encoded)
+        cutter = HalfCutter(self.behind_encoded) if halve else Cutter(self.limits, self.behind_encoded)
         return _Job(region, cutter, "order" if halve else "size", cursor=region.start_key)
 
     def purged(self, region_id: RegionId) -> None:

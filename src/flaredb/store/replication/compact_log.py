@@ -28,10 +28,14 @@ def compactable_index(config: StoreConfig, peer: Peer) -> int:
 
 
 def is_compactable(config: StoreConfig, peer: Peer) -> bool:
-    """True if at least ``raft-log-gc-threshold`` entries can be dropped."""
-    return (
-        compactable_index(config, peer) - peer.storage.apply_state.truncated_index
-        >= config.raftstore.raft_log_gc_threshold
+    """True if ``raft-log-gc-threshold`` entries can be dropped, or about ``raft-log-gc-size-threshold`` bytes."""
+    storage, limits = peer.storage, config.raftstore
+    truncated = storage.apply_state.truncated_index
+    count = compactable_index(config, peer) - truncated
+    if count >= limits.raft_log_gc_threshold:
+        return True
+    return count > 0 and storage.log_size_bytes * count >= limits.raft_log_gc_size_threshold_bytes * (
+        storage.last - truncated
     )
 
 

@@ -276,6 +276,8 @@ class RaftStorage:
             del self._cache[: index + 1 - self._cache_first]
             self._cache_first = index + 1
             self._cache_bytes = sum(entry_size_bytes(entry) for entry in self._cache)
+        if index + 1 >= self._cache_first:
+            self.log_size_bytes = self._cache_bytes
 
 
 def _load_states(engine: Engine, region: Region) -> tuple[ApplyState, HardState]:

@@ -1,0 +1,54 @@
+"""Defaults that depend on the machine and on other settings (docs/adr/0060). What a person has set always wins."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from flaredb.model.limits import MIB
+from flaredb.server.settings.memory import default_budget_bytes
+from flaredb.server.settings.profiles import profile_tables
+from flaredb.server.settings.settings import StoreSettings, load_store_settings
+from flaredb.server.settings.toml_file import merge, read_toml
+
+_PROCESS_BYTES = 96 * MIB
+"""The interpreter, its modules and threads, and the records of some thousand regions."""
+
+_MEMTABLES_BYTES_MAX = 640 * MIB
+"""Larger ones gain little, and a start after a crash has to rebuild them."""
+
+_SPLIT_SIZE_BYTES_MAX = 256 * MIB
+_REGION_SIZES = ("region-split-size", "region-max-size", "region-split-keys", "region-max-keys")
+
+
+def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSettings:
+    """As ``load_store_settings``, for a store that is to run on this machine.
+
+    The shares of the budget add up to 1 with the log caches' 1/24, since two count several times: while the disk is
+    slow, twice as many memtables may wait for their flush, and a waiting write is both a request and a log entry.
+    """
+    settings = load_store_settings(path, flags)
+    given = merge(merge(profile_tables(settings.profile), read_toml(path) if path is not None else {}), flags)
+    budget_bytes = settings.memory_usage_limit_bytes or default_budget_bytes()
+
+    def share(one_in: int) -> int:
+        return (budget_bytes - _PROCESS_BYTES) // one_in // MIB * MIB
+
+    rocks, raftstore = settings.rocksdb, settings.raftstore
+    fitted: dict[str, Any] = {
+        "memory-usage-limit": budget_bytes,
+        "rocksdb": {
+            "block-cache-size": rocks.block_cache_size_bytes or share(3),
+            "write-buffer-size": rocks.write_buffer_size_bytes or min(share(8), _MEMTABLES_BYTES_MAX),
+        },
+    }
+    if "max-answers-size" not in given.get("server", {}):
+        fitted["server"] = {"max-answers-size": min(share(8), settings.server.max_answers_size_bytes)}
+    if "max-waiting-writes-size" not in given.get("raftstore", {}):
+        waiting_bytes = max(share(16), raftstore.region_max_waiting_writes_size_bytes)
+        fitted["raftstore"] = {"max-waiting-writes-size": min(waiting_bytes, raftstore.max_waiting_writes_size_bytes)}
+    if not any(key in given.get("coprocessor", {}) for key in _REGION_SIZES):
+        limit_bytes = settings.coprocessor.region_split_size_limit_bytes or _SPLIT_SIZE_BYTES_MAX
+        fitted["coprocessor"] = {"region-split-size-limit": limit_bytes}
+    return load_store_settings(path, merge(flags, fitted))

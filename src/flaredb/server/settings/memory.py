@@ -1,0 +1,64 @@
+"""How much memory this process may take: that of the machine, or less if a control group says so."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path, PurePosixPath
+
+from flaredb.model.errors import ConfigError
+from flaredb.model.limits import MIB
+from flaredb.model.units import format_size
+
+BUDGET_BYTES_MIN = 256 * MIB
+"""A store cannot work with less."""
+
+
+def budget_of_each(limit_bytes: int, stores: int) -> int:
+    """The share of one of several stores in memory-usage-limit; 0: in the default.
+
+    Errors: ConfigError if a limit is set that is too small for them.
+    """
+    if 0 < limit_bytes < stores * BUDGET_BYTES_MIN:
+        raise ConfigError(
+            f"memory-usage-limit = {format_size(limit_bytes)} must be at least "
+            f"{format_size(stores * BUDGET_BYTES_MIN)}: each store needs {format_size(BUDGET_BYTES_MIN)}"
+        )
+    return max((limit_bytes or default_budget_bytes()) // stores // MIB * MIB, BUDGET_BYTES_MIN)
+
+
+def default_budget_bytes(root: Path = Path("/")) -> int:
+    """A quarter of the machine's memory, at most half of a control group's limit.
+
+    The rest is for the page cache, which holds the compressed files, and on a machine also for other programs.
+    """
+    machine_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    budget_bytes = min([machine_bytes // 4, *(limit // 2 for limit in cgroup_limits_bytes(root))])
+    return max(budget_bytes // MIB * MIB, BUDGET_BYTES_MIN)
+
+
+def cgroup_limits_bytes(root: Path = Path("/")) -> Iterator[int]:
+    """The memory limits of this process's control group and of those above it, in version 1 or 2.
+
+    In a container the groups above its own are not visible, and its own may be mounted as the root.
+    """
+    mount = root / "sys/fs/cgroup"
+    for line in _read(root / "proc/self/cgroup").splitlines():
+        controllers, _, path = line.partition(":")[2].partition(":")
+        if "memory" in controllers.split(","):
+            top, names = mount / "memory", ["memory.limit_in_bytes"]
+        elif not controllers:
+            top, names = mount, ["memory.max", "memory.high"]
+        else:
+            continue
+        group = PurePosixPath(path.lstrip("/"))
+        for directory in (group, *group.parents):
+            texts = (_read(top / directory / name).strip() for name in names)
+            yield from (int(text) for text in texts if text.isdecimal())
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_text(encoding="utf-8", errors="surrogateescape")
+    except OSError:
+        return ""

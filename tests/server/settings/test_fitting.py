@@ -1,0 +1,90 @@
+"""Defaults that follow the machine: the memory budget and its shares, and regions that grow."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from flaredb.model.errors import ConfigError
+from flaredb.model.limits import GIB, MIB
+from flaredb.server.settings.fitting import load_fitted_settings
+from flaredb.server.settings.memory import budget_of_each, default_budget_bytes
+
+
+@pytest.fixture(autouse=True)
+def machine_of_16_gib(monkeypatch: pytest.MonkeyPatch) -> None:
+    real, facts = os.sysconf, {"SC_PHYS_PAGES": 4 * MIB, "SC_PAGE_SIZE": 4096}
+    monkeypatch.setattr(os, "sysconf", lambda name: facts.get(name) or real(name))
+
+
+@pytest.mark.parametrize(
+    ("groups", "files", "budget"),
+    [
+        (None, {}, 4 * GIB),
+        ("0::/", {"memory.max": "max"}, 4 * GIB),
+        ("0::/", {"memory.max": 2 * GIB}, GIB),
+        ("0::/a/b", {"a/b/memory.max": "max", "a/memory.max": GIB}, GIB // 2),
+        ("0::/a", {"a/memory.max": 4 * GIB, "a/memory.high": 2 * GIB}, GIB),
+        ("4:memory:/a\n0::/", {"memory/a/memory.limit_in_bytes": 2**63 - 4096}, 4 * GIB),
+        ("4:memory:/a\n3:cpu:/b", {"memory/a/memory.limit_in_bytes": 3 * GIB}, 3 * GIB // 2),
+        ("4:memory:/docker/hidden", {"memory/memory.limit_in_bytes": 2 * GIB}, GIB),
+        ("0::/", {"memory.max": 300 * MIB}, 256 * MIB),
+    ],
+)
+def test_the_budget_follows_machine_and_cgroup(
+    tmp_path: Path, groups: str | None, files: dict[str, Any], budget: int
+) -> None:
+    texts = {f"sys/fs/cgroup/{name}": text for name, text in files.items()}
+    for name, text in (texts | ({"proc/self/cgroup": groups} if groups else {})).items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    assert default_budget_bytes(tmp_path) == budget
+
+
+@pytest.mark.parametrize("budget", [GIB, 4 * GIB, 64 * GIB])
+def test_the_shares_fit_the_budget(budget: int) -> None:
+    settings = load_fitted_settings(None, {"memory-usage-limit": budget})
+    core, rocks = settings.core, settings.rocksdb
+    engine_bytes = rocks.block_cache_size_bytes + 3 * rocks.write_buffer_size_bytes
+    queues_bytes = core.log_caches_bytes_max + core.answers_bytes_max + 2 * core.raftstore.max_waiting_writes_size_bytes
+    assert budget // 3 < engine_bytes + queues_bytes < budget - 64 * MIB
+
+
+def test_what_is_set_stays(tmp_path: Path) -> None:
+    path = tmp_path / "store.toml"
+    path.write_text('[rocksdb]\nblock-cache-size = "2GiB"\n[raftstore]\nmax-waiting-writes-size = "256MiB"\n')
+    settings = load_fitted_settings(path, {"memory-usage-limit": "256MiB", "profile": "tikv"})
+    assert settings.rocksdb.block_cache_size_bytes == 2 * GIB
+    assert settings.raftstore.max_waiting_writes_size_bytes == 256 * MIB
+    assert settings.server.max_answers_size_bytes == GIB
+    assert settings.rocksdb.write_buffer_size_bytes == 20 * MIB
+
+
+def test_stores_of_a_machine_share_the_budget() -> None:
+    assert budget_of_each(3 * GIB, 4) == 768 * MIB
+    assert budget_of_each(0, 2) == max(default_budget_bytes() // 2 // MIB * MIB, 256 * MIB)
+    with pytest.raises(ConfigError, match="memory-usage-limit = 1GiB must be at least 2GiB"):
+        budget_of_each(GIB, 8)
+    with pytest.raises(ConfigError, match="at least 256MiB"):
+        load_fitted_settings(None, {"memory-usage-limit": "100MiB"})
+
+
+@pytest.mark.parametrize(
+    ("given", "sizes_mib"),
+    [
+        ({}, [32, 64, 128, 256, 256]),
+        ({"region-split-size": "32MiB"}, [32] * 5),
+        ({"region-max-keys": 500_000}, [32] * 5),
+        ({"region-split-size": 0}, [0] * 5),
+        ({"region-split-size-limit": "100MiB"}, [32, 64, 100, 100, 100]),
+        ({"region-split-size": "8MiB", "region-split-size-limit": "1GiB"}, [8, 16, 32, 64, 1024]),
+    ],
+)
+def test_regions_grow_unless_their_size_is_set(given: dict[str, Any], sizes_mib: list[int]) -> None:
+    limits = load_fitted_settings(None, {"coprocessor": given}).coprocessor
+    grown = [limits.grown(regions) for regions in (3, 4, 8, 12, 100_000)]
+    assert [each.region_split_size_bytes // MIB for each in grown] == sizes_mib
+    assert [each.max_size_bytes for each in grown] == [size * MIB * 3 // 2 for size in sizes_mib]
