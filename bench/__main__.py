@@ -11,6 +11,7 @@ MEASUREMENTS = {
     "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
     "transactions": "transactions from Python, against compare-and-swap and etcd",
     "split": "splits and many regions",
+    "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
     "moves": "moves between stores",
     "snapshot_stream": "sending a snapshot, against a plain copy",
     "neighbour": "one client's gets and puts while others do their worst",

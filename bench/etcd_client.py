@@ -60,6 +60,10 @@ class EtcdByBytes:
         """Write a pair."""
         await self._put(_field(1, key) + _field(2, value))
 
+    async def put_many(self, rows: dict[bytes, bytes]) -> None:
+        """Write up to 128 pairs in one transaction."""
+        await self._txn(b"".join(_field(2, _field(2, _field(1, key) + _field(2, rows[key]))) for key in rows))
+
     async def get(self, key: bytes) -> bytes | None:
         """Read a value; None if there is none."""
         for number, row in _fields(await self._range(_field(1, key))):
