@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Iterable, Mapping
+from datetime import timedelta
 from typing import Any, Literal, overload
 
 from flaredb.client.aio_scan import AsyncScan
@@ -50,7 +51,7 @@ class AsyncCalls(AsyncValues, AsyncBegin):
         key: Buffer,
         value: Buffer,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
         timeout: float | None = None,
@@ -69,7 +70,7 @@ class AsyncCalls(AsyncValues, AsyncBegin):
         key: Buffer,
         value: Buffer,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         cf: str | None = None,
         timeout: float | None = None,
     ) -> bool:
@@ -83,7 +84,7 @@ class AsyncCalls(AsyncValues, AsyncBegin):
         old: Buffer | None,
         new: Buffer | None,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         cf: str | None = None,
         timeout: float | None = None,
     ) -> SwapResult:
@@ -135,7 +136,7 @@ class AsyncCalls(AsyncValues, AsyncBegin):
         self,
         pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]],
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
         timeout: float | None = None,

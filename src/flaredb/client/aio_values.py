@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 from flaredb.client.core.limits import Buffer
@@ -30,7 +31,7 @@ class AsyncValues:
         key: Buffer,
         by: int = 1,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
         timeout: float | None = None,
@@ -45,13 +46,25 @@ class AsyncValues:
         return int(await self._run(plan))
 
     async def minimum(
-        self, key: Buffer, number: int, *, ttl: float | None = None, cf: str | None = None, timeout: float | None = None
+        self,
+        key: Buffer,
+        number: int,
+        *,
+        ttl: float | timedelta | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
     ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
         return int(await self._run(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout)))
 
     async def maximum(
-        self, key: Buffer, number: int, *, ttl: float | None = None, cf: str | None = None, timeout: float | None = None
+        self,
+        key: Buffer,
+        number: int,
+        *,
+        ttl: float | timedelta | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
     ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
         return int(await self._run(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout)))
@@ -61,7 +74,7 @@ class AsyncValues:
         key: Buffer,
         value: Buffer,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         cf: str | None = None,
         timeout: float | None = None,
     ) -> int:
@@ -76,7 +89,7 @@ class AsyncValues:
         key: Buffer,
         value: Buffer,
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         cf: str | None = None,
         timeout: float | None = None,
     ) -> bytes | None:
@@ -89,7 +102,7 @@ class AsyncValues:
         before: bytes | None = await self._run(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout))
         return before
 
-    async def expire(self, key: Buffer, ttl: float, *, timeout: float | None = None) -> bool:
+    async def expire(self, key: Buffer, ttl: float | timedelta, *, timeout: float | None = None) -> bool:
         """Let a key of the default column family expire ``ttl`` seconds from now. False if it has no value."""
         found: bool = await self._run(self._operations.set_ttl(key, ttl, timeout))
         return found

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import wraps
 from typing import Any
 
@@ -194,19 +195,26 @@ def check_keys(given: Iterable[object], options: ClientOptions) -> list[bytes]:
     return [check_key(key, options) for key in given]
 
 
-def check_ttl(ttl: float | None) -> int:
+def check_ttl(ttl: float | timedelta | None) -> int:
     """Milliseconds of a ttl, rounded up to whole seconds, as servers count them; 0 for None.
 
     Errors: ValueError, TypeError.
     """
+    return -(-check_exact_ttl(ttl) // 1000) * 1000
+
+
+def check_exact_ttl(ttl: float | timedelta | None) -> int:
+    """Milliseconds of a ttl, rounded up; 0 for None. Errors: ValueError, TypeError."""
     if ttl is None:
         return 0
+    if isinstance(ttl, timedelta):
+        ttl = ttl.total_seconds()
     if isinstance(ttl, bool) or not isinstance(ttl, int | float):
-        raise TypeError(f"ttl must be a number of seconds or None, not {type(ttl).__name__}")
+        raise TypeError(f"ttl must be a number of seconds, a timedelta or None, not {type(ttl).__name__}")
     if not 0 < ttl <= TTL_MS_MAX // 1000:
         limits = f"above 0 and at most {TTL_MS_MAX // 1000} seconds"
         raise ValueError(f"ttl must be {limits}, not {ttl}; leave it out for a value that stays")
-    return -int(-ttl // 1) * 1000
+    return max(1, -(-round(ttl * 1_000_000) // 1000))
 
 
 def check_number(number: int) -> bytes:

@@ -6,6 +6,7 @@ The asyncio, synchronous and in-memory clients share this code and differ only i
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -65,7 +66,13 @@ class Operations:
         return self._core.call_with_retry(command.key, lambda _region: command, self._deadline(timeout))
 
     def put(
-        self, key: Any, value: Any, ttl: float | None, idempotent: bool | None, cf: str | None, timeout: float | None
+        self,
+        key: Any,
+        value: Any,
+        ttl: float | timedelta | None,
+        idempotent: bool | None,
+        cf: str | None,
+        timeout: float | None,
     ) -> Plan:
         """Result: None."""
         key, value = check_pair(key, value, self._options)
@@ -88,7 +95,7 @@ class Operations:
         )
 
     def compare_and_swap(
-        self, key: Any, old: Any, new: Any, ttl: float | None, cf: str | None, timeout: float | None
+        self, key: Any, old: Any, new: Any, ttl: float | timedelta | None, cf: str | None, timeout: float | None
     ) -> Plan:
         """Result: SwapResult."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
@@ -120,7 +127,7 @@ class Operations:
             return None
         return found.left_ms / 1000 if found.left_ms else inf
 
-    def set_ttl(self, key: Any, ttl: float | None, timeout: float | None) -> Plan:
+    def set_ttl(self, key: Any, ttl: float | timedelta | None, timeout: float | None) -> Plan:
         """Let a value expire after ``ttl`` seconds; None: never. Result: bool, False if the key has no value."""
         change = Change(Action.EXPIRE, check_key(key, self._options), ttl_ms=check_ttl(ttl))
         return self._set_ttl(change, self._deadline(timeout))
@@ -133,7 +140,7 @@ class Operations:
         action: Action,
         key: Any,
         operand: Any,
-        ttl: float | None,
+        ttl: float | timedelta | None,
         cf: str | None,
         timeout: float | None,
         idempotent: bool | None = None,
@@ -148,7 +155,7 @@ class Operations:
         action: Action,
         key: Any,
         number: int,
-        ttl: float | None,
+        ttl: float | timedelta | None,
         cf: str | None,
         timeout: float | None,
         idempotent: bool | None = None,
@@ -182,7 +189,7 @@ class Operations:
         return {key: value for rows in results for key, value in rows}
 
     def put_many(
-        self, pairs: Any, ttl: float | None, idempotent: bool | None, cf: str | None, timeout: float | None
+        self, pairs: Any, ttl: float | timedelta | None, idempotent: bool | None, cf: str | None, timeout: float | None
     ) -> Plan:
         """Result: None. If a key is given twice, its last value counts."""
         given = pairs.items() if isinstance(pairs, Mapping) else pairs

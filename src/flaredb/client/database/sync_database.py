@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from types import TracebackType
 from typing import Any, Literal, Self, TypeVar, overload
 
@@ -27,6 +27,9 @@ class Database(DictReads, DictWrites):
 
     Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that
     of ``open``. A call that conflicts with another is repeated until then.
+
+    ``ttl`` is the time until a value expires, in seconds or as a timedelta. Without it a value that is written stays,
+    but counters and appended values keep the expiry that they had. Errors: NotSupportedError on TiKV.
 
     Errors of all calls: TypeError and ValueError for invalid arguments, LimitError for what is too large, and other
     ClientErrors (flaredb.errors). Nothing was applied, except after UndeterminedError: then all or nothing was.
@@ -106,53 +109,88 @@ class Database(DictReads, DictWrites):
         value: bytes | None = self._client._run(single_calls.get(txn_core(self._client._core), key, timeout))
         return value
 
-    def put(self, key: Buffer, value: Buffer, *, timeout: float | None = None) -> None:
+    def put(
+        self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> None:
         """Write a pair. When this returns, a majority of the replicas has it on disk."""
-        self._once(lambda txn: txn.put(key, value), timeout)
+        self._once(lambda txn: txn.put(key, value, ttl), timeout)
 
     def delete(self, key: Buffer, *, timeout: float | None = None) -> None:
         """Remove a key; removing an absent one succeeds."""
         self._once(lambda txn: txn.delete(key), timeout)
 
-    def put_if_absent(self, key: Buffer, value: Buffer, *, timeout: float | None = None) -> bool:
+    def put_if_absent(
+        self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
-        return self._repeated(lambda txn: txn.change(Action.CREATE, key, value), timeout) is None
+        return self._repeated(lambda txn: txn.change(Action.CREATE, key, value, ttl), timeout) is None
 
     def compare_and_swap(
-        self, key: Buffer, old: Buffer | None, new: Buffer | None, *, timeout: float | None = None
+        self,
+        key: Buffer,
+        old: Buffer | None,
+        new: Buffer | None,
+        *,
+        ttl: float | timedelta | None = None,
+        timeout: float | None = None,
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        result: SwapResult = self._repeated(lambda txn: txn.compare_and_swap(key, old, new), timeout)
+        result: SwapResult = self._repeated(lambda txn: txn.compare_and_swap(key, old, new, ttl), timeout)
         return result
 
-    def increment(self, key: Buffer, by: int = 1, *, timeout: float | None = None) -> int:
+    def increment(
+        self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> int:
         """Add ``by`` to a counter and return the sum. No value counts as 0.
 
         The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
         """
-        return int(self._repeated(lambda txn: txn.count_with(Action.INCREMENT, key, by), timeout))
+        return int(self._repeated(lambda txn: txn.count_with(Action.INCREMENT, key, by, ttl), timeout))
 
-    def minimum(self, key: Buffer, number: int, *, timeout: float | None = None) -> int:
+    def minimum(
+        self, key: Buffer, number: int, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(self._repeated(lambda txn: txn.count_with(Action.MINIMUM, key, number), timeout))
+        return int(self._repeated(lambda txn: txn.count_with(Action.MINIMUM, key, number, ttl), timeout))
 
-    def maximum(self, key: Buffer, number: int, *, timeout: float | None = None) -> int:
+    def maximum(
+        self, key: Buffer, number: int, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(self._repeated(lambda txn: txn.count_with(Action.MAXIMUM, key, number), timeout))
+        return int(self._repeated(lambda txn: txn.count_with(Action.MAXIMUM, key, number, ttl), timeout))
 
-    def append(self, key: Buffer, value: Buffer, *, timeout: float | None = None) -> int:
+    def append(
+        self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return int(self._repeated(lambda txn: txn.change(Action.APPEND, key, value), timeout))
+        return int(self._repeated(lambda txn: txn.change(Action.APPEND, key, value, ttl), timeout))
 
-    def get_and_set(self, key: Buffer, value: Buffer, *, timeout: float | None = None) -> bytes | None:
+    def get_and_set(
+        self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> bytes | None:
         """Write a pair and return the value before, None if there was none."""
-        before: bytes | None = self._repeated(lambda txn: txn.change(Action.REPLACE, key, value), timeout)
+        before: bytes | None = self._repeated(lambda txn: txn.change(Action.REPLACE, key, value, ttl), timeout)
         return before
 
     def get_and_delete(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
         before: bytes | None = self._repeated(lambda txn: txn.change(Action.REMOVE, key, b""), timeout)
         return before
+
+    def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
+        """Seconds until the key's value expires; ``math.inf`` if it stays, None if there is none."""
+        left: float | None = self._once(lambda txn: txn.ttl(key), timeout)
+        return left
+
+    def expire(self, key: Buffer, ttl: float | timedelta, *, timeout: float | None = None) -> bool:
+        """Let a value expire ``ttl`` from now. False if the key has none."""
+        found: bool = self._repeated(lambda txn: txn.set_ttl(key, ttl), timeout)
+        return found
+
+    def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
+        """Let a value never expire. False if the key has none."""
+        found: bool = self._repeated(lambda txn: txn.set_ttl(key, None), timeout)
+        return found
 
     # ------------------------------------------------------------ many keys
 
@@ -167,10 +205,14 @@ class Database(DictReads, DictWrites):
         return pairs
 
     def put_many(
-        self, pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]], *, timeout: float | None = None
+        self,
+        pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]],
+        *,
+        ttl: float | timedelta | None = None,
+        timeout: float | None = None,
     ) -> None:
         """Write all pairs or none. If a key is given twice, its last value counts. Errors: TransactionTooLargeError."""
-        self._once(lambda txn: txn.put_many(pairs), timeout)
+        self._once(lambda txn: txn.put_many(pairs, ttl), timeout)
 
     def delete_many(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> None:
         """Remove all keys or none."""

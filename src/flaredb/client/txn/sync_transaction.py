@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from types import TracebackType
 from typing import Any, Literal, TypeVar, overload
 
@@ -46,6 +46,11 @@ class _Reads(DictReads):
         """The pairs of those keys that have a value, in the order of ``keys``."""
         pairs: dict[bytes, bytes] = self._client._run(self._operations.get_dict(keys))
         return pairs
+
+    def ttl(self, key: Buffer) -> float | None:
+        """Seconds that a value has left at the moment read; ``math.inf`` if it stays, None if there is none."""
+        left: float | None = self._client._run(self._operations.ttl(key))
+        return left
 
     def count(self, start: Buffer | None = None, end: Buffer | None = None, *, prefix: Buffer | None = None) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
@@ -108,6 +113,19 @@ class Snapshot(_Reads):
         view = self._operations.txn.view
         return view.ts if view is not None else 0
 
+    def scan_with_expiry(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> Iterator[tuple[bytes, bytes, float | None]]:
+        """Like scan, and as fast, for (key, value, Unix time in seconds at which it expires or None if it stays)."""
+        cursor = self._operations.cursor(start, end, prefix, reverse, False, limit)
+        return SyncScan(lambda: self._client._begin(self._operations.page_with_expiry(cursor)), cursor)
+
     def __enter__(self) -> Snapshot:
         """Errors: SnapshotTooOldError; ValueError for a time that has not come yet."""
         self._client._run(self._operations.open_snapshot())
@@ -145,16 +163,20 @@ class Transaction(_Reads, DictWrites):
 
     # ------------------------------------------------------------ writes
 
-    def put(self, key: Buffer, value: Buffer) -> None:
+    def put(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> None:
         """Write a pair at the commit; this transaction sees it at once.
 
-        Errors: TransactionTooLargeError; of a pessimistic transaction also those of get_for_update.
+        ``ttl``: the pair expires so many seconds, or a timedelta, after the commit. Without it the pair stays, even if
+        an earlier one would have expired. Errors: NotSupportedError for a ttl on TiKV, or while a store runs 0.2;
+        TransactionTooLargeError; of a pessimistic transaction also those of get_for_update.
         """
-        self._client._run(self._operations.put(key, value))
+        self._client._run(self._operations.put(key, value, ttl))
 
-    def put_many(self, pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]]) -> None:
+    def put_many(
+        self, pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]], *, ttl: float | timedelta | None = None
+    ) -> None:
         """Like put, for many pairs."""
-        self._client._run(self._operations.put_many(pairs))
+        self._client._run(self._operations.put_many(pairs, ttl))
 
     def delete(self, key: Buffer) -> None:
         """Remove a key at the commit; removing an absent one succeeds."""
@@ -175,49 +197,62 @@ class Transaction(_Reads, DictWrites):
         """Delete the keys that a scan of [start, end) or of a prefix finds. All keys need ``everything=True``."""
         self._client._run(self._operations.delete_range(start, end, prefix, everything))
 
-    def insert(self, key: Buffer, value: Buffer) -> None:
+    def insert(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError, also put's."""
-        self._client._run(self._operations.insert(key, value))
+        self._client._run(self._operations.insert(key, value, ttl))
 
     # ------------------------------------------------------------ changes of one value: get_for_update, then a write
 
-    def put_if_absent(self, key: Buffer, value: Buffer) -> bool:
+    def put_if_absent(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
-        return self._client._run(self._operations.change(Action.CREATE, key, value)) is None
+        return self._client._run(self._operations.change(Action.CREATE, key, value, ttl)) is None
 
-    def compare_and_swap(self, key: Buffer, old: Buffer | None, new: Buffer | None) -> SwapResult:
+    def compare_and_swap(
+        self, key: Buffer, old: Buffer | None, new: Buffer | None, *, ttl: float | timedelta | None = None
+    ) -> SwapResult:
         """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        result: SwapResult = self._client._run(self._operations.compare_and_swap(key, old, new))
+        result: SwapResult = self._client._run(self._operations.compare_and_swap(key, old, new, ttl))
         return result
 
-    def increment(self, key: Buffer, by: int = 1) -> int:
+    def increment(self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None) -> int:
         """Add ``by`` to a counter and return the sum. No value counts as 0.
 
         The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
+        ``ttl`` applies if there was no value. One that exists keeps its expiry, also in minimum, maximum and append.
         """
-        return int(self._client._run(self._operations.count_with(Action.INCREMENT, key, by)))
+        return int(self._client._run(self._operations.count_with(Action.INCREMENT, key, by, ttl)))
 
-    def minimum(self, key: Buffer, number: int) -> int:
+    def minimum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(self._client._run(self._operations.count_with(Action.MINIMUM, key, number)))
+        return int(self._client._run(self._operations.count_with(Action.MINIMUM, key, number, ttl)))
 
-    def maximum(self, key: Buffer, number: int) -> int:
+    def maximum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(self._client._run(self._operations.count_with(Action.MAXIMUM, key, number)))
+        return int(self._client._run(self._operations.count_with(Action.MAXIMUM, key, number, ttl)))
 
-    def append(self, key: Buffer, value: Buffer) -> int:
+    def append(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return int(self._client._run(self._operations.change(Action.APPEND, key, value)))
+        return int(self._client._run(self._operations.change(Action.APPEND, key, value, ttl)))
 
-    def get_and_set(self, key: Buffer, value: Buffer) -> bytes | None:
+    def get_and_set(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bytes | None:
         """Write a pair and return the value before, None if there was none."""
-        before: bytes | None = self._client._run(self._operations.change(Action.REPLACE, key, value))
+        before: bytes | None = self._client._run(self._operations.change(Action.REPLACE, key, value, ttl))
         return before
 
     def get_and_delete(self, key: Buffer) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
         before: bytes | None = self._client._run(self._operations.change(Action.REMOVE, key, b""))
         return before
+
+    def expire(self, key: Buffer, ttl: float | timedelta) -> bool:
+        """Let a value expire ``ttl`` after the commit, which conflicts if it expires before. False if there is none."""
+        found: bool = self._client._run(self._operations.set_ttl(key, ttl))
+        return found
+
+    def persist(self, key: Buffer) -> bool:
+        """Let a value never expire; otherwise like expire."""
+        found: bool = self._client._run(self._operations.set_ttl(key, None))
+        return found
 
     # ------------------------------------------------------------ locks
 

@@ -22,6 +22,7 @@ from flaredb.client.core.history import History
 from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan, Wait
+from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import error_of, rolled_back
 from flaredb.client.core.txn.locking import release
@@ -120,6 +121,7 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     txn.check_open()
     if not txn.writes:
         try:
+            check_unexpired(txn, txn.for_update_ts)
             if txn.locks and needs_validation(txn, txn.locks):  # its locks have read newer values than its snapshot
                 yield from validate(core, txn, txn.locks, (yield from core.timestamp(deadline_ms)), deadline_ms)
         except ClientError:
@@ -213,6 +215,8 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         key: Mutation(Op.DELETE, key) if value is None else Mutation(Op.PUT, key, value)
         for key, value in txn.writes.items()
     }
+    if txn.expiries:
+        yield from set_expiries(core, txn, mutations, is_fresh, deadline_ms)
     for key in (*txn.checked, *txn.locks):
         mutations.setdefault(key, Mutation(Op.LOCK, key))
     mutations = dict(sorted(mutations.items()))
@@ -238,6 +242,8 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
             # transaction that has ended before this commit began.
             job.min_commit_ts = (yield from core.timestamp(deadline_ms)) + 1
         job.max_commit_ts = job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS)
+        if txn.relies_on:
+            job.max_commit_ts = min(job.max_commit_ts, last_commit_ts(txn))
     return job
 
 
@@ -346,6 +352,7 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan:
 def _commit_timestamp(core: TxnCore, job: _Job) -> Plan:
     """Result: a new timestamp, at which the reads of a serializable transaction hold. Errors: ConflictError."""
     commit_ts = yield from core.timestamp(job.deadline_ms)
+    check_unexpired(job.txn, commit_ts)
     if job.validates:
         yield from validate(core, job.txn, job.mutations, commit_ts, job.deadline_ms)
     return commit_ts

@@ -7,11 +7,13 @@ from flaredb.client.core.errors import (
     ConflictError,
     DeadlockError,
     KeyExistsError,
+    NotSupportedError,
     RequestRefusedError,
     SnapshotTooOldError,
     shown,
 )
 from flaredb.txn.answers import AlreadyExist, ConflictReason, Deadlock, LockNotFound, TxnKeyError, WriteConflict
+from flaredb.txn.commands import CANNOT_EXPIRE
 
 AGAIN = "nothing was applied; run the transaction again, as db.run_transaction does by itself"
 
@@ -36,6 +38,8 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     if isinstance(error, LockNotFound):
         return rolled_back(error.key or key)
     text = getattr(error, "text", "") or repr(error)
+    if text == CANNOT_EXPIRE:
+        return cannot_expire(key)
     if "GC safe point" in text:
         return SnapshotTooOldError(text, key=key)
     return RequestRefusedError(f"the server refuses: {text}", key=key)
@@ -44,6 +48,11 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
 def key_exists(key: bytes) -> KeyExistsError:
     """The error for an insert of a key that has a value."""
     return KeyExistsError(f"key {shown(key)} has a value already; it was not written", key=key)
+
+
+def cannot_expire(key: bytes) -> NotSupportedError:
+    """The error for a ttl in a cluster that would not keep it."""
+    return NotSupportedError(f"{CANNOT_EXPIRE}: leave ttl out, or finish the upgrade. Nothing was written", key=key)
 
 
 def rolled_back(key: bytes) -> ConflictError:

@@ -96,6 +96,8 @@ def _lock_part(
         if not answer.errors:
             for key, value, is_missing in zip(keys, answer.values, answer.not_founds, strict=True):
                 txn.locks[key] = HeldLock(for_update_ts, None if is_missing else value, has_value=True)
+            for key, expires_ms in zip(keys, answer.expires_ms, strict=False):
+                txn.locks[key].expires_ms = expires_ms
             txn.asked.difference_update(keys)
             return
         error = answer.errors[0]

@@ -8,6 +8,7 @@ from typing import Any
 from flaredb.client.core.errors import TransactionError
 from flaredb.client.core.limits import (
     check_deleted_range,
+    check_exact_ttl,
     check_key,
     check_keys,
     check_number,
@@ -19,15 +20,16 @@ from flaredb.client.core.results import SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import commit, reads
+from flaredb.client.core.txn.expiry import expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Phase, TxnState
+from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Expiry, Phase, TxnState
 from flaredb.client.core.txn.view import ReadView
-from flaredb.model.modify import Action, modify
+from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 
 RETRY_MS_MIN = 2
 RETRY_MS_MAX = 500
@@ -80,7 +82,27 @@ class TxnOperations:
         value = yield from reads.get(self.core, view, key, deadline_ms)
         if txn.reads is not None:
             txn.reads.note(key, value)
+            if view.expiries:
+                self._rely_on([key])
         return value
+
+    def _rely_on(self, keys: Iterable[bytes]) -> None:
+        """Commit only while the values that were just read from the cluster have not expired."""
+        for key in keys:
+            if expires_ms := expiry_read(self.txn, key):
+                self.txn.relies_on.setdefault(key, expires_ms)
+
+    def ttl(self, key: Any) -> Plan:
+        """Result: float | None."""
+        return self._ttl(check_key(key, self._options))
+
+    def _ttl(self, key: bytes) -> Plan:
+        txn = self.txn
+        if (yield from self._get(key)) is None:
+            return None
+        if txn.reads is not None and key not in txn.writes:
+            txn.reads.expiries.setdefault(key, expiry_read(txn, key))
+        return seconds_left(txn, key)
 
     def get_many(self, keys: Iterable[Any]) -> Plan:
         """Result: list of bytes | None, parallel to ``keys``."""
@@ -112,6 +134,8 @@ class TxnOperations:
             if txn.reads is not None:
                 for key in others:
                     txn.reads.note(key, found.get(key))
+                if view.expiries:
+                    self._rely_on(others)
         return found
 
     def cursor(self, start: Any, end: Any, prefix: Any, reverse: bool, keys_only: bool, limit: int | None) -> TxnCursor:
@@ -138,6 +162,13 @@ class TxnOperations:
         if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
             self.txn.reads.note_page(cursor.passed, rows, is_last=cursor.is_over and cursor.limit != 0)
         return rows
+
+    def page_with_expiry(self, cursor: TxnCursor) -> Plan:
+        """Like page, for a snapshot. Result: list of (key, value, Unix time at which it expires or None)."""
+        cursor.expiries = {}
+        rows = yield from self.page(cursor)
+        times = cursor.expiries
+        return [(key, value, times[key] / 1000 if key in times else None) for key, value in rows]
 
     def count(self, start: Any, end: Any, prefix: Any) -> Plan:
         """Result: int."""
@@ -172,14 +203,14 @@ class TxnOperations:
 
     # ------------------------------------------------------------ writes
 
-    def put(self, key: Any, value: Any) -> Plan:
+    def put(self, key: Any, value: Any, ttl: Any = None) -> Plan:
         """Result: None."""
-        return self._write({pair[0]: pair[1] for pair in (check_pair(key, value, self._options),)})
+        return self._write(dict([check_pair(key, value, self._options)]), _from_commit(ttl))
 
-    def put_many(self, pairs: Any) -> Plan:
+    def put_many(self, pairs: Any, ttl: Any = None) -> Plan:
         """Result: None. If a key is given twice, its last value counts."""
         given = pairs.items() if isinstance(pairs, Mapping) else pairs
-        return self._write(dict(check_pair(key, value, self._options) for key, value in given))
+        return self._write(dict(check_pair(key, value, self._options) for key, value in given), _from_commit(ttl))
 
     def delete(self, key: Any) -> Plan:
         """Result: None."""
@@ -189,13 +220,22 @@ class TxnOperations:
         """Result: None."""
         return self._write(dict.fromkeys(check_keys(keys, self._options)))
 
-    def _write(self, pairs: dict[bytes, Any]) -> Plan:
+    def _allow(self, expiry: Expiry | None, key: bytes) -> Plan:
+        """Errors: NotSupportedError for an expiry that the cluster would not keep."""
+        self.txn.check_open()
+        if expiry is not None and not self.core.can_expire:
+            yield from require_expiry(self.core, key, self.txn.deadline_ms(self.core.now_ms()))
+            self.txn.check_open()
+
+    def _write(self, pairs: dict[bytes, Any], expiry: Expiry | None = None) -> Plan:
         txn = self.txn
         txn.check_open()
+        if expiry is not None and pairs:
+            yield from self._allow(expiry, next(iter(pairs)))
         if txn.is_pessimistic:
             yield from lock_keys(self.core, txn, list(pairs), False, txn.deadline_ms(self.core.now_ms()))
         for key, value in pairs.items():
-            txn.write(key, value)
+            txn.write(key, value, expiry)
 
     def delete_range(self, start: Any, end: Any, prefix: Any, everything: bool) -> Plan:
         """Result: None."""
@@ -211,31 +251,52 @@ class TxnOperations:
             self.txn.check_size(size_bytes, keys[-1])
         yield from self._write(dict.fromkeys(keys))
 
-    def insert(self, key: Any, value: Any) -> Plan:
+    def insert(self, key: Any, value: Any, ttl: Any = None) -> Plan:
         """Result: None. Errors: KeyExistsError."""
-        return self._insert(*check_pair(key, value, self._options))
+        return self._insert(*check_pair(key, value, self._options), _from_commit(ttl))
 
-    def _insert(self, key: bytes, value: bytes) -> Plan:
+    def _insert(self, key: bytes, value: bytes, expiry: Expiry | None) -> Plan:
         txn = self.txn
-        txn.check_open()
+        yield from self._allow(expiry, key)
         if txn.is_pessimistic and key not in txn.locks:
             yield from lock_keys(self.core, txn, [key], True, txn.deadline_ms(self.core.now_ms()))
         elif (yield from self._get(key)) is not None:
             # The commit fails if another transaction has written the key since.
             raise key_exists(key)
-        txn.write(key, value)
+        txn.write(key, value, expiry)
 
     # ------------------------------------------------------------ changes of one value
 
-    def change(self, action: Action, key: Any, operand: Any) -> Plan:
+    def change(self, action: Action, key: Any, operand: Any, ttl: Any = None) -> Plan:
         """Result: the action's answer, bytes | None. Errors: RequestRefusedError if the value does not allow it."""
-        return self._change(action, *check_pair(key, operand, self._options))
+        return self._change(action, *check_pair(key, operand, self._options), _from_commit(ttl))
 
-    def count_with(self, action: Action, key: Any, number: int) -> Plan:
+    def count_with(self, action: Action, key: Any, number: int, ttl: Any = None) -> Plan:
         """Result: bytes, the value afterwards."""
-        return self.change(action, key, check_number(number))
+        return self.change(action, key, check_number(number), ttl)
 
-    def _change(self, action: Action, key: bytes, operand: bytes) -> Plan:
+    def set_ttl(self, key: Any, ttl: Any) -> Plan:
+        """Let a value expire after ``ttl``; None: never. Result: bool, False if the key has no value."""
+        return self._set_ttl(check_key(key, self._options), _from_commit(ttl))
+
+    def _set_ttl(self, key: bytes, expiry: Expiry | None) -> Plan:
+        yield from self._allow(expiry, key)
+        value = yield from self._get_for_update(key)
+        if value is not None and (expiry is not None or self._expiry_of(key) is not None):
+            if key not in self.txn.writes:
+                self._rely_on([key])  # with any isolation: a value that has expired does not come back
+            self.txn.write(key, value, expiry)
+        return value is not None
+
+    def _expiry_of(self, key: bytes) -> Expiry | None:
+        """When the value expires that was just read."""
+        if key in self.txn.writes:
+            return self.txn.expiries.get(key)
+        expires_ms = expiry_read(self.txn, key)
+        return Expiry(expires_ms, is_from_commit=False) if expires_ms else None
+
+    def _change(self, action: Action, key: bytes, operand: bytes, expiry: Expiry | None) -> Plan:
+        yield from self._allow(expiry, key)
         value = yield from self._get_for_update(key)
         result = modify(action, value, operand)
         if result.error:
@@ -243,19 +304,21 @@ class TxnOperations:
         if result.value != value or action == Action.REPLACE:
             if result.value is not None:
                 check_pair(key, result.value, self._options)
-            self.txn.write(key, result.value)
+            is_kept = value is not None and action in KEEPING_EXPIRY
+            self.txn.write(key, result.value, self._expiry_of(key) if is_kept else expiry)
         return result.answer
 
-    def compare_and_swap(self, key: Any, old: Any, new: Any) -> Plan:
+    def compare_and_swap(self, key: Any, old: Any, new: Any, ttl: Any = None) -> Plan:
         """Result: SwapResult."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
         _, wanted = check_pair(key, b"" if new is None else new, self._options)
-        return self._swap(key, None if old is None else expected, None if new is None else wanted)
+        return self._swap(key, None if old is None else expected, None if new is None else wanted, _from_commit(ttl))
 
-    def _swap(self, key: bytes, old: bytes | None, new: bytes | None) -> Plan:
+    def _swap(self, key: bytes, old: bytes | None, new: bytes | None, expiry: Expiry | None) -> Plan:
+        yield from self._allow(expiry, key)
         value = yield from self._get_for_update(key)
         if value == old:
-            self.txn.write(key, new)
+            self.txn.write(key, new, expiry)
         return SwapResult(value == old, value)
 
     # ------------------------------------------------------------ locks
@@ -278,6 +341,8 @@ class TxnOperations:
         deadline_ms = txn.deadline_ms(self.core.now_ms())
         if txn.is_pessimistic:
             yield from lock_keys(self.core, txn, keys, False, deadline_ms)
+            if txn.reads is not None:
+                self._rely_on(key for key in keys if key not in txn.writes)
         else:
             yield from self._begin(deadline_ms)
             txn.checked.update(keys)
@@ -321,6 +386,11 @@ class TxnOperations:
     def is_open(self) -> bool:
         """False once it has ended."""
         return self.txn.phase is Phase.OPEN
+
+
+def _from_commit(ttl: Any) -> Expiry | None:
+    """Errors: ValueError, TypeError."""
+    return None if ttl is None else Expiry(check_exact_ttl(ttl), is_from_commit=True)
 
 
 class Repeats:

@@ -71,6 +71,9 @@ class ReadSet:
 
     keys: dict[bytes, Mark] = field(default_factory=dict)
     ranges: dict[ReadRange, None] = field(default_factory=dict)
+    expiries: dict[bytes, int] = field(default_factory=dict)
+    """Of the keys whose ttl was read: the Unix time in milliseconds at which they expire; 0: never."""
+
     key_bytes: int = 0
 
     def note(self, key: bytes, value: bytes | None) -> None:

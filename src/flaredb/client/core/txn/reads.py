@@ -32,7 +32,9 @@ def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int) -> Plan:
         answer: bytes | GetAnswer | None = yield from core.call_with_retry(key, make, deadline_ms)
         if type(answer) is not GetAnswer:
             return answer
-        assert answer.error is not None  # nobody asked for the commit_ts
+        if answer.error is None:
+            view.expiries[key] = answer.expires_ms
+            return answer.value
         if not isinstance(answer.error, Locked):
             raise error_of(answer.error, key)
         waits = waits or LockWait()
@@ -65,6 +67,7 @@ def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int
         answer: PairsAnswer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
         pairs, locks = _sorted_out(answer, keys[0])
         found.update(pairs)
+        view.expiries.update(answer.expiries)
         if answer.error is None:  # otherwise no key was read
             keys = sorted({lock.key for lock in locks})
         if locks:
@@ -108,6 +111,9 @@ class TxnCursor(Cursor):
 
     passed: ReadRange | None = None
     """In a serializable transaction: what the scan has read so far."""
+
+    expiries: dict[bytes, int] | None = None
+    """If the caller wants them: the times at which values of the last page expire."""
 
     is_over: bool = False
     """All rows have been returned."""
@@ -180,6 +186,8 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan:
                 continue
             rows = rows[:good]
             asked.limit = good
+        if cursor.expiries is not None:
+            cursor.expiries = answer.expiries
         advance(cursor, asked, rows)
         if rows:
             resize(core, cursor, rows)

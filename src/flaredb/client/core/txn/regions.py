@@ -41,6 +41,9 @@ class TxnCore(Core):
         self.kept: dict[str, TxnState] = {}
         """Transactions with heartbeats, by id: see keeping.py."""
 
+        self.can_expire = False
+        """True once the cluster has said that values of transactions can expire."""
+
         self.is_keeping = False
         self.commits = 0
         """Commits under way."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import Enum
+from typing import NamedTuple
 
 from flaredb.client.core.errors import ClosedError, ConflictError, TransactionTooLargeError, shown
 from flaredb.client.core.limits import ClientOptions
@@ -37,6 +38,16 @@ class HeldLock:
     """The newest value when the key was locked; meaningful if ``has_value``."""
 
     has_value: bool = False
+    expires_ms: int = 0
+    """Unix time at which that value expires; 0: never."""
+
+
+class Expiry(NamedTuple):
+    """When a value that a transaction writes expires."""
+
+    ms: int
+    is_from_commit: bool
+    """``ms`` count from the commit. Otherwise they are a Unix time."""
 
 
 @dataclass(slots=True, eq=False)
@@ -65,6 +76,12 @@ class TxnState:
     """What its plain reads see; None until the first one."""
 
     writes: Changes = field(default_factory=dict)
+    expiries: dict[bytes, Expiry] = field(default_factory=dict)
+    """Of the writes that expire."""
+
+    relies_on: dict[bytes, int] = field(default_factory=dict)
+    """Key -> Unix time in milliseconds, of values that it has read and that must not expire before its commit."""
+
     size_bytes: int = 0
     checked: set[bytes] = field(default_factory=set)
     """Optimistic: keys to lock at the commit although they are not written."""
@@ -117,7 +134,7 @@ class TxnState:
         due_ms = now_ms + self.timeout_ms
         return due_ms if self.until_ms is None else min(due_ms, self.until_ms)
 
-    def write(self, key: bytes, value: bytes | None) -> None:
+    def write(self, key: bytes, value: bytes | None, expiry: Expiry | None = None) -> None:
         """Buffer a write; None deletes. Errors: TransactionTooLargeError; nothing is buffered then."""
         before = self.writes.get(key)
         size_bytes = self.size_bytes + len(value or b"") - len(before or b"")
@@ -126,6 +143,10 @@ class TxnState:
         self.check_size(size_bytes, key)
         self.writes[key] = value
         self.size_bytes = size_bytes
+        if expiry is not None and value is not None:
+            self.expiries[key] = expiry
+        elif self.expiries:
+            self.expiries.pop(key, None)
 
     def check_size(self, size_bytes: int, key: bytes) -> None:
         """Errors: TransactionTooLargeError if a transaction cannot have writes of this size."""

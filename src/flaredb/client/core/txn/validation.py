@@ -43,7 +43,8 @@ def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, de
 def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline_ms: int) -> Plan:
     found = yield from reads.get_many(core, view, keys, deadline_ms)
     for key in keys:
-        if mark_of(found.get(key)) != before.keys[key]:
+        expires_ms = view.expiries.get(key, 0)
+        if mark_of(found.get(key)) != before.keys[key] or expires_ms != before.expiries.get(key, expires_ms):
             raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
 
 

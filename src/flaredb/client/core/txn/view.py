@@ -36,3 +36,5 @@ class ReadView:
 
     ts: int
     seen: SeenTxns = field(default_factory=SeenTxns)
+    expiries: dict[bytes, int] = field(default_factory=dict)
+    """Key -> Unix time in milliseconds, of the values that gets have found and that expire."""

@@ -1,0 +1,78 @@
+"""Values of transactions that expire (ADR 56). All times are those of PD's timestamps, never of this machine."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from flaredb.client.core.errors import ConflictError, shown
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.key_errors import AGAIN, cannot_expire
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.state import TxnState
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.txn.answers import GetAnswer
+from flaredb.txn.commands import MAX_TS, KvGet, Mutation
+from flaredb.txn.times import physical_ms
+
+
+def require_expiry(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
+    """Ask whether values can expire, since TiKV would take them for values that stay. Errors: NotSupportedError."""
+    question = KvGet(key, MAX_TS, asks_expiry=True)
+    answer = yield from core.call_with_retry(key, lambda _region: question, deadline_ms)  # type: ignore[arg-type,return-value]
+    if not (isinstance(answer, GetAnswer) and answer.can_expire):
+        raise cannot_expire(key)
+    core.can_expire = True
+
+
+def expiry_read(txn: TxnState, key: bytes) -> int:
+    """When the value expires that the transaction has just read from the cluster; 0: never."""
+    held = txn.locks.get(key)
+    if held is not None and held.has_value:
+        return held.expires_ms
+    return txn.view.expiries.get(key, 0) if txn.view is not None else 0
+
+
+def seconds_left(txn: TxnState, key: bytes) -> float:
+    """How long the value that the transaction has just read or written lives on, from the moment that it reads."""
+    if key in txn.writes:
+        expiry = txn.expiries.get(key)
+        if expiry is not None and expiry.is_from_commit:
+            return expiry.ms / 1000
+        expires_ms = expiry.ms if expiry is not None else 0
+    else:
+        expires_ms = expiry_read(txn, key)
+    if not expires_ms:
+        return float("inf")
+    held = txn.locks.get(key)
+    read_ts = held.for_update_ts if held is not None else txn.view.ts if txn.view is not None else txn.start_ts
+    return (expires_ms - physical_ms(read_ts)) / 1000
+
+
+def set_expiries(
+    core: TxnCore, txn: TxnState, mutations: Mapping[bytes, Mutation], is_fresh: bool, deadline_ms: int
+) -> Plan:
+    """Give the mutations of a commit their times. ``is_fresh``: the transaction's start_ts was taken just now."""
+    now_ts = txn.start_ts
+    if not is_fresh and any(expiry.is_from_commit for expiry in txn.expiries.values()):
+        now_ts = yield from core.timestamp(deadline_ms)
+    for key, expiry in txn.expiries.items():
+        mutations[key].expires_ms = expiry.ms + physical_ms(now_ts) * expiry.is_from_commit
+
+
+def last_commit_ts(txn: TxnState) -> int:
+    """The last timestamp at which the values that the transaction locks and relies on are all still there."""
+    found = _relied_on(txn)
+    return (min(found)[0] << LOGICAL_BITS) - 1 if found else MAX_TS
+
+
+def check_unexpired(txn: TxnState, commit_ts: int) -> None:
+    """Errors: ConflictError if ``commit_ts`` is after :func:`last_commit_ts`. No lock keeps a value from expiring."""
+    if commit_ts > last_commit_ts(txn):
+        key = min(_relied_on(txn))[1]
+        raise ConflictError(f"key {shown(key)} has expired since this transaction read it: {AGAIN}", key=key)
+
+
+def _relied_on(txn: TxnState) -> list[tuple[int, bytes]]:
+    """Keys without a lock are left to the validation: another transaction may have renewed them."""
+    found = txn.relies_on.items()
+    return [(ms, key) for key, ms in found if key in txn.writes or key in txn.checked or key in txn.locks]
