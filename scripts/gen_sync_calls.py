@@ -16,6 +16,7 @@ TWINS = {
     "aio_watch.py": "sync_watch.py",
     "database/aio_database.py": "database/sync_database.py",
     "database/aio_opening.py": "database/sync_opening.py",
+    "database/aio_watch.py": "database/sync_watch.py",
     "txn/aio_begin.py": "txn/sync_begin.py",
     "txn/aio_runner.py": "txn/sync_runner.py",
     "txn/aio_transaction.py": "txn/sync_transaction.py",

@@ -171,6 +171,8 @@ class Applier:
         """
         operations = write.take(self._operations_max)
         self._operations_left -= len(operations)
+        if peer.feeds is not None:
+            peer.feeds.note(operations)
         write.results += self.rows.apply(peer, operations, write.wall_ms)
         if not write.is_over:
             return
@@ -231,6 +233,8 @@ class Applier:
         self._operations_left -= len(operations)
         if proposal is not None and proposal.txns and peer.parts.check_txns is not None:
             peer.parts.check_txns(proposal.txns)
+        if peer.feeds is not None:
+            peer.feeds.note(operations)
         if peer.history is None:
             outcomes = self.rows.apply(peer, operations, wall_ms)
         else:

@@ -44,6 +44,7 @@ from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.expiring import Expiring
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.wait_graph import WaitGraph
+from flaredb.store.watches.followed import Followed
 from flaredb.store.watches.queue import Watches
 from flaredb.store.writes.delays import WriteDelays
 from flaredb.store.writes.flow import FlowControl
@@ -136,6 +137,7 @@ class StoreState:
         self.reported_traffic = Traffic()
         """Traffic of the regions led here that was reported to PD since the start."""
         self.watches = Watches()
+        self.followed = Followed(start_id)
         self.read_times = ReadTimes()
         self.expiring = Expiring(self.read_times)
         self.waits = WaitGraph()

@@ -1,5 +1,5 @@
-"""Work on regions that no request waits for, a slice at the end of each step: split checks, and the removal of
-expired rows and old versions."""
+"""Work on regions that no request waits for, a slice at the end of each step: split checks, scans for watches, and
+the removal of expired rows and old versions."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from flaredb.store.messages import PurgeRange
 from flaredb.store.ranges.split import note_pieces, split_request, wanted_by_check
 from flaredb.store.state import StoreState
 from flaredb.store.txn.garbage import GarbageCollection
+from flaredb.store.watches.commits import keep_feeds
 
 
 class Upkeep:
@@ -18,10 +19,11 @@ class Upkeep:
     def __init__(self, engine: Engine, next_sweep_ms: int) -> None:
         self._sweeps = Sweeps(engine, next_sweep_ms)
         self._garbage = GarbageCollection()
+        self._is_scanning = False
 
     def has_work(self) -> bool:
         """True if the next step could go on. Split checks report this themselves."""
-        return self._sweeps.has_work() or self._garbage.has_work()
+        return self._sweeps.has_work() or self._garbage.has_work() or self._is_scanning
 
     def run(self, store: StoreState) -> None:
         """Run one slice of each. Pre: the step's batch is written."""
@@ -29,6 +31,9 @@ class Upkeep:
             _run_split_checks(store)
         self._sweeps.run(store)
         self._garbage.run(store)
+        if store.followed.regions or self._is_scanning:
+            keep_feeds(store)
+            self._is_scanning = bool(store.followed.scanning)
 
 
 def _run_split_checks(store: StoreState) -> None:

@@ -42,9 +42,13 @@ from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.model.watch import Changes, Watch
 from flaredb.testing.memory_raw import MemoryRaw
 from flaredb.testing.memory_txn import MemoryTransactions
+from flaredb.txn.commits import AwaitCommits, Commits
 
 WATCH_LOOK_MS = 5
 """How often a watch looks for changes."""
+
+CLOCK_LOOK_MS = 50
+"""How often a watch of a database reads although nothing was written: a test may have set the clock."""
 
 _PEER = Peer(PeerId(1), StoreId(1))
 _REGION = Region(RegionId(1), b"", b"", INITIAL_EPOCH, (_PEER,))
@@ -114,6 +118,8 @@ class MemoryStore:
                     step.group.end((yield from self._try(core, part, step.due_ms)))
             elif isinstance(step, AskStore) and isinstance(step.command, Watch):
                 outcome = yield from self._watch(core, step.command, due_ms)
+            elif isinstance(step, AskStore) and isinstance(step.command, AwaitCommits):
+                outcome = yield from self._await_commits(core, step.command, due_ms)
             elif isinstance(step, Background):
                 outcome = None
                 if step.is_finished:
@@ -141,6 +147,12 @@ class MemoryStore:
                 assert watch.after is not None, "a watch that begins is answered at once"
                 return Changes([], watch.after)
             yield WATCH_LOOK_MS
+
+    def _await_commits(self, core: Core, command: AwaitCommits, due_ms: int | None) -> Generator[int, None, Commits]:
+        end_ms = core.now_ms() + min(command.wait_ms, CLOCK_LOOK_MS)
+        while not self._txns.has_news(command) and core.now_ms() < (end_ms if due_ms is None else min(end_ms, due_ms)):
+            yield WATCH_LOOK_MS
+        return Commits()
 
     def _outcome(self, core: Core, step: Any) -> Any:
         if isinstance(step, AskTxnStore):

@@ -5,9 +5,11 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
+from itertools import count
 from typing import Any
 
 from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.store.watches.feeds import RegionFeeds
 from flaredb.txn.answers import Deadlock, Locked, PessimisticLockAnswer, WaitForEntry
 from flaredb.txn.commands import (
     MAX_TS,
@@ -20,6 +22,7 @@ from flaredb.txn.commands import (
     ResolveLock,
     ScanLock,
 )
+from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.reads import read
@@ -38,6 +41,8 @@ class MemoryTransactions:
         self._clock = clock
         self._rows = MemoryRows()
         self._lock = threading.RLock()
+        self._feeds = RegionFeeds(0, count(1))
+        self._ticked_ms = 0
         self._max_ts = 0
         self._last_ts = 0
         self._waits: dict[int, tuple[int, bytes, int]] = {}
@@ -55,6 +60,8 @@ class MemoryTransactions:
             self._max_ts = max(self._max_ts, ts_read(command))
             if isinstance(command, KvGet | KvBatchGet | KvScan) and command.version == MAX_TS:
                 command.present_ts = self.timestamp()
+            if isinstance(command, ReadCommits):
+                return self._read_commits(command)
             if isinstance(command, KvGet | KvBatchGet | KvScan | ScanLock):
                 return read(command, self._rows)
             if isinstance(command, ResolveLock | PessimisticRollback | CollectGarbage) and not command.keys:
@@ -63,6 +70,21 @@ class MemoryTransactions:
             if isinstance(command, PessimisticLock):
                 self._find_deadlock(command, answer)
             return answer
+
+    def has_news(self, command: AwaitCommits) -> bool:
+        """True if a watch need not wait."""
+        with self._lock:
+            return self._feeds.with_stamp(command.start_key, command.end_key, command.stamp) is None
+
+    def _read_commits(self, command: ReadCommits) -> Commits:
+        feeds, now_ms = self._feeds, time.monotonic_ns() // 1_000_000
+        if now_ms - self._ticked_ms >= WAIT_MS:
+            self._ticked_ms = now_ms
+            feeds.tick(now_ms)
+        answer = feeds.read(command, self._rows, now_ms)
+        while feeds.scanning:
+            feeds.scan_slice()
+        return answer
 
     def _answer_range(self, command: ResolveLock | PessimisticRollback | CollectGarbage) -> Any:
         answer: Any = None
@@ -77,6 +99,8 @@ class MemoryTransactions:
     def _decide(self, command: Any) -> Any:
         decision = decide(command, self._rows, self._max_ts)
         self._rows.apply(decision.operations)
+        if self._ticked_ms:
+            self._feeds.note(decision.operations)
         return decision.answer
 
     def _find_deadlock(self, command: PessimisticLock, answer: PessimisticLockAnswer) -> None:

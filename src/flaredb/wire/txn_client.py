@@ -8,6 +8,8 @@ from typing import Any, cast
 from flaredb.model.outcomes import Rejected
 from flaredb.txn import answers, commands
 from flaredb.txn.answers import LockInfo, TxnKeyError
+from flaredb.txn.commits import AwaitCommits, ReadCommits
+from flaredb.wire import commit_calls
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.raw_client import RawMethod, extend_context, value_alone
 from flaredb.wire.refusals import refusal_from_pb
@@ -376,4 +378,6 @@ _ENCODERS: dict[type, Callable[[Any], _Request]] = {
     commands.ScanLock: _scan_lock,
     commands.PessimisticLock: _lock,
     commands.PessimisticRollback: _unlock,
+    ReadCommits: commit_calls.encode_request,
+    AwaitCommits: commit_calls.encode_request,
 }

@@ -35,12 +35,18 @@ def read_watch(request: Any, _rules: object) -> Watch:
         after, with_old, size_bytes_max, wait_ms = _decode_request(request.data)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise InvalidRequest(f"{WATCH_PLUGIN}: the request does not decode: {error}") from error
+    start, end = range_of(request, WATCH_PLUGIN)
+    return Watch(start, end, after, with_old, min(size_bytes_max, SIZE_BYTES_MAX), min(wait_ms, WAIT_MS_MAX))
+
+
+def range_of(request: Any, plugin: str) -> tuple[bytes, bytes]:
+    """The range that a RawCoprocessorRequest watches. Errors: InvalidRequest."""
     if len(request.ranges) != 1:
-        raise InvalidRequest(f"{WATCH_PLUGIN}: a request has one range, not {len(request.ranges)}")
+        raise InvalidRequest(f"{plugin}: a request has one range, not {len(request.ranges)}")
     start, end = request.ranges[0].start_key, request.ranges[0].end_key
     if end and start >= end:
-        raise InvalidRequest(f"{WATCH_PLUGIN}: the range ends before it begins")
-    return Watch(start, end, after, with_old, min(size_bytes_max, SIZE_BYTES_MAX), min(wait_ms, WAIT_MS_MAX))
+        raise InvalidRequest(f"{plugin}: the range ends before it begins")
+    return start, end
 
 
 def encode_changes(changes: Changes) -> bytes:

@@ -89,7 +89,17 @@ class _Part:
 
 def encode_revision(cluster_id: int, places: tuple[_Place, ...]) -> str:
     """Places as text that a caller can store."""
-    return binascii.b2a_base64(_encode((_FORM, cluster_id, places)), newline=False).decode().translate(_URL_SAFE)
+    return to_text(_encode((_FORM, cluster_id, places)))
+
+
+def to_text(data: bytes) -> str:
+    """Bytes as text that fits into a URL."""
+    return binascii.b2a_base64(data, newline=False).decode().translate(_URL_SAFE)
+
+
+def from_text(text: str) -> bytes:
+    """The reverse of :func:`to_text`. Errors: ValueError."""
+    return binascii.a2b_base64(text.translate(_STANDARD), strict_mode=True)
 
 
 def decode_revision(revision: str) -> tuple[int, list[_Place]]:
@@ -97,7 +107,7 @@ def decode_revision(revision: str) -> tuple[int, list[_Place]]:
     if not isinstance(revision, str):
         raise TypeError(f"after must be a revision of a watch (a str) or None, not {type(revision).__name__}")
     try:
-        form, cluster_id, places = _decode(binascii.a2b_base64(revision.translate(_STANDARD), strict_mode=True))
+        form, cluster_id, places = _decode(from_text(revision))
         if form == _FORM and places:
             return cluster_id, places
     except (ValueError, AttributeError, msgspec.MsgspecError):

@@ -12,6 +12,7 @@ from flaredb.client.core.limits import Buffer
 from flaredb.client.core.results import RangeChecksum, Row, SwapResult
 from flaredb.client.core.txn import single_calls
 from flaredb.client.database.isolation import Isolation, is_serializable
+from flaredb.client.database.sync_watch import DatabaseWatch
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_calls import SyncCalls
 from flaredb.client.sync_scan import SyncScan
@@ -311,3 +312,33 @@ class Database(DictReads, DictWrites):
         arguments = start, end, prefix, reverse, keys_only, limit
         scanning = single_calls.Scanning(txn_core(self._client._core), timeout, arguments)
         return SyncScan(lambda: self._client._begin(scanning.page()), scanning.cursor)
+
+    # ------------------------------------------------------------ changes
+
+    def watch(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        after: str | int | Snapshot | None = None,
+        old_values: bool = False,
+        timeout: float | None = None,
+    ) -> DatabaseWatch:
+        """Begin to watch the keys of [start, end) or with a prefix, by default all.
+
+        The result is an iterator over the puts, deletes and expiries of all clients, in commit order, none missing and
+        none twice. It returns all commits that begin after this call has returned. ``after``: a snapshot or a
+        timestamp, to begin exactly behind what is read there, or the revision of an earlier watch. ``old_values``:
+        events have the value before, too. ``timeout`` applies to this call; the iterator waits however long it takes.
+
+        Errors: NotSupportedError on TiKV. This call and the iterator raise WatchLostError, which says where to go on,
+        if the versions are gone: by garbage collection, a restore, or another client's range delete.
+        """
+        from flaredb.client.core.txn.watching import new_watch  # here, because most programs never watch
+
+        behind = after.ts if isinstance(after, Snapshot) else after
+        watching, begin = new_watch(txn_core(self._client._core), start, end, prefix, behind, old_values, timeout)
+        watch = DatabaseWatch(self._client, watching)
+        self._client._run(begin)
+        return watch

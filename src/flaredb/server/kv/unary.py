@@ -10,14 +10,13 @@ from google.protobuf.message import DecodeError
 
 from flaredb.model.commands import Command, LongWrite, Request, Scan
 from flaredb.model.errors import EpochNotMatch, InvalidRequest, RegionError, ServerIsBusy
-from flaredb.model.watch import Watch
 from flaredb.server.grpc.call import Reply, Status, UnaryHandler
 from flaredb.server.kv.client_kind import scan_loses_rows
 from flaredb.server.kv.context import ServiceContext
 from flaredb.server.kv.long_answers import encode_long, long_rows
 from flaredb.server.kv.rounded_routes import real_route
 from flaredb.server.kv.split_scan import ANY_OTHER_VERSION, SplitScan
-from flaredb.server.kv.watches import WatchCalls
+from flaredb.server.kv.watches import WatchCalls, is_watch
 from flaredb.store.messages import RequestsReceived
 from flaredb.txn.doubts import InDoubt
 from flaredb.wire.encoded_bounds import ROUNDED_IDS, USE_KIND_URLS
@@ -101,7 +100,7 @@ class UnaryCalls:
             finish(reply, command.result, arrived_s)
         elif type(command) is WriteParts:
             self._read_parts(call, command, route, (finish, reply, arrived_s, len(data), route.region_id))
-        elif type(command) is Watch:
+        elif is_watch(command):
             self._gathered.append(self._watches.request(command, route, reply))
         else:
             self.ask(command, route, len(data), finish, reply, arrived_s)

@@ -4,14 +4,20 @@ from __future__ import annotations
 
 from typing import Any
 
-from flaredb.model.commands import Request
+from flaredb.model.commands import Command, Request, TxnRead
 from flaredb.model.errors import RegionError
 from flaredb.model.watch import Watch
 from flaredb.server.grpc.call import Reply
 from flaredb.server.kv.context import ServiceContext
+from flaredb.txn.commits import AwaitCommits
 from flaredb.wire.coprocessor import encode_coprocessor
 from flaredb.wire.replies import encode_region_error
 from flaredb.wire.requests import Route
+
+
+def is_watch(command: object) -> bool:
+    """True for a command that waits for a change."""
+    return type(command) is Watch or (type(command) is TxnRead and type(command.command) is AwaitCommits)
 
 
 class WatchCalls:
@@ -20,7 +26,7 @@ class WatchCalls:
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
 
-    def request(self, watch: Watch, route: Route, reply: Reply) -> Request:
+    def request(self, watch: Command, route: Route, reply: Reply) -> Request:
         """The request for a watch that ``reply`` waits for."""
         return Request((self, reply), watch, *route, 0, reply.client)
 

@@ -16,10 +16,14 @@ from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
+from flaredb.store.watches.commits import run_commits, tend_feeds
 from flaredb.store.watches.watching import run_watch
 from flaredb.txn.commands import MAX_TS, ReadCommand, ScanLock
+from flaredb.txn.commits import AwaitCommits, ReadCommits
 from flaredb.txn.decide import ts_read
 from flaredb.txn.reads import refuse_old
+
+_OF_WATCHES = (ReadCommits, AwaitCommits)
 
 
 def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[RegionId]) -> None:
@@ -27,6 +31,8 @@ def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[Regio
     executor.start_step(store.now_ms, store.wall_ms)
     for region_id in handled:
         peer = store.awake.get(region_id)
+        if region_id in store.followed.regions:
+            tend_feeds(store, region_id)
         if peer is None or peer.install is not None:
             continue
         if peer.txns is not None and peer.txns.released_reads:
@@ -91,9 +97,12 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
         if not _can_see_versions(store, peer, request, command.command):
             return
         store.read_times.note(ts_read(command.command), store.now_ms)
-        if type(command.command) is not ScanLock and command.command.version == MAX_TS:
+        if not isinstance(command.command, ScanLock) and command.command.version == MAX_TS:
             store.expiring.set_present(command)
         if peer.txns is not None and peer.txns.bars(request):
+            return
+        if isinstance(command.command, _OF_WATCHES):
+            run_commits(store, peer, request, command.command)
             return
     elif not store.time.is_known and peer.stats.has_expiring and read_depends_on_time(command, store.engine):
         store.time.hold(store, request)

@@ -30,6 +30,7 @@ from flaredb.store.replication.raft_storage import RaftStorage
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.watches.feeds import RegionFeeds
 from flaredb.store.watches.history import History, load_history
 from flaredb.store.writes.long_write import BegunWrite
 from flaredb.store.writes.queue import WriteQueue
@@ -94,6 +95,7 @@ class Replica:
     __slots__ = (
         "applied_index",
         "asked_pd_ms",
+        "feeds",
         "heard_conf_ver",
         "history",
         "is_report_queued",
@@ -119,6 +121,8 @@ class Replica:
         """How many regions were merged into this one since the replica was loaded."""
         self.history: History | None = None
         """What is recorded for watches; None: the region is not watched."""
+        self.feeds: RegionFeeds | None = None
+        """What a leader remembers for watches on transactional data; None: there is none."""
         self.asked_pd_ms = now_ms
         """When PD was last asked whether this replica is still a member, or when the replica was loaded."""
         self.is_report_queued = False

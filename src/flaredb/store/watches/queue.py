@@ -9,6 +9,7 @@ from flaredb.model.commands import Request
 from flaredb.model.ids import RegionId
 from flaredb.model.region import ranges_overlap
 from flaredb.model.watch import NOT_RECORDED, Entry, Item, Watch
+from flaredb.store.watches.range_index import RangeIndex
 
 DUE_MS = 100
 
@@ -31,66 +32,32 @@ class WatchedRange:
     end: bytes
     waiting: dict[Waiting, None] = field(default_factory=dict)
 
-    @property
-    def prefix_bytes(self) -> int:
-        """Length of the prefix that all keys of the range have, if the range is just that; else -1."""
-        start, end = self.start, self.end
-        is_prefix = len(start) == len(end) > 0 and start[:-1] == end[:-1] and start[-1] + 1 == end[-1]
-        return len(start) if is_prefix else -1
-
 
 class RegionWatches:
-    """The watches that wait for changes of one region.
+    """The watches that wait for changes of one region."""
 
-    Most ranges are a prefix or a single key. These are found by their start, so that thousands of them cost a change no
-    more than one.
-    """
-
-    __slots__ = ("_by_start", "_others", "_prefix_counts", "ranges", "version")
+    __slots__ = ("_index", "ranges", "version")
 
     def __init__(self, version: int) -> None:
         self.version = version
         """Version of the region's epoch when they began to wait."""
-        self.ranges: dict[tuple[bytes, bytes], WatchedRange] = {}
-        self._by_start: dict[tuple[int, bytes], WatchedRange] = {}
-        """The ranges that are a prefix, by its length and itself, and the single keys, with length 0."""
-        self._prefix_counts: dict[int, int] = {}
-        """Number of prefixes by length."""
-        self._others: dict[WatchedRange, None] = {}
+        self._index: RangeIndex[WatchedRange] = RangeIndex()
+        self.ranges = self._index.ranges
 
     def add(self, waiting: Waiting) -> None:
         """Add a watch."""
         start, end = waiting.watch.start, waiting.watch.end
-        found = self.ranges.get((start, end))
-        if found is None:
-            found = self.ranges[start, end] = WatchedRange(start, end)
-            prefix_bytes = found.prefix_bytes
-            if end == start + b"\0":
-                self._by_start[0, start] = found
-            elif prefix_bytes > 0:
-                self._by_start[prefix_bytes, start] = found
-                self._prefix_counts[prefix_bytes] = self._prefix_counts.get(prefix_bytes, 0) + 1
-            else:
-                self._others[found] = None
-        found.waiting[waiting] = None
+        if (start, end) not in self.ranges:
+            self._index.add(start, end, WatchedRange(start, end))
+        self.ranges[start, end].waiting[waiting] = None
 
     def remove(self, waiting: Waiting) -> None:
         """Remove a watch that was added."""
         start, end = waiting.watch.start, waiting.watch.end
         found = self.ranges[start, end]
         del found.waiting[waiting]
-        if found.waiting:
-            return
-        del self.ranges[start, end]
-        if found in self._others:
-            del self._others[found]
-            return
-        prefix_bytes = max(found.prefix_bytes, 0) if end != start + b"\0" else 0
-        del self._by_start[prefix_bytes, start]
-        if prefix_bytes:
-            self._prefix_counts[prefix_bytes] -= 1
-            if not self._prefix_counts[prefix_bytes]:
-                del self._prefix_counts[prefix_bytes]
+        if not found.waiting:
+            self._index.remove(start, end)
 
     def all(self) -> list[Waiting]:
         """Every watch."""
@@ -112,13 +79,7 @@ class RegionWatches:
         _, kind, key, value, _ = item
         if kind == NOT_RECORDED:
             return [each for each in self.ranges.values() if ranges_overlap(each.start, each.end, key, value or b"")]
-        found = [each for each in self._others if each.start <= key and (not each.end or key < each.end)]
-        if self._by_start:
-            for length in (0, *self._prefix_counts):
-                watched = self._by_start.get((length, key[:length] if length else key))
-                if watched is not None:
-                    found.append(watched)
-        return found
+        return self._index.holding(key)
 
 
 class Watches:

@@ -24,6 +24,7 @@ from flaredb.store.reads.rounds import await_entry
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.watches.changes import Collector, why_lost
+from flaredb.store.watches.commits import close_feeds
 from flaredb.store.watches.history import PARTS, History, drop_outdated, read_entries
 from flaredb.store.watches.queue import RegionWatches
 from flaredb.store.watches.record import OFF, ON, WITH_OLD, propose_record
@@ -181,6 +182,7 @@ def tick_watches(store: StoreState) -> None:
 
 def close_watches(store: StoreState) -> None:
     """Answer all watches, because the store stops."""
+    close_feeds(store)
     for watches in list(store.watches.regions.values()):
         for waiting in watches.all():
             store.watches.end(waiting)

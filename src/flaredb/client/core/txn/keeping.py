@@ -89,7 +89,8 @@ def _keep_all(core: TxnCore) -> Plan:
             now_ms = core.now_ms()
             plans = []
             for txn in list(core.kept.values()):
-                if txn.phase not in (Phase.OPEN, Phase.COMMITTING) or txn.is_abandoned:
+                is_left = txn.is_abandoned or (txn.kept_until_ms is not None and now_ms >= txn.kept_until_ms)
+                if txn.phase not in (Phase.OPEN, Phase.COMMITTING) or is_left:
                     del core.kept[txn.id]
                     if txn.keeps_versions and txn.view is not None:
                         plans.append(_unclaim(txn, txn.view.ts, now_ms + RENEWAL_MS))

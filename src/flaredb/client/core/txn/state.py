@@ -116,6 +116,9 @@ class TxnState:
     kept_ms: int = 0
     """When its lock was last prolonged."""
 
+    kept_until_ms: int | None = None
+    """When it counts as abandoned; None: never."""
+
     keeps_versions: bool = False
     """PD has been asked to keep the versions that it reads."""
 

@@ -1,0 +1,35 @@
+"""Keeps garbage collection behind a watch, by the barrier that the client has for its snapshots (keeping.py)."""
+
+from __future__ import annotations
+
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.keeping import SHORT_MS, keep_alive
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.state import TxnState
+
+UNUSED_MS = 3_600_000
+"""A watch that nobody has asked for this long keeps no versions any more."""
+
+
+class WatchBarrier:
+    """Counts as a snapshot that moves on with the watch."""
+
+    def __init__(self, core: TxnCore) -> None:
+        self._core = core
+        self._reader: TxnState | None = None
+
+    def hold(self, ts: int, is_old: bool) -> Plan:
+        """Have the versions kept that reads from ``ts`` on need. ``is_old``: they may be about to be removed."""
+        core, reader = self._core, self._reader
+        if reader is None:
+            reader = self._reader = TxnState(core.options, False, 0, id=f"watch-{core.rng.getrandbits(64):016x}")
+            reader.began_ms = core.now_ms() - (SHORT_MS if is_old else 0)
+        reader.start_ts = max(ts, 1) + 1  # the barrier is just below
+        reader.kept_until_ms = core.now_ms() + UNUSED_MS
+        yield from keep_alive(core, reader)
+
+    def release(self) -> None:
+        """Let the versions go. Safe in any thread."""
+        reader, self._reader = self._reader, None
+        if reader is not None:
+            reader.is_abandoned = True

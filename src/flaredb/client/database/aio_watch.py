@@ -1,0 +1,75 @@
+"""The watch of a database. ``sync_watch.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from types import TracebackType
+from typing import TYPE_CHECKING, Self, TypeVar
+
+from flaredb.client.txn.aio_runner import AsyncRunner
+
+if TYPE_CHECKING:
+    # Programs that do not watch start without this code.
+    from flaredb.client.core.txn.events import CommitEvent, Committed
+    from flaredb.client.core.txn.watching import CommitWatching
+
+T = TypeVar("T")
+
+
+class DatabaseWatch(AsyncIterator["CommitEvent"]):
+    """Iterator over the changes of a range in commit order, without an end. One thread or task uses it at a time.
+
+    The versions that it has yet to read are kept until it is closed or collected, or was not used for an hour.
+    """
+
+    def __init__(self, client: AsyncRunner, watching: CommitWatching) -> None:
+        self._client = client
+        self._watching = watching
+
+    @property
+    def revision(self) -> str:
+        """Where a later watch can go on: ``watch(..., after=revision)`` returns what follows the last event."""
+        return self._watching.revision
+
+    def close(self) -> None:
+        """Keep no old versions for this watch any more. ``with`` does this, too."""
+        self._watching.close()
+
+    def __del__(self) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        self.close()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> CommitEvent:
+        event = await self.next()
+        assert event is not None
+        return event
+
+    async def next(self, timeout: float | None = None) -> CommitEvent | None:
+        """The next event; None if there is none within ``timeout`` seconds. Errors: as iterating."""
+        return await self._take(self._watching.pop, timeout, whole=False)
+
+    async def next_transaction(self, timeout: float | None = None) -> Committed | None:
+        """All events of the next transaction, or those that ``next`` has left of it; None after ``timeout`` seconds."""
+        return await self._take(self._watching.pop_transaction, timeout, whole=True)
+
+    async def transactions(self) -> AsyncIterator[Committed]:
+        """Iterate over whole transactions, as ``next_transaction`` returns them."""
+        while (found := await self.next_transaction()) is not None:
+            yield found
+
+    async def _take(self, pop: Callable[[], T | None], timeout: float | None, whole: bool) -> T | None:
+        due_ms = self._watching.due_ms(timeout)
+        if (found := pop()) is None:
+            await self._client._begin(self._watching.fetch(due_ms, whole)).result()
+            return pop()
+        return found

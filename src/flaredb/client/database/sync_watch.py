@@ -1,0 +1,73 @@
+"""Generated from database/aio_watch.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from types import TracebackType
+from typing import TYPE_CHECKING, Self, TypeVar
+
+from flaredb.client.txn.sync_runner import SyncRunner
+
+if TYPE_CHECKING:
+    # Programs that do not watch start without this code.
+    from flaredb.client.core.txn.events import CommitEvent, Committed
+    from flaredb.client.core.txn.watching import CommitWatching
+
+T = TypeVar("T")
+
+
+class DatabaseWatch(Iterator["CommitEvent"]):
+    """Iterator over the changes of a range in commit order, without an end. One thread or task uses it at a time.
+
+    The versions that it has yet to read are kept until it is closed or collected, or was not used for an hour.
+    """
+
+    def __init__(self, client: SyncRunner, watching: CommitWatching) -> None:
+        self._client = client
+        self._watching = watching
+
+    @property
+    def revision(self) -> str:
+        """Where a later watch can go on: ``watch(..., after=revision)`` returns what follows the last event."""
+        return self._watching.revision
+
+    def close(self) -> None:
+        """Keep no old versions for this watch any more. ``with`` does this, too."""
+        self._watching.close()
+
+    def __del__(self) -> None:
+        self.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> CommitEvent:
+        event = self.next()
+        assert event is not None
+        return event
+
+    def next(self, timeout: float | None = None) -> CommitEvent | None:
+        """The next event; None if there is none within ``timeout`` seconds. Errors: as iterating."""
+        return self._take(self._watching.pop, timeout, whole=False)
+
+    def next_transaction(self, timeout: float | None = None) -> Committed | None:
+        """All events of the next transaction, or those that ``next`` has left of it; None after ``timeout`` seconds."""
+        return self._take(self._watching.pop_transaction, timeout, whole=True)
+
+    def transactions(self) -> Iterator[Committed]:
+        """Iterate over whole transactions, as ``next_transaction`` returns them."""
+        while (found := self.next_transaction()) is not None:
+            yield found
+
+    def _take(self, pop: Callable[[], T | None], timeout: float | None, whole: bool) -> T | None:
+        due_ms = self._watching.due_ms(timeout)
+        if (found := pop()) is None:
+            self._client._begin(self._watching.fetch(due_ms, whole)).result()
+            return pop()
+        return found

@@ -1,0 +1,172 @@
+"""Serves watches on transactional data from the feeds of a leader (ADR 57).
+
+Feeds are in memory only, and end with the leadership or the region's range. That loses nothing: the next request
+begins another from the versions on disk.
+"""
+
+from __future__ import annotations
+
+from flaredb.engine.base import TooManyDeleted
+from flaredb.model.commands import DATA_CFS, TXN_CFS, Request
+from flaredb.model.errors import KeyNotInRegion, ServerIsBusy
+from flaredb.model.ids import RegionId
+from flaredb.model.keys import plain_key_from
+from flaredb.model.region import Region
+from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.messages import PurgeRange
+from flaredb.store.reads.slices import DELETED_MAX, Moment
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.state import StoreState
+from flaredb.store.watches.feeds import RegionFeeds
+from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits, behind, needed_from
+from flaredb.txn.rows import encode_key
+
+TICK_MS = 50
+PURGE_MS = 300
+
+ENTRIES_MAX = 500_000
+"""Changes in all feeds of a store, some 100 MB. Beyond that the largest feeds are shortened."""
+
+TOO_OLD = "garbage collection has removed versions since then (PD's setting gc-life-time says how long they are kept)"
+
+
+def run_commits(store: StoreState, peer: Peer, request: Request, command: ReadCommits | AwaitCommits) -> None:
+    """Answer a request of a watch, or let it wait. Pre: a read at its timestamp could run now."""
+    client = request.client
+    if not _lies_in(peer.region, command.start_key, command.end_key):
+        store.answer(request, KeyNotInRegion(encode_key(command.start_key), peer.region))
+    elif client is not None and client.unsent_bytes >= store.config.client_answers_bytes_max:
+        store.answer(request, ServerIsBusy("the client has many answers to read already", BUSY_BACKOFF_MS))
+    elif isinstance(command, ReadCommits):
+        store.answer(request, _read(store, peer, command))
+    else:
+        _await(store, peer, request, command)
+    tend_feeds(store, peer.region.id)
+
+
+def _lies_in(region: Region, start: bytes, end: bytes) -> bool:
+    ends_inside = not region.end_key or (bool(end) and end <= plain_key_from(region.end_key))
+    return ends_inside and plain_key_from(region.start_key) <= start
+
+
+def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | ServerIsBusy:
+    followed, region = store.followed, peer.region
+    if needed_from(command.after) < store.read_times.safe_point:
+        return Commits(reached=behind(store.read_times.safe_point), lost=TOO_OLD)
+    purging = ServerIsBusy(f"deleted rows of region {region.id} are being purged", BUSY_BACKOFF_MS)
+    if store.now_ms < followed.purged_until_ms.get(region.id, 0):
+        return purging
+    tend_feeds(store, region.id)
+    if peer.feeds is None:
+        peer.feeds = followed.regions[region.id] = RegionFeeds(region.epoch.version, followed.stamps)
+    try:
+        answer = peer.feeds.read(command, Moment(store.engine, DELETED_MAX), store.now_ms)
+    except TooManyDeleted:
+        _purge(store, region)
+        return purging
+    if peer.feeds.scanning:
+        followed.scanning[region.id] = None
+    return answer
+
+
+def _purge(store: StoreState, region: Region) -> None:
+    store.followed.purged_until_ms[region.id] = store.now_ms + PURGE_MS
+    for cf in TXN_CFS:
+        store.emit(PurgeRange(region.id, DATA_CFS[cf], region.start_key, region.end_key or None))
+
+
+def _await(store: StoreState, peer: Peer, request: Request, command: AwaitCommits) -> None:
+    kept = peer.feeds.with_stamp(command.start_key, command.end_key, command.stamp) if peer.feeds else None
+    count = store.watches.count + store.followed.awaiting
+    if kept is None or store.is_closing:
+        store.answer(request, Commits())
+    elif count >= store.config.raftstore.max_watches:
+        reason = f"{count} watches wait in store {store.store_id}, all that raftstore.max-watches allows"
+        store.answer(request, ServerIsBusy(reason, BUSY_BACKOFF_MS))
+    else:
+        store.uncount_request()
+        store.followed.awaiting += 1
+        kept.add(request, store.now_ms + command.wait_ms)
+
+
+def tend_feeds(store: StoreState, region_id: RegionId) -> None:
+    """Answer the watches for which something has changed: rows, or the range or leader of their region."""
+    feeds, peer = store.followed.regions.get(region_id), store.peers.get(region_id)
+    if feeds is None:
+        return
+    if peer is None or peer.feeds is not feeds or not peer.is_leader or peer.region.epoch.version != feeds.version:
+        _end(store, region_id)
+    elif feeds.woken:
+        _answer_woken(store, feeds)
+
+
+def _answer_woken(store: StoreState, feeds: RegionFeeds) -> None:
+    woken, feeds.woken = feeds.woken, []
+    store.followed.awaiting -= len(woken)
+    for request in woken:
+        store.reply(request, Commits())
+
+
+def _end(store: StoreState, region_id: RegionId) -> None:
+    feeds, peer = store.followed.regions.pop(region_id), store.peers.get(region_id)
+    if peer is not None:
+        peer.feeds = None
+    for kept in feeds.all():
+        feeds.drop(kept)
+    _answer_woken(store, feeds)
+
+
+def close_feeds(store: StoreState) -> None:
+    """Answer all watches, because the store stops."""
+    for region_id in list(store.followed.regions):
+        _end(store, region_id)
+
+
+def keep_feeds(store: StoreState) -> None:
+    """Run a slice of one scan, and what is due. Pre: the step's batch is written."""
+    followed = store.followed
+    if followed.scanning:
+        _scan(store, next(iter(followed.scanning)))
+    if store.now_ms >= followed.next_tick_ms:
+        followed.next_tick_ms = store.now_ms + TICK_MS
+        _tick(store)
+
+
+def _scan(store: StoreState, region_id: RegionId) -> None:
+    followed = store.followed
+    del followed.scanning[region_id]
+    tend_feeds(store, region_id)
+    feeds = followed.regions.get(region_id)
+    if feeds is None or not feeds.scanning:
+        return
+    try:
+        feeds.scan_slice()
+    except TooManyDeleted:
+        _purge(store, store.peers[region_id].region)
+    _answer_woken(store, feeds)
+    if feeds.scanning:
+        followed.scanning[region_id] = None
+
+
+def _tick(store: StoreState) -> None:
+    followed = store.followed
+    followed.purged_until_ms = {at: ms for at, ms in followed.purged_until_ms.items() if ms > store.now_ms}
+    for feeds in followed.regions.values():
+        feeds.tick(store.now_ms)
+    _limit_memory(store)
+    for region_id, feeds in list(followed.regions.items()):
+        if feeds.all():
+            tend_feeds(store, region_id)
+        else:
+            _end(store, region_id)
+
+
+def _limit_memory(store: StoreState) -> None:
+    """Shorten the largest feeds. What they no longer have is found by another scan."""
+    feeds = [kept.feed for region in store.followed.regions.values() for kept in region.all()]
+    excess = sum(len(feed.entries) for feed in feeds) - ENTRIES_MAX
+    for feed in sorted(feeds, key=lambda each: -len(each.entries)) if excess > 0 else ():
+        if excess <= 0 or len(feed.entries) < 4:
+            return
+        excess -= len(feed.entries) // 2
+        feed.make_room(len(feed.entries) // 2)

@@ -1,0 +1,160 @@
+"""The feeds of one region (txn/feed.py), kept up to date by what is applied. Clients in memory use this too."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+
+from flaredb.model.commands import DELETE, PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation, Request
+from flaredb.store.watches.range_index import RangeIndex
+from flaredb.txn.commits import Commits, ReadCommits
+from flaredb.txn.feed import Feed
+from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock
+from flaredb.txn.view import View
+
+UNUSED_MS = 30_000
+"""A feed for which nobody waits is dropped when it was not read for this long."""
+
+KEPT_MS = 5_000
+"""Changes that one watch has read stay at least this long, for others of the same range."""
+
+FEEDS_PER_RANGE_MAX = 8
+"""Watches of one range need several only while they are far apart."""
+
+
+class KeptFeed:
+    """A feed, and those who wait for it."""
+
+    __slots__ = ("asked_ms", "feed", "mark", "marked_ms", "scan", "stamp", "waiting")
+
+    def __init__(self, feed: Feed, scan: Iterator[None], stamp: int, now_ms: int) -> None:
+        self.feed = feed
+        self.scan: Iterator[None] | None = scan
+        """None once the feed is complete."""
+        self.stamp = stamp
+        """Changes whenever a read may find more."""
+        self.waiting: list[tuple[Request, int]] = []
+        """Requests, and when they are answered in any case."""
+        self.asked_ms = self.marked_ms = now_ms
+        self.mark = feed.since
+        """How far it had been read at ``marked_ms``."""
+
+    def add(self, request: Request, due_ms: int) -> None:
+        """Let a request wait until the stamp changes, or until ``due_ms``."""
+        self.waiting.append((request, due_ms))
+
+
+class RegionFeeds:
+    """The feeds of a region, for as long as its range and its leader stay the same."""
+
+    __slots__ = ("_index", "_stamps", "scanning", "version", "woken")
+
+    def __init__(self, version: int, stamps: Iterator[int]) -> None:
+        """``stamps``: numbers that no other feed has, here or elsewhere."""
+        self.version = version
+        self._stamps = stamps
+        self._index: RangeIndex[list[KeptFeed]] = RangeIndex()
+        self.scanning: deque[KeptFeed] = deque()
+        self.woken: list[Request] = []
+        """Requests that wait no longer. They are to be answered."""
+
+    def all(self) -> list[KeptFeed]:
+        """Every feed."""
+        return [kept for feeds in self._index.ranges.values() for kept in feeds]
+
+    def read(self, command: ReadCommits, view: View, now_ms: int) -> Commits:
+        """Answer a read; with nothing if its range is still being scanned. Errors: those of the view."""
+        bounds = command.start_key, command.end_key
+        feeds = [kept for kept in self._index.ranges.get(bounds, ()) if kept.feed.covers(command.after)]
+        kept = min(feeds, key=lambda each: each.scan is not None) if feeds else self._begin(command, view, now_ms)
+        kept.asked_ms = now_ms
+        answer = kept.feed.read(command, view, now_ms) if kept.scan is None else Commits(reached=command.after)
+        answer.stamp = kept.stamp
+        return answer
+
+    def _begin(self, command: ReadCommits, view: View, now_ms: int) -> KeptFeed:
+        start, end = command.start_key, command.end_key
+        others = self._index.ranges.get((start, end), [])
+        complete = [kept for kept in others if kept.scan is None]
+        if complete and len(others) >= FEEDS_PER_RANGE_MAX:
+            self.drop(min(complete, key=lambda each: each.asked_ms))
+        feed = Feed(start, end, command.after)
+        kept = KeptFeed(feed, feed.scan(view), next(self._stamps), now_ms)
+        if (start, end) not in self._index.ranges:
+            self._index.add(start, end, [])
+        self._index.ranges[start, end].append(kept)
+        self.scanning.appendleft(kept)
+        self.scan_slice()
+        return kept
+
+    def scan_slice(self) -> None:
+        """Go on with one of the scans. Errors: those of the view; the feed is dropped then."""
+        kept = self.scanning[0]
+        assert kept.scan is not None
+        try:
+            is_over = next(kept.scan, True)
+        except Exception:
+            self.drop(kept)
+            raise
+        self.scanning.rotate(-1)
+        if is_over:
+            self.scanning.pop()
+            kept.scan = None
+            self.wake(kept)
+
+    def with_stamp(self, start: bytes, end: bytes, stamp: int) -> KeptFeed | None:
+        """The feed that gave this stamp, if it has not changed since."""
+        return next((kept for kept in self._index.ranges.get((start, end), ()) if kept.stamp == stamp), None)
+
+    def note(self, operations: Iterable[Operation]) -> None:
+        """Take operations that are being applied."""
+        holding = self._index.holding
+        for operation in operations:
+            cf = operation[1]
+            if cf == TXN_LOCK and operation[0] in (PUT, DELETE):
+                key = decode_key(operation[2])
+                for feeds in holding(key):
+                    lock = decode_lock(operation[3]) if operation[0] == PUT else None
+                    for kept in feeds:
+                        if kept.feed.note_lock(key, lock):
+                            self.wake(kept)
+            elif operation[0] == PUT and (cf == TXN_LATEST or (cf == TXN_HISTORY and not operation[2][-SUFFIX_BYTES])):
+                key = decode_key(operation[2] if cf == TXN_LATEST else operation[2][:-SUFFIX_BYTES])
+                for feeds in holding(key):
+                    for kept in feeds:
+                        if kept.feed.note_version(key, operation[3]) and kept.scan is None:
+                            self.wake(kept)
+
+    def wake(self, kept: KeptFeed) -> None:
+        """Let the watches of a feed read again."""
+        kept.stamp = next(self._stamps)
+        if kept.waiting:
+            self.woken += [request for request, _ in kept.waiting]
+            kept.waiting = []
+
+    def drop(self, kept: KeptFeed) -> None:
+        """Forget a feed. Its watches begin another."""
+        self.wake(kept)
+        if kept.scan is not None:
+            self.scanning.remove(kept)
+        start, end = kept.feed.start, kept.feed.end
+        feeds = self._index.ranges[start, end]
+        feeds.remove(kept)
+        if not feeds:
+            self._index.remove(start, end)
+
+    def tick(self, now_ms: int) -> None:
+        """End waits whose time is up, and free memory. Watches also wake for locks, whose client may be dead."""
+        for kept in self.all():
+            if kept.waiting:
+                kept.asked_ms = now_ms
+            if kept.scan is None and kept.feed.has_locks:
+                self.wake(kept)
+            elif any(due_ms <= now_ms for _, due_ms in kept.waiting):
+                self.woken += [request for request, due_ms in kept.waiting if due_ms <= now_ms]
+                kept.waiting = [each for each in kept.waiting if each[1] > now_ms]
+            if now_ms - kept.asked_ms >= UNUSED_MS:
+                self.drop(kept)
+            elif now_ms - kept.marked_ms >= KEPT_MS and kept.mark < kept.feed.read_up_to:
+                kept.feed.forget(kept.mark)
+                kept.mark, kept.marked_ms = kept.feed.read_up_to, now_ms

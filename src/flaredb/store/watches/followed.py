@@ -1,0 +1,25 @@
+"""The regions of a store whose commits are watched, and what all of their feeds share."""
+
+from __future__ import annotations
+
+from itertools import count
+
+from flaredb.model.ids import RegionId
+from flaredb.store.watches.feeds import RegionFeeds
+
+
+class Followed:
+    """Changed by commits.py only."""
+
+    __slots__ = ("awaiting", "next_tick_ms", "purged_until_ms", "regions", "scanning", "stamps")
+
+    def __init__(self, first_stamp: int) -> None:
+        self.regions: dict[RegionId, RegionFeeds] = {}
+        self.scanning: dict[RegionId, None] = {}
+        """Regions that may have a feed that is not complete, in the order of their turns."""
+        self.purged_until_ms: dict[RegionId, int] = {}
+        """Regions with too many deleted rows for a scan, and when to try again."""
+        self.stamps = count(first_stamp)
+        self.awaiting = 0
+        """Number of requests that wait for a change."""
+        self.next_tick_ms = 0

@@ -1,0 +1,104 @@
+"""The payloads of watches on transactional data in RawCoprocessor, for the server and for clients.
+
+request     ["read", ts, after, with_old, size_bytes_max, pushed] or ["await", stamp, wait_ms]; the range in ``ranges``
+response    [changes, reached, next_ts, stamp, is_held, locks, lost]     as txn/commits.py documents Commits
+lock        [key, primary, start_ts, ttl, txn_size]
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import msgspec
+
+from flaredb.model.commands import TxnRead
+from flaredb.model.errors import InvalidRequest
+from flaredb.model.outcomes import Rejected
+from flaredb.txn.answers import LockInfo, ScanLockAnswer
+from flaredb.txn.commands import MAX_TS, Op
+from flaredb.txn.commits import AwaitCommits, Change, Commits, Position, ReadCommits
+from flaredb.wire.pb import kvrpcpb_pb2 as pb
+from flaredb.wire.raw_client import RawMethod
+from flaredb.wire.refusals import refusal_from_pb
+from flaredb.wire.watch_calls import SIZE_BYTES_MAX, WAIT_MS_MAX, range_of
+
+COMMITS_PLUGIN = "flaredb.commits"
+
+_Count = Annotated[int, msgspec.Meta(ge=0)]
+
+
+class _Read(msgspec.Struct, array_like=True, tag="read"):
+    ts: _Count
+    after: tuple[_Count, _Count, bytes]
+    with_old: bool
+    size_bytes_max: _Count
+    pushed: dict[_Count, _Count]
+
+
+class _Await(msgspec.Struct, array_like=True, tag="await"):
+    stamp: _Count
+    wait_ms: _Count
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_request = msgspec.msgpack.Decoder(_Read | _Await).decode
+_decode_response = msgspec.msgpack.Decoder(
+    tuple[list[Change], Position, int, int, bool, list[tuple[bytes, bytes, int, int, int]], str]
+).decode
+
+
+def read_commits(request: Any, _rules: object) -> TxnRead:
+    """The command in a RawCoprocessorRequest. Errors: InvalidRequest."""
+    try:
+        asked = _decode_request(request.data)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise InvalidRequest(f"{COMMITS_PLUGIN}: the request does not decode: {error}") from error
+    start, end = range_of(request, COMMITS_PLUGIN)
+    if isinstance(asked, _Await):
+        return TxnRead(AwaitCommits(0, start, end, stamp=asked.stamp, wait_ms=min(asked.wait_ms, WAIT_MS_MAX)))
+    if MAX_TS in (asked.ts, asked.after[0]):
+        raise InvalidRequest(f"{COMMITS_PLUGIN}: {MAX_TS} is not one of PD's timestamps")
+    size_bytes = min(asked.size_bytes_max, SIZE_BYTES_MAX)
+    return TxnRead(ReadCommits(asked.ts, start, end, 0, asked.after, asked.with_old, size_bytes, asked.pushed))
+
+
+def encode_commits(found: Commits) -> bytes:
+    """RawCoprocessorResponse."""
+    locks = [(lock.key, lock.primary, lock.start_ts, lock.ttl, lock.txn_size) for lock in found.locks]
+    data = _encode((found.changes, found.reached, found.next_ts, found.stamp, found.is_held, locks, found.lost))
+    return pb.RawCoprocessorResponse(data=data).SerializeToString()
+
+
+def encode_refused_read(answer: ScanLockAnswer) -> bytes:
+    """RawCoprocessorResponse for a read at a timestamp that is not PD's."""
+    return pb.RawCoprocessorResponse(error=f"{COMMITS_PLUGIN}: {answer.error}").SerializeToString()
+
+
+def encode_request(command: ReadCommits | AwaitCommits) -> tuple[RawMethod, Any, None]:
+    """The call, and the request without its context."""
+    asked: _Read | _Await
+    if isinstance(command, AwaitCommits):
+        method, asked = _AWAIT, _Await(command.stamp, command.wait_ms)
+    else:
+        method = _READ
+        asked = _Read(command.max_version, command.after, command.with_old, command.size_bytes_max, command.pushed)
+    ranges = [pb.KeyRange(start_key=command.start_key, end_key=command.end_key)]
+    request = pb.RawCoprocessorRequest(
+        copr_name=COMMITS_PLUGIN, copr_version_req="*", ranges=ranges, data=_encode(asked)
+    )
+    return method, request, None
+
+
+def decode_commits(data: bytes) -> Any:
+    """The result in a RawCoprocessorResponse: Commits, Refusal or Rejected. Errors: DecodeError, ValueError."""
+    response = pb.RawCoprocessorResponse.FromString(data)
+    if response.HasField("region_error"):
+        return refusal_from_pb(response.region_error)
+    if response.error:
+        return Rejected(response.error)
+    changes, reached, next_ts, stamp, is_held, locks, lost = _decode_response(response.data)
+    return Commits(changes, reached, next_ts, stamp, is_held, [LockInfo(*lock, Op.PUT) for lock in locks], lost)
+
+
+_READ = RawMethod("RawCoprocessor", decode_commits)
+_AWAIT = RawMethod("RawCoprocessor", decode_commits, waits=True)
