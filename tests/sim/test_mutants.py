@@ -10,6 +10,7 @@ from flaredb.sim.run import run
 
 from .backup_mutants import BACKUP_MUTANTS
 from .clock_mutants import CLOCK_MUTANTS
+from .database_mutants import DATABASE_MUTANTS
 from .expiry_mutants import EXPIRY_MUTANTS
 from .link_mutants import LINK_MUTANTS
 from .merge_mutants import MERGE_MUTANTS
@@ -18,6 +19,7 @@ from .shapes import Shape
 from .txn_mutants import TXN_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
+ALL += DATABASE_MUTANTS
 CONTROL_SECONDS = 10
 """Length of a run without the bug. The fresh seeds, which are longer, also run without it."""
 

@@ -11,6 +11,7 @@ from flaredb.model.exits import EXIT_ENGINE_FAILED
 from flaredb.model.ids import StoreId
 from flaredb.sim.admin import Admin
 from flaredb.sim.client import NO_ANSWER, NOT_TAKEN
+from flaredb.sim.database_clients import DatabaseClients
 from flaredb.sim.drift import Drift
 from flaredb.sim.expiring import ExpiringClient, ExpiryHistory
 from flaredb.sim.gc_worker import SimGcWorker
@@ -65,6 +66,7 @@ class SimCluster:
         self.clients: list[SimClient | TxnClient | ExpiringClient] = []
         self.transactions: list[Transaction] = []
         """Everything that clients with transactions have done and seen."""
+        self.database_clients = DatabaseClients(self)
         self.watchers: list[SimWatcher] = []
         workload = options.workload
         self.keys = sorted(
@@ -127,6 +129,7 @@ class SimCluster:
         self.clients += [ExpiringClient(self, f"e{number}") for number in range(workload.expiring)]
         for client in self.clients:
             client.start()
+        self.database_clients.start()
         for number in range(workload.meetings):
             Meetings(self, f"m{number}").start()
         if workload.collects_garbage:

@@ -172,6 +172,9 @@ class Workload:
     meetings: int = 0
     """Clients that abandon commits for TiKV's clients, GC and range deletes to meet (meetings.py)."""
 
+    serializable: int = 0
+    """Clients of a database, with serializable transactions and single calls (database_clients.py)."""
+
 
 @dataclass(slots=True)
 class SimOptions:
@@ -349,6 +352,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.accounts = rng.choice((3, 8, 20))
         workload.client_deaths = rng.choice((0.0, 0.02, 0.1))
         workload.meetings = 1
+        workload.serializable = rng.choice((3, 6))
 
 
 def _collect_garbage(rng: Random, options: SimOptions) -> None:

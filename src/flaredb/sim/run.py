@@ -142,6 +142,7 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     cluster.heal()
     convergence = Convergence(cluster)
     convergence.run()
+    cluster.database_clients.check()
     check_transactions(cluster)
     backups.check()
     cluster.history.check()

@@ -1,0 +1,159 @@
+"""Clients of a database: serializable transactions and single calls, recorded for serializability.py.
+
+They use a few keys in the first and the last region at a time, and go on to new ones, so that scans meet phantoms.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from flaredb.client.core.errors import ClientError
+from flaredb.client.core.limits import ClientOptions, prefix_end
+from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn import single_calls
+from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.model.modify import Action
+from flaredb.sim.history import Outcome
+from flaredb.sim.serializability import Observed, Writers, violations
+from flaredb.sim.transactions import SETTLE_SECONDS, STEPS_TO_DEATH
+from flaredb.sim.txn_driver import NEVER, TxnDriver
+from flaredb.sim.world import MS, SECOND, Violation
+
+if TYPE_CHECKING:
+    from flaredb.sim.cluster import SimCluster
+
+PREFIXES = (b"d/database/", b"x/database/")
+KEYS_OF_A_PREFIX = 3
+TRANSACTIONS_OF_A_GROUP = 30
+
+
+class DatabaseClients:
+    """Runs the clients until the faults end, and checks what they saw."""
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self._cluster, self._world = cluster, cluster.world
+        self._rng = cluster.world.rng("database")
+        self.observed: list[Observed] = []
+        self._running = 0
+
+    def start(self) -> None:
+        """Start the clients."""
+        for number in range(self._cluster.options.workload.serializable):
+            self._think(f"d{number}", None)
+
+    def check(self) -> None:
+        """Await the last transactions, and read all rows. Pre: the cluster has converged. Errors: Violation."""
+        world, results = self._world, list[Any]()
+        if not self.observed or self._cluster.drift.missed_us:
+            return
+        world.run_until(world.now_us + SETTLE_SECONDS * SECOND, lambda: not self._running)
+        core, driver = self._connect("d-end")
+        end_us = world.now_us + SETTLE_SECONDS * SECOND
+        while not results or isinstance(results[0], ClientError):
+            if world.now_us >= end_us:
+                raise Violation(f"the database cannot be read within {SETTLE_SECONDS} s after healing: {results}")
+            results.clear()
+            driver.start(single_calls.once(core, _read_all, None), results.append)
+            world.run_until(end_us, lambda: bool(results))
+        for violation in violations(self.observed, results[0]):
+            raise Violation(violation)
+
+    def _connect(self, name: str) -> tuple[TxnCore, TxnDriver]:
+        workload = self._cluster.options.workload
+        options = ClientOptions(timeout_ms=workload.operation_ms, read_try_ms=workload.read_try_ms)
+        core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
+        return core, TxnDriver(self._cluster, name, core)
+
+    def _think(self, name: str, client: tuple[TxnCore, TxnDriver] | None) -> None:
+        pause_us = int(self._rng.expovariate(1 / (self._cluster.options.workload.think_ms * MS)))
+        self._world.after(pause_us, lambda: self._next(name, client or self._connect(name)))
+
+    def _next(self, name: str, client: tuple[TxnCore, TxnDriver]) -> None:
+        if self._cluster.is_healing:
+            return
+        core, driver = client
+        record = Observed(len(self.observed), self._world.moment())
+        self.observed.append(record)
+        self._running += 1
+
+        def ended(result: Any) -> None:
+            if isinstance(result, Exception) and not isinstance(result, ClientError):
+                raise result
+            record.returned, record.outcome = self._world.moment(), Outcome.DONE
+            if isinstance(result, ClientError):
+                record.outcome = Outcome.UNKNOWN if result.undetermined else Outcome.REFUSED
+            self._world.trace(name, "database", str(record))
+            if not dies:
+                self._running -= 1
+                self._think(name, client)
+
+        def bury() -> None:
+            driver.steps_left = 0
+            self._running -= 1
+            self._think(name, None)
+
+        dies = self._rng.random() < self._cluster.options.workload.client_deaths
+        driver.steps_left = self._rng.randrange(1, STEPS_TO_DEATH) if dies else NEVER
+        if dies:
+            self._world.after(SECOND // 2, bury)
+        driver.start(self._call(core, record), ended)
+
+    def _call(self, core: TxnCore, record: Observed) -> Plan:
+        rng, mark = self._rng, b"%d," % record.number
+        stems = [b"%b%04d/" % (prefix, record.number // TRANSACTIONS_OF_A_GROUP) for prefix in PREFIXES]
+        keys = [stem + b"%d" % number for stem in stems for number in range(KEYS_OF_A_PREFIX)]
+        dice, key = rng.random(), rng.choice(keys)
+        if dice < 0.2:
+            record.reads.append((key, _writers((yield from single_calls.get(core, key, None)))))
+        elif dice < 0.3:
+            record.appends = [key]
+            yield from single_calls.repeated(core, lambda txn: txn.change(Action.APPEND, key, mark), None)
+        elif dice < 0.35:
+            record.appends = [each + b"/" + mark for each in rng.sample(keys, rng.randint(1, 2))]
+            yield from single_calls.once(core, lambda txn: txn.put_many(dict.fromkeys(record.appends, mark)), None)
+        else:
+            txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
+            try:
+                for _ in range(rng.randint(1, 2)):
+                    yield from self._read(txn, record, stems, keys)
+                record.appends = rng.sample(keys, rng.choice((0, 1, 1, 1, 2)))
+                for key in record.appends:
+                    yield from txn.change(Action.APPEND, key, mark)
+                yield from txn.commit()
+            except ClientError:
+                yield from txn.roll_back()
+                raise
+
+    def _read(self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]) -> Plan:
+        rng = self._rng
+        dice, chosen = rng.random(), rng.sample(keys, 2)
+        if dice < 0.4:
+            value = yield from (txn.get if dice < 0.3 else txn.get_for_update)(chosen[0])
+            record.reads.append((chosen[0], _writers(value)))
+        elif dice < 0.6:
+            record.reads += zip(chosen, map(_writers, (yield from txn.get_many(chosen))), strict=True)
+        else:
+            low, reverse, limit = rng.choice(stems), rng.random() < 0.3, rng.choice((None, None, 1, 2))
+            high = prefix_end(low)
+            rows = yield from _scan(txn, low, reverse, limit)
+            if len(rows) == limit:
+                low, high = (min(rows), high) if reverse else (low, max(rows) + b"\x00")
+            record.scans.append((low, high, rows))
+
+
+def _scan(txn: TxnOperations, prefix: bytes, reverse: bool = False, limit: int | None = None) -> Plan:
+    cursor = txn.cursor(None, None, prefix, reverse, False, limit)
+    found: dict[bytes, Writers] = {}
+    while rows := (yield from txn.page(cursor)):
+        found.update((key, _writers(value)) for key, value in rows)
+    return found
+
+
+def _read_all(txn: TxnOperations) -> Plan:
+    return (yield from _scan(txn, PREFIXES[0])) | (yield from _scan(txn, PREFIXES[1]))
+
+
+def _writers(value: bytes | None) -> Writers:
+    return tuple(map(int, (value or b"").split(b",")[:-1]))
