@@ -10,6 +10,7 @@ MEASUREMENTS = {
     "report": "rewrite the table and chart of the last comparison",
     "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
     "transactions": "transactions from Python, against compare-and-swap and etcd",
+    "database": "a database's single calls against raw ones and etcd; serializable transactions",
     "split": "splits and many regions",
     "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
     "moves": "moves between stores",
