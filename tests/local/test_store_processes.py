@@ -139,7 +139,7 @@ def test_several_stores_run_are_started_again_and_end_together(machine: Machine)
     pids = [machine.ready(number)["pid"] for number in (1, 2, 3)]
     os.kill(pids[1], signal.SIGKILL)
     assert wait_until(lambda: machine.ready(2)["pid"] != pids[1], HANG_S), machine.log()
-    assert re.search(r"a store has ended, and is started again .*\[number=2\] \[exit_status=-9\]", machine.log())
+    assert re.search(r"a server has ended, and is started again .*\[number=2\] \[exit_status=-9\]", machine.log())
 
     machine.stores.terminate()
     assert machine.stores.wait(HANG_S) == 0

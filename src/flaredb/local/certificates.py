@@ -55,6 +55,17 @@ class LocalCertificates:
             certificates.create_node(self.directory, [HOST], overwrite=True)
             certificates.create_client(self.directory, CLIENT_NAME, overwrite=True)
 
+    def renew(self) -> None:
+        """Make new certificates, of a new CA: the former ones are accepted no more. Errors: ConfigError."""
+        for path in (self.client.cert, self.client.ca):
+            Path(path).unlink(missing_ok=True)
+        self.make()
+
+    def settings(self, ca_key: str) -> dict[str, str]:
+        """The section [security] of a server, which calls the CA's certificate ``ca_key``."""
+        files = self.node
+        return {ca_key: files.ca, "cert-path": files.cert, "key-path": files.key}
+
     def _files(self, stem: str) -> TlsFiles:
         paths = (self.directory / name for name in ("ca.crt", f"{stem}.crt", f"{stem}.key"))
         return TlsFiles(*map(str, paths))

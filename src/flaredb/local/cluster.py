@@ -249,10 +249,7 @@ class LocalCluster:
         }
 
     def _security(self, ca_key: str) -> dict[str, Any]:
-        if self.certificates is None:
-            return {}
-        files = self.certificates.node
-        return {"security": {ca_key: files.ca, "cert-path": files.cert, "key-path": files.key}}
+        return {} if self.certificates is None else {"security": self.certificates.settings(ca_key)}
 
     def _write(self, name: str, tables: Mapping[str, Any]) -> Path:
         path = self.directory / name

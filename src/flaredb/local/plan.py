@@ -7,6 +7,7 @@ import json
 from dataclasses import dataclass
 from pathlib import Path
 
+from flaredb.client.directory.layout import MARKER
 from flaredb.local.ports import HOST, PortPicker
 from flaredb.model.errors import ConfigError
 
@@ -86,9 +87,11 @@ class ClusterPlan:
 def load_plan(directory: Path) -> ClusterPlan | None:
     """Load the plan saved in ``directory``; None if there is none.
 
-    Errors: ConfigError if the file is there but not a plan.
+    Errors: ConfigError if the file is there but not a plan, and for the directory of a database.
     """
     path = directory / PLAN_FILE
+    if (directory / MARKER).exists():
+        raise ConfigError(f"{directory} is a database of flaredb.open: flaredb grow makes a cluster of it")
     try:
         saved = json.loads(path.read_text(encoding="utf-8"))
         stores = tuple(StorePorts(**ports) for ports in saved["stores"])

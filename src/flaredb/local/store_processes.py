@@ -151,7 +151,7 @@ class _Group:
             if self._stopped.is_set():
                 return status
             pause_s = PAUSE_S_MIN if time.monotonic() - began_s > PAUSE_S_MAX else pause_s
-            message = "a store has ended, and is started again after a pause"
+            message = "a server has ended, and is started again after a pause"
             log_event(log, logging.ERROR, message, number=number, exit_status=status, pause_s=pause_s)
             try:
                 async with asyncio.timeout(pause_s):

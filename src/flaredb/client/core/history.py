@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from flaredb.model.outcomes import Cause
 
+LAST_ATTEMPT_MS = 60
+"""An attempt just before the deadline may fail for lack of time. That says less than why PD was absent before."""
+
 
 class History:
     """Number of failures and time lost per cause. The time includes the wait before the next attempt."""
 
-    __slots__ = ("_by_cause", "_last_ms", "hints", "last_text", "misses", "of_write")
+    __slots__ = ("_by_cause", "_last_cause", "_last_ms", "hints", "last_text", "misses", "of_write")
 
     def __init__(self, began_ms: int) -> None:
         self._by_cause: dict[Cause, list[int]] = {}
         self._last_ms = began_ms
+        self._last_cause: Cause | None = None
         self.hints = 0
         """How many NotLeader errors came in a row."""
 
@@ -30,8 +34,10 @@ class History:
         seen = self._by_cause.setdefault(cause, [0, 0])
         seen[0] += 1
         seen[1] += now_ms - self._last_ms
+        is_cut_short = cause is Cause.PD_UNREACHABLE and now_ms - self._last_ms <= LAST_ATTEMPT_MS
+        if not (is_cut_short and self._last_cause is Cause.PD_ABSENT):
+            self.last_text, self._last_cause = text, cause
         self._last_ms = now_ms
-        self.last_text = text
         return seen[0] - 1
 
     def waited(self, cause: Cause, now_ms: int) -> None:

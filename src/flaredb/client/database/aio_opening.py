@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import os
+from dataclasses import replace
+
 from flaredb.client.aio_client import Client
-from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.limits import ClientOptions, check_timeout
 from flaredb.client.database.aio_database import Database
-from flaredb.client.database.isolation import Isolation
+from flaredb.client.database.isolation import Isolation, is_serializable
+from flaredb.client.directory.naming import path_of
+from flaredb.model.errors import ConfigError
 
 
 def open(
-    location: str | None = None,
+    location: str | os.PathLike[str] | None = None,
     *,
     isolation: Isolation = "serializable",
     timeout: float | None = None,
@@ -20,9 +25,20 @@ def open(
 ) -> Database:
     """The database at ``location``; use it by ``with``, or close it.
 
-    ``location``: a cluster's URL, "flaredb://pd1:2379,pd2:2379"; None: the environment's FLAREDB_URL, else
-    127.0.0.1:2379. ``isolation``: of its transactions, "serializable" or "snapshot". The other arguments are Client's.
+    ``location``: a directory, "./shop", which is made if it is missing; or a cluster's URL, "flaredb://pd1,pd2,pd3";
+    None: the environment's FLAREDB_URL, else 127.0.0.1:2379. The servers of a directory run for as long as any process
+    has it open. ``isolation``: of its transactions, "serializable" or "snapshot". The other arguments are Client's.
 
-    Errors: ConfigError, ValueError.
+    Errors: ConfigError, ValueError; ConnectionError if the servers of a directory cannot be started.
     """
-    return Database(Client(location, timeout=timeout, options=options, ca=ca, cert=cert, key=key), isolation)
+    path = path_of(location, options)
+    if path is None:
+        assert not isinstance(location, os.PathLike)
+        return Database(Client(location, timeout=timeout, options=options, ca=ca, cert=cert, key=key), isolation)
+    from flaredb.client.directory.aio_database import DirectoryDatabase
+
+    is_serializable(isolation)  # wrong arguments make no directory
+    options = options or ClientOptions()
+    if ca or cert or key:
+        raise ConfigError(f"the directory {path} has certificates of its own: leave out ca, cert and key")
+    return DirectoryDatabase(path, isolation, replace(options, timeout_ms=check_timeout(timeout, options)))

@@ -1,0 +1,87 @@
+"""``flaredb grow`` and ``flaredb serve``: from a database directory to a cluster."""
+
+from __future__ import annotations
+
+import os
+import threading
+
+import click
+
+from flaredb.cli.terminal import echo
+from flaredb.model.errors import ConfigError
+
+LOOK_S = 0.5
+
+
+@click.command(short_help="grow a database directory into a cluster of three")
+@click.argument("path", metavar="DIR")
+@click.argument("hosts", metavar="[HOST HOST HOST]", nargs=-1)
+def grow(path: str, hosts: tuple[str, ...]) -> int:
+    """Make the database in DIR a cluster of three nodes, with its data in place, and run it as `flaredb serve` does.
+
+    Without hosts, all nodes are on this machine. With them, this machine is the first: move DIR/node-2 and DIR/node-3
+    to the others, and run `flaredb serve` on them there. HOST:PORT uses five ports from PORT on.
+    """
+    from flaredb.cli.startup import keep_files_private
+    from flaredb.local import growing
+
+    keep_files_private()
+    growing.grow(path, hosts)
+    for name, host in zip(growing.NODES[1:], hosts[1:], strict=False):
+        echo(f"move {os.path.join(path, name)} to {host}, and run there: flaredb serve {name}")
+    return _serve(path)
+
+
+@click.command(short_help="run the nodes of a directory that has grown")
+@click.argument("path", metavar="DIR")
+def serve(path: str) -> int:
+    """Run this machine's nodes of the cluster that `flaredb grow` has made, until SIGTERM.
+
+    A node is a member of PD and a store, configured by its pd.toml and store.toml. One that ends is started again.
+    """
+    return _serve(path)
+
+
+def _serve(path: str) -> int:
+    import asyncio
+
+    from flaredb.client.directory import layout
+    from flaredb.client.directory.locks import SERVERS, Locks
+    from flaredb.client.directory.use import Directory
+    from flaredb.local.growing import commands_of
+    from flaredb.local.store_processes import keep_running
+    from flaredb.parent import end_with_parent
+    from flaredb.server.observe.logs import setup_logging
+
+    directory = Directory(path, create=False)
+    if not directory.cluster:
+        raise ConfigError(f"{path} starts its servers by itself when it is opened; flaredb grow makes it a cluster")
+    end_with_parent()
+    os.chdir(directory.path)
+    with Locks(layout.RUN).trying(SERVERS) as is_mine:
+        if not is_mine:
+            raise ConfigError(f"{path} is served already, by another process")
+        echo(f"url   {directory.url}\nlogs  {directory.path}/*.log")
+        setup_logging("info", None, "text")
+        threading.Thread(target=_report_until_healthy, args=(directory.url,), daemon=True).start()
+        return asyncio.run(keep_running(commands_of(layout.read_marker(directory.path).nodes)))
+
+
+def _report_until_healthy(url: str) -> None:
+    """Print the verdict of ``flaredb status`` whenever it changes, until the cluster is whole."""
+    from flaredb.cli.grammar import Session
+    from flaredb.cli.status.command import look
+    from flaredb.local.growing import NODES
+    from flaredb.local.waiting import pause
+
+    session, said = Session(url), ""
+    while True:
+        pause(LOOK_S)
+        facts, verdict = look(session)
+        if facts is None:
+            continue
+        if not verdict.level and len(facts.pd_members) >= len(NODES):
+            echo(verdict.sentence)
+            return
+        if verdict.level and verdict.sentence != said:
+            echo(said := verdict.sentence)

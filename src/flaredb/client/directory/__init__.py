@@ -1,0 +1,1 @@
+"""A directory as a database: its files, and how programs share its servers (ADR 58)."""

@@ -1,0 +1,140 @@
+"""The files of a database directory, and the checks that a directory is one.
+
+flaredb.json    marks the directory; see Marker
+pd/, store/     the data directories of PD and the store
+certs/          certificates, new at every start of the servers
+servers.log     their log
+run/            locks (locks.py), and the address at which they serve
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+from pathlib import Path
+from typing import NamedTuple
+
+from flaredb.model.errors import ConfigError
+
+MARKER = "flaredb.json"
+PD, STORE, CERTS, RUN, LOG = "pd", "store", "certs", "run", "servers.log"
+CLIENT_FILES = {"ca": "ca.crt", "cert": "client.operator.crt", "key": "client.operator.key"}
+"""The files in CERTS for clients, by option."""
+
+FORMAT = 1
+"""Of the directory as a whole. PD's and the store's data have their own (server/data_format.py)."""
+
+_HARMLESS = frozenset({"lost+found", ".DS_Store", ".gitignore", ".gitkeep", ".keep"})
+"""A directory with only these counts as empty."""
+
+
+class Marker(NamedTuple):
+    """The content of MARKER. The file is empty until the servers have served for the first time."""
+
+    has_served: bool = False
+
+    cluster: tuple[str, ...] = ()
+    """The addresses of PD, once the database has grown into a cluster."""
+
+    nodes: tuple[str, ...] = ()
+    """The directories of that cluster's nodes that run on this machine, relative to this one."""
+
+
+def claim(given: str, *, create: bool) -> Path:
+    """Check that a path names a database of this user, or make a new one there. Returns the path without links.
+
+    Post: only this user can enter the directory. Errors: ConfigError; nothing was changed in a foreign directory.
+    """
+    try:
+        directory = Path(os.path.realpath(os.path.expanduser(given)))
+        if create and not directory.exists():
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if not directory.exists():
+            raise ConfigError(f"there is no database at {directory}")
+        if not directory.is_dir():
+            raise ConfigError(f"{directory} is a file, and a database is a directory: choose another path")
+        names = set(os.listdir(directory)) - _HARMLESS
+        is_new = not (directory / MARKER).exists()  # after the listing: another process may be creating it
+        if is_new and names:
+            raise ConfigError(_foreign(directory, names))
+        if is_new and not create:
+            raise ConfigError(f"there is no database at {directory}: the directory is empty")
+        read_marker(directory)
+        _make_private(directory)
+        if is_new:
+            os.close(os.open(directory / MARKER, os.O_RDONLY | os.O_CREAT, 0o600))
+        (directory / RUN).mkdir(mode=0o700, exist_ok=True)
+    except (OSError, ValueError) as error:
+        if isinstance(error, ConfigError):
+            raise
+        raise unusable(given, error) from error
+    return directory
+
+
+def unusable(path: str | Path, error: Exception) -> ConfigError:
+    """The error for a directory that the system does not let us use."""
+    reason = error.strerror if isinstance(error, OSError) and error.strerror else error
+    return ConfigError(f"{path} cannot hold a database, which needs a directory that it can write to: {reason}")
+
+
+def _foreign(directory: Path, names: set[str]) -> str:
+    if "cluster.json" in names:
+        return f"{directory} has the data of a demo: run flaredb demo --data-dir on it, and open the address it prints"
+    if names & {"CURRENT", "store-1"}:
+        return f"{directory} has the data of a store or of PD: start that server on it, and open its cluster's URL"
+    return f"{directory} is not empty and is no database: it has {min(names)!r}; choose a new or empty directory"
+
+
+def _make_private(directory: Path) -> None:
+    """Copies and archives often lose the mode, so it is set at every open."""
+    found = directory.stat()
+    if found.st_uid != os.geteuid():
+        raise ConfigError(
+            f"{directory} belongs to another user (uid {found.st_uid}), and a database is private to its owner: run as "
+            "that user, or choose a directory that does not exist yet"
+        )
+    if not found.st_mode & stat.S_IWUSR:
+        raise PermissionError("it is read-only")
+    if found.st_mode & 0o077:
+        directory.chmod(0o700)
+        if directory.stat().st_mode & 0o077:
+            raise ConfigError(f"the file system of {directory} cannot keep other users out: choose another place")
+
+
+def read_marker(directory: Path) -> Marker:
+    """Errors: OSError; ConfigError for a file that is not ours, or is of a newer version."""
+    path = directory / MARKER
+    text = path.read_bytes() if path.exists() else b""
+    if not text:
+        return Marker()
+    try:
+        said = json.loads(text)
+        number = int(said["flaredb-directory"])
+        marker = Marker(True, tuple(said.get("cluster", ())), tuple(said.get("nodes", ())))
+    except (ValueError, TypeError, KeyError) as error:
+        raise ConfigError(f"{path} is damaged, or is not the file that marks a database") from error
+    if number > FORMAT:
+        raise ConfigError(f"{directory} has format {number}, and this FlareDB reads formats up to {FORMAT}: upgrade it")
+    return marker
+
+
+def write_marker(directory: Path, cluster: tuple[str, ...] = (), nodes: tuple[str, ...] = ()) -> None:
+    """Replace the marker, atomically and durably. Errors: OSError."""
+    said = {"flaredb-directory": FORMAT, **({"cluster": cluster, "nodes": nodes} if cluster else {})}
+    unfinished = directory / f"{MARKER}.new"
+    with unfinished.open("w", encoding="utf-8") as file:
+        file.write(json.dumps(said) + "\n")
+        file.flush()
+        os.fsync(file.fileno())
+    unfinished.replace(directory / MARKER)
+    handle = os.open(directory, os.O_RDONLY)
+    try:
+        os.fsync(handle)
+    finally:
+        os.close(handle)
+
+
+def client_files(directory: Path) -> dict[str, str]:
+    """The options ca, cert and key of the directory's clients."""
+    return {option: str(directory / CERTS / name) for option, name in CLIENT_FILES.items()}

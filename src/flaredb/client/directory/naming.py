@@ -1,0 +1,52 @@
+"""Tells the path of a database from the address of a cluster."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from flaredb.client.core.address import URL_VARIABLE
+from flaredb.client.core.limits import ClientOptions, DefaultEndpoints
+from flaredb.model.errors import ConfigError
+
+_WITH_PORT = re.compile(r"[^/\\]+:\d+/?(\?.*)?|[^/\\]+:\d+,[^/\\]*")
+_LIKE_HOSTS = re.compile(r"localhost|[\d.]+\.\d+|[^/]*[,:][^/]*")
+_URL_AS_PATH = re.compile(r"(flaredb|tikv|https?):/")
+
+
+def is_spelled_as_path(text: str) -> bool:
+    """True for text that can only be a path: no address begins like this."""
+    return text.startswith(("/", ".", "~"))
+
+
+def path_of(given: object, options: ClientOptions | None = None) -> str | None:
+    """The path that the argument of ``flaredb.open`` names; None if it names a cluster.
+
+    Errors: ConfigError for text that could be either, because a wrong guess would put data in the wrong place.
+    """
+    if given is None and (options is None or isinstance(options.endpoints, DefaultEndpoints)):
+        named = os.environ.get(URL_VARIABLE, "")
+        return named if is_spelled_as_path(named) else None
+    if isinstance(given, os.PathLike):
+        path = os.fsdecode(given)
+        if _URL_AS_PATH.match(path):
+            raise ConfigError(f"{path} looks like a URL that was made a path: pass a URL as a str")
+        return path
+    if not isinstance(given, str):
+        return None
+    if is_spelled_as_path(given):
+        return given
+    if "://" in given:
+        return None
+    if not given.strip():
+        raise ConfigError('the database has no name: write a path such as "./shop", or a URL such as "flaredb://pd1"')
+    if given == ":memory:":
+        raise ConfigError("a database in memory is flaredb.testing.MemoryDatabase()")
+    has_port = _WITH_PORT.fullmatch(given.strip())
+    if has_port and not os.path.isdir(given):
+        return None
+    if has_port or _LIKE_HOSTS.fullmatch(given) or _URL_AS_PATH.match(given):
+        raise ConfigError(
+            f"{given!r} could be a path or an address: write ./{given} for a directory, or flaredb://HOST for a cluster"
+        )
+    return given

@@ -1,0 +1,68 @@
+"""A database directory grows into a cluster of three, which survives the loss of the first node."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import shutil
+import sys
+
+import pytest
+
+import flaredb
+from flaredb.errors import ConfigError
+from flaredb.local.growing import grow
+from flaredb.local.ports import is_free
+from flaredb.local.waiting import wait_until
+from tests.local.directories import running, servers_of
+from tests.patience import HANG_S
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds processes in /proc")
+
+
+def read_until(process, start):
+    assert any(line.startswith(start) for line in process.stdout), f"it ended before it said {start}"
+
+
+def free_hosts():
+    bases = random.sample(range(12_000, 20_000, 5), 100)
+    return [f"127.0.0.1:{base}" for base in bases if all(map(is_free, range(base, base + 5)))][:3]
+
+
+@pytest.mark.process
+def test_on_three_machines(tmp_path):
+    shop, second, third = (tmp_path.resolve() / name for name in ("shop", "second", "third"))
+    with flaredb.open(shop, timeout=HANG_S) as db:
+        db.put(b"k", b"1")
+        with pytest.raises(ConfigError, match="open in another process"):
+            grow(str(shop), ())
+    with contextlib.ExitStack() as stack:
+        first = stack.enter_context(running("-m", "flaredb", "grow", shop, *free_hosts()))
+        read_until(first, "url")
+        for name, place in (("node-2", second), ("node-3", third)):
+            shutil.move(shop / name, place)
+            stack.enter_context(running("-m", "flaredb", "serve", place))
+        read_until(first, "Healthy")
+        with flaredb.open(shop, timeout=HANG_S) as db:
+            assert db.increment(b"k") == 2
+        first.kill()
+        assert wait_until(lambda: not servers_of(shop), HANG_S)
+        shutil.rmtree(shop)
+        with flaredb.open(second, timeout=HANG_S) as db:
+            assert db.increment(b"k") == 3
+    assert wait_until(lambda: not servers_of(second) + servers_of(third), HANG_S)
+
+
+@pytest.mark.parametrize(
+    ("hosts", "said"),
+    [
+        (["127.0.0.1"], "name 3 hosts"),
+        (["127.0.0.1:12000", "127.0.0.1:12002", "127.0.0.1:12010"], "same port"),
+        (["0.0.0.0", "127.0.0.2", "127.0.0.3"], "is no host"),
+        ([], "no database"),
+    ],
+)
+def test_what_cannot_grow(tmp_path, hosts, said):
+    with pytest.raises(ConfigError, match=said):
+        grow(str(tmp_path / "shop"), hosts)
+    assert not list(tmp_path.iterdir())
