@@ -35,6 +35,7 @@ from flaredb.txn.commands import Op
 from flaredb.wire import (
     entries,
     frames,
+    history,
     pd_members,
     pd_states,
     peer_stream,
@@ -148,6 +149,10 @@ def log_entries() -> dict[str, Sample]:
         "timed write": (entries.encode_write(5, timed, 1_700_000_000_000), entries.decode_entry),
         "modify": (entries.encode_write(5, [(c.MODIFY, 0, b"k", 0, b"1", 9)], 7), entries.decode_entry),
         "compact": (entries.encode_compact_log(9), entries.decode_entry),
+        "watched merge": (
+            entries.encode_merge(entries.MergeEntry(entries.MergeStep.CLOSE, REGION.epoch, RegionId(8), 0, b"", True)),
+            entries.decode_entry,
+        ),
         "compare": (entries.encode_compare(), entries.decode_entry),
         "split behind an encoded key": (
             entries.encode_split(entries.SplitEntry(REGION.epoch, (behind,))),
@@ -173,6 +178,7 @@ def data_directory() -> dict[str, Sample]:
         "hard state": keys.hard_state_key(region_id),
         "apply state": keys.apply_state_key(region_id),
         "log entry": keys.log_key(region_id, 9),
+        "gaps": keys.gaps_key(region_id),
     }
     return {
         "store": (states.encode_store_ident(ClusterId(9), store_id), states.decode_store_ident),
@@ -182,6 +188,11 @@ def data_directory() -> dict[str, Sample]:
         "apply state": (dump_record(full(states.ApplyState(8, 6, 3))), partial(load_record, kind=states.ApplyState)),
         "region": (states.encode_region(REGION), states.decode_region),
         "tombstone": (states.encode_tombstone(PeerId(11), REGION, 8, 4), states.decode_tombstone),
+        "gaps": (dump_record([history.Gap(b"a", b"m", 9)]), partial(load_record, kind=list[history.Gap])),
+        "history": (
+            dump_record(full(history.HistoryState((5, 9, 0), None, [(b"", (5, 8, 0))], [(b"", (5, 7, 0))]))),
+            partial(load_record, kind=history.HistoryState),
+        ),
         "install": (states.encode_install("7-8"), states.decode_install),
         "log entry": (states.encode_log_entry(Entry(EntryType.EntryConfChangeV2, 4, 9, b"data")), None),
         **{f"key of {name}": (key, None) for name, key in store_keys.items()},

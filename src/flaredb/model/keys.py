@@ -17,6 +17,7 @@ expire (store/expiry/rows.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` 
            region_id:u64be 02                   apply state
            region_id:u64be 03 index:u64be       log entry
            region_id:u64be 04                   since when changes are recorded for watches; absent if they are not
+           region_id:u64be 04 01                where transactional rows changed without versions; absent if nowhere
            region_id:u64be 05 version:u64be index:u64be
                                                 changes of one log entry, applied while the region had that version
 """
@@ -114,6 +115,11 @@ def history_state_key(region_id: RegionId) -> bytes:
     return _pack_region(region_id) + _HISTORY_STATE_SUFFIX
 
 
+def gaps_key(region_id: RegionId) -> bytes:
+    """Key in ``raft`` of a region's gaps (store/watches/gaps.py)."""
+    return history_state_key(region_id) + b"\x01"
+
+
 def changes_key(region_id: RegionId, version: int, index: int) -> bytes:
     """Key in ``raft`` of the changes of one log entry; keys of one region sort by position."""
     return _changes_struct.pack(region_id, _CHANGES_SUFFIX, version, index)
@@ -126,7 +132,7 @@ def decode_changes_key(key: bytes) -> tuple[int, int]:
 
 
 def history_range(region_id: RegionId) -> tuple[bytes, bytes]:
-    """[start, end) in ``raft`` of a region's history: its state and all changes."""
+    """[start, end) in ``raft`` of all that a region keeps for watches, and that its snapshots carry."""
     return history_state_key(region_id), _pack_region(region_id) + b"\x06"
 
 

@@ -38,6 +38,7 @@ from flaredb.store.state import StoreState, undetermined
 from flaredb.store.txn.admission import answer_as_read, collect_deletion, collect_txn, future_read, take_late_txns
 from flaredb.store.txn.deadlocks import waits_ended
 from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.watches.gap_times import date_gaps
 from flaredb.store.writes.write import check_room, collect_write
 from flaredb.txn.decide import ts_read
 
@@ -85,6 +86,8 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
     times.learn(granted.ts, store.now_ms)
     times.learn_garbage(granted.region_id, granted.term, granted.safe_point)
     store.expiring.note_answer(granted)
+    if granted.term < 0:
+        date_gaps(store, granted)
     peer = store.awake.get(granted.region_id)
     if peer is not None and peer.txns is not None:
         peer.txns.timestamp_granted(granted.term)

@@ -30,7 +30,8 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.conf_change import ChangeApplied, apply_change
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.snapshots.install import InstallBegun
-from flaredb.store.watches.history import PARTS, History, copy_history, drop_outdated
+from flaredb.store.watches.applying import note_merge, note_split, note_write
+from flaredb.store.watches.history import PARTS, History, drop_outdated
 from flaredb.store.watches.record import apply_record
 from flaredb.store.writes.long_write import OPERATION_BYTES_MIN, BegunWrite, begin_long_write
 from flaredb.store.writes.rows import Result, RowWriter
@@ -171,8 +172,7 @@ class Applier:
         """
         operations = write.take(self._operations_max)
         self._operations_left -= len(operations)
-        if peer.feeds is not None:
-            peer.feeds.note(operations)
+        note_write(peer, operations, self._batch)
         write.results += self.rows.apply(peer, operations, write.wall_ms)
         if not write.is_over:
             return
@@ -221,6 +221,8 @@ class Applier:
             apply_record(peer, entry.index, payload[1], self._batch, peer.parts.clock.now)
         elif payload[0] == MERGE:
             merged = apply_merge(peer, entry.index, decode_merge(payload), self._batch, self._take_source)
+            if isinstance(merged, MergeApplied):
+                note_merge(peer, merged.before, merged.source, self.changes, self._batch)
             if merged is not None:
                 self.outcomes.append(merged)
 
@@ -233,8 +235,7 @@ class Applier:
         self._operations_left -= len(operations)
         if proposal is not None and proposal.txns and peer.parts.check_txns is not None:
             peer.parts.check_txns(proposal.txns)
-        if peer.feeds is not None:
-            peer.feeds.note(operations)
+        note_write(peer, operations, self._batch)
         if peer.history is None:
             outcomes = self.rows.apply(peer, operations, wall_ms)
         else:
@@ -258,7 +259,7 @@ class Applier:
     def _apply_recorded(self, peer: Peer, history: History, operations: list[Operation], wall_ms: int) -> list[Result]:
         """Stage the operations of one entry, and what they change for the region's watches."""
         batch = self._batch
-        outcomes, recorder = self.rows.apply_recorded(peer, operations, wall_ms, history.old_since is not None)
+        outcomes, recorder = self.rows.apply_recorded(peer, operations, wall_ms, history.with_old)
         if recorder.items:
             region, index, config = peer.region, peer.applied_index + 1, peer.parts.config.raftstore
             version, now_ms = position_at(region.epoch, index)[0], peer.parts.clock.now
@@ -267,16 +268,16 @@ class Applier:
             size_bytes_max = config.watch_history_size_bytes
             history.add((version, index + 1, 0), recorder.items_bytes, size_bytes_max // PARTS, now_ms)
             if history.size_bytes > size_bytes_max:
-                drop_outdated(history, region.id, size_bytes_max, now_ms - config.watch_history_time_ms, batch)
+                before_ms = now_ms - config.watch_history_time_ms
+                drop_outdated(history, region.id, size_bytes_max, before_ms, self._engine, self.changes, batch)
         return outcomes
 
     def _apply_split(self, peer: Peer, payload: list[Any], proposal: Proposal | None) -> None:
         request = proposal.requests[0] if proposal is not None and proposal.requests else None
         applied = apply_split(peer, payload, self._batch, request, self._creation_of)
         if applied is not None:
-            if peer.history is not None:
-                created = [region for region in applied.results[:-1] if region.id not in applied.not_created]
-                copy_history(peer.history, peer.region.id, created, self._engine, self.changes, self._batch)
+            created = [region for region in applied.results[:-1] if region.id not in applied.not_created]
+            note_split(peer, created, self.changes, self._batch)
             self.outcomes.append(applied)
         else:
             end_split(peer)

@@ -31,7 +31,7 @@ class Upkeep:
             _run_split_checks(store)
         self._sweeps.run(store)
         self._garbage.run(store)
-        if store.followed.regions or self._is_scanning:
+        if store.followed.regions or store.followed.undated or self._is_scanning:
             keep_feeds(store)
             self._is_scanning = bool(store.followed.scanning)
 

@@ -43,7 +43,10 @@ class MemoryHistory:
             self._old_since = max(self._old_since or now, since)
         if after is None:
             return Changes([], now)
-        if lost := why_lost(History(since, self._old_since, now, 0, 0), after, watch.with_old, now):
+        history = History.begun(since, False, 0)
+        if self._old_since is not None:
+            history.record_old(self._old_since)
+        if lost := why_lost(history, watch, after, now):
             return Changes([], now, lost)
         collector = Collector(watch)
         for version, index, items in islice(self._entries, after[1] - first, None):

@@ -14,7 +14,7 @@ import msgspec
 from flaredb.model.commands import TxnRead
 from flaredb.model.errors import InvalidRequest
 from flaredb.model.outcomes import Rejected
-from flaredb.txn.answers import LockInfo, ScanLockAnswer
+from flaredb.txn.answers import Abort, LockInfo, ScanLockAnswer
 from flaredb.txn.commands import MAX_TS, Op
 from flaredb.txn.commits import AwaitCommits, Change, Commits, Position, ReadCommits
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
@@ -70,8 +70,9 @@ def encode_commits(found: Commits) -> bytes:
 
 
 def encode_refused_read(answer: ScanLockAnswer) -> bytes:
-    """RawCoprocessorResponse for a read at a timestamp that is not PD's."""
-    return pb.RawCoprocessorResponse(error=f"{COMMITS_PLUGIN}: {answer.error}").SerializeToString()
+    """RawCoprocessorResponse for a read that is refused for good."""
+    reason = answer.error.text if isinstance(answer.error, Abort) else answer.error
+    return pb.RawCoprocessorResponse(error=f"{COMMITS_PLUGIN}: {reason}").SerializeToString()
 
 
 def encode_request(command: ReadCommits | AwaitCommits) -> tuple[RawMethod, Any, None]:

@@ -12,7 +12,8 @@
                                                   values too)
     [COMPARE]                                     every replica opens a view of its rows as of this entry
     [MERGE, step, version, conf_ver, other_region_id, index, source_region]
-                                                  one step of a merge (store/ranges/merge.py)
+                                                  one step of a merge (store/ranges/merge.py); steps 5 and 6 are 0 and 1
+                                                  of a watched region
 
 Membership changes are entries of Raft's own type. Their context is:
 
@@ -160,7 +161,7 @@ class _Compare(_Array, tag=COMPARE):
 
 
 class _Merge(_Array, tag=MERGE):
-    step: Annotated[int, msgspec.Meta(ge=0, le=4)]
+    step: Annotated[int, msgspec.Meta(ge=0, le=6)]
     version: _Count
     conf_ver: _Count
     region_id: _Id
@@ -217,6 +218,9 @@ class MergeEntry:
 
     source: bytes = b""
     """EXPECT: the source (encode_region)."""
+
+    is_watched: bool = False
+    """EXPECT, CLOSE: valid although the region records changes. FlareDB 0.2 cannot read this form."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,15 +292,16 @@ def decode_split(payload: list[Any]) -> SplitEntry:
 
 def encode_merge(entry: MergeEntry) -> bytes:
     """Payload of a step of a merge."""
-    epoch = entry.epoch
-    return _encode((MERGE, int(entry.step), epoch.version, epoch.conf_ver, entry.region_id, entry.index, entry.source))
+    epoch, step = entry.epoch, entry.step + len(MergeStep) * entry.is_watched
+    return _encode((MERGE, step, epoch.version, epoch.conf_ver, entry.region_id, entry.index, entry.source))
 
 
 def decode_merge(payload: list[Any]) -> MergeEntry:
     """The step in a payload of :func:`decode_entry`, whose form is checked."""
     _, step, version, conf_ver, region_id, index, source = payload
     epoch = RegionEpoch(version=version, conf_ver=conf_ver)
-    return MergeEntry(MergeStep(step), epoch, RegionId(region_id), index, bytes(source))
+    is_watched, step = divmod(step, len(MergeStep))
+    return MergeEntry(MergeStep(step), epoch, RegionId(region_id), index, bytes(source), bool(is_watched))
 
 
 def encode_change_peers(epoch: RegionEpoch, change: ChangePeers) -> bytes:

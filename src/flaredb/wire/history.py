@@ -1,6 +1,8 @@
-"""Records on disk of what watches can read: the changes of one log entry, and since when they are kept."""
+"""Records on disk of what watches can read: the changes of one log entry, since when they are kept, and gaps."""
 
 from __future__ import annotations
+
+from typing import NamedTuple
 
 import msgspec
 
@@ -19,6 +21,18 @@ class HistoryState(msgspec.Struct, array_like=True, frozen=True):
 
     old_since: Position | None
     """Likewise with the old value. None: old values are not recorded."""
+
+    spans: list[tuple[bytes, Position]] = []
+    old_spans: list[tuple[bytes, Position]] = []
+    """The two positions for the keys from each of these on. The two above are their largest, for FlareDB 0.2."""
+
+
+class Gap(NamedTuple):
+    """Transactional rows of [start, end), in encoded keys, changed before ``ts`` without leaving versions."""
+
+    start: bytes
+    end: bytes
+    ts: int
 
 
 def encode_items(items: list[Item]) -> bytes:

@@ -16,7 +16,7 @@ from flaredb.model.orders import ChangeKind, ChangePeers, MergeInto, PeerChange,
 from flaredb.model.region import MergeRole, Region
 from flaredb.model.watch import Changes, Watch
 from flaredb.raft import MessageType
-from flaredb.store.messages import AdminReceived
+from flaredb.store.messages import AdminReceived, ClusterVersionHeard
 from flaredb.store.ranges.merging import MERGED, PATIENCE_MS, ROWS_LACKING, WATCHED
 from flaredb.store.replicas.bootstrap import load_regions
 from flaredb.txn.commands import Mutation, Op, Prewrite
@@ -256,8 +256,10 @@ def test_rows_of_the_source_expire_in_the_target() -> None:
     assert cluster.get(whole, b"l") == b"2"
 
 
-def test_a_watched_region_is_not_merged_and_one_that_merges_is_not_watched() -> None:
+def test_a_watched_region_is_not_merged_beside_old_stores_and_one_that_merges_is_not_watched() -> None:
     cluster = two_regions()
+    for node in cluster.live():
+        node.inbox.append(ClusterVersionHeard("6.5.0"))
     begin = Watch(b"", b"m", None, wait_ms=100)
     assert isinstance(cluster.call(cluster.await_leader(1), LEFT, begin), Changes)
     for _ in range(5):

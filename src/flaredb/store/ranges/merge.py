@@ -123,8 +123,8 @@ def _marked(peer: Peer, index: int, entry: MergeEntry) -> Region | None:
     next_epoch = RegionEpoch(version=epoch.version + 1, conf_ver=epoch.conf_ver)
     if step is MergeStep.REFUSE:
         return None if _is_closed(region) else replace(region, epoch=next_epoch)
-    if region.merge is not None or peer.history is not None:
-        return None  # positions of watches mean nothing in another region's history
+    if region.merge is not None or (peer.history is not None and not entry.is_watched):
+        return None
     if step is MergeStep.CLOSE:
         merge = Merge(MergeRole.SOURCE, entry.region_id, epoch, region.start_key, region.end_key, index - 1)
         return replace(region, epoch=next_epoch, merge=merge)

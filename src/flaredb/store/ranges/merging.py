@@ -13,6 +13,8 @@ need its rows until then.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from flaredb.model.errors import EpochNotMatch
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Merge, MergeRole, Region
@@ -44,7 +46,7 @@ MERGED = "region merged"
 ROWS_LACKING = "replica lacks the rows of a merged region, and asks for a snapshot"
 """Event name of the log line."""
 
-WATCHED = "a watch has its changes recorded"
+WATCHED = "it is watched, and stores of FlareDB 0.2 cannot merge such a region"
 
 
 # ------------------------------------------------ begin
@@ -72,7 +74,7 @@ def begin_merge(store: StoreState, source: Peer, wanted: Region) -> None:
 def _refusal(store: StoreState, source: Peer, target: Peer | Hibernated | None, wanted: Region) -> str:
     if target is None or target.region.epoch != wanted.epoch:
         return "the target has changed, or is not here"
-    if source.history is not None or target.history is not None:
+    if not store.followed.is_known_to_all and (source.history is not None or target.history is not None):
         return WATCHED
     if store.now_ms < store.delays.held_until_ms:
         return "a backup is being made"
@@ -82,6 +84,8 @@ def _refusal(store: StoreState, source: Peer, target: Peer | Hibernated | None, 
 def _propose(store: StoreState, peer: Peer, entry: MergeEntry) -> tuple[int, int]:
     """Propose a step. Returns the index and term of its entry; zeros if Raft drops it."""
     store.touched.add(peer.region.id)
+    if entry.step in (MergeStep.EXPECT, MergeStep.CLOSE) and peer.history is not None:
+        entry = replace(entry, is_watched=True)
     try:
         peer.node.propose(b"", encode_merge(entry))
     except ProposalDropped:
@@ -138,7 +142,7 @@ def _can_close(store: StoreState, source: Peer) -> bool:
         and node.commit_to_current_term()
         and not node.has_pending_conf()
         and source.region.merge is None
-        and source.history is None
+        and (source.history is None or bool(store.followed.is_known_to_all))
         and source.region.id not in store.syncs.unsaved_changes
         and all(
             meta.id in progress and progress[meta.id].matched >= last and not progress[meta.id].pending_request_snapshot

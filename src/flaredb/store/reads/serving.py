@@ -16,7 +16,7 @@ from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.store.watches.commits import run_commits, tend_feeds
+from flaredb.store.watches.commits import meet_gaps, run_commits, tend_feeds
 from flaredb.store.watches.watching import run_watch
 from flaredb.txn.commands import MAX_TS, ReadCommand, ScanLock
 from flaredb.txn.commits import AwaitCommits, ReadCommits
@@ -35,6 +35,8 @@ def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[Regio
             tend_feeds(store, region_id)
         if peer is None or peer.install is not None:
             continue
+        if peer.gaps is not None and peer.gaps.is_new:
+            meet_gaps(store, peer)
         if peer.txns is not None and peer.txns.released_reads:
             again, peer.txns.released_reads = peer.txns.released_reads, []
             for request in again:

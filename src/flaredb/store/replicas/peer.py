@@ -31,6 +31,7 @@ from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.watches.feeds import RegionFeeds
+from flaredb.store.watches.gaps import RegionGaps, load_gaps
 from flaredb.store.watches.history import History, load_history
 from flaredb.store.writes.long_write import BegunWrite
 from flaredb.store.writes.queue import WriteQueue
@@ -96,6 +97,7 @@ class Replica:
         "applied_index",
         "asked_pd_ms",
         "feeds",
+        "gaps",
         "heard_conf_ver",
         "history",
         "is_report_queued",
@@ -123,6 +125,7 @@ class Replica:
         """What is recorded for watches; None: the region is not watched."""
         self.feeds: RegionFeeds | None = None
         """What a leader remembers for watches on transactional data; None: there is none."""
+        self.gaps: RegionGaps | None = None
         self.asked_pd_ms = now_ms
         """When PD was last asked whether this replica is still a member, or when the replica was loaded."""
         self.is_report_queued = False
@@ -304,11 +307,12 @@ class Peer(Replica):
         """Go on from a snapshot: what was still to be applied is part of it. Its history comes with its rows."""
         self.applied_index = index
         self.blocked_until = 0
-        self.long_write = self.history = None
+        self.long_write = self.history = self.gaps = None
 
     def load_history(self) -> None:
         """Read from the engine what is recorded for watches. Errors: StateCorrupted."""
         self.history = load_history(self.parts.engine, self.region.id, self.parts.clock.now)
+        self.gaps = load_gaps(self.parts.engine, self.region.id)
 
     def hears_leader(self) -> bool:
         """False if the leader is unknown, or probably dead: two of its heartbeats in a row are missing."""

@@ -26,6 +26,7 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.raft_storage import write_initial_state
 from flaredb.store.rows import wipe_range
 from flaredb.store.state import StoreState
+from flaredb.store.watches.gaps import stage_gap
 from flaredb.store.writes.hold import HoldCommand, carry_out_hold
 from flaredb.wire.admin import (
     REPLICAS_MAX,
@@ -109,6 +110,7 @@ def force_sole_member(store: StoreState, order: ForceSoleMember) -> Peer:
     after = replace(before, epoch=epoch, peers=(member,))
     batch = store.engine.batch()
     write_region(after, batch)
+    stage_gap(after, None, after.start_key, after.end_key, batch)
     store.engine.write(batch)
     # Its node is made anew from the disk. What it had promised and not synced was never sent.
     forget_replica(store, peer, before)
@@ -154,6 +156,7 @@ def create_region(store: StoreState, region: Region) -> Peer:
     wipe_range(region.start_key, region.end_key, batch)
     write_region(region, batch)
     write_initial_state(region, batch)
+    stage_gap(region, None, region.start_key, region.end_key, batch)
     store.engine.write(batch)
     store.syncs.want()
     store.note("an empty region was created in the place of a lost one", "WARNING", region_id=region.id)

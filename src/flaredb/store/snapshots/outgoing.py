@@ -16,6 +16,7 @@ from flaredb.model.commands import DATA_CFS
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import (
     apply_state_key,
+    gaps_key,
     history_range,
     history_state_key,
     install_key,
@@ -135,7 +136,7 @@ class OutgoingSnapshots:
             return None
         region, metadata = made
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
-        is_watched = self._engine.get(CF_RAFT, history_state_key(region_id)) is not None
+        is_watched = any(self._engine.multi_get(CF_RAFT, [history_state_key(region_id), gaps_key(region_id)]))
         history = self._engine.range_reader(*history_range(region_id)) if is_watched else None
         self._prepared[key] = RegionSnapshot(reader, history, self.sizes.get(region_id, 0))
         return Snapshot(encode_region(region), metadata)

@@ -14,10 +14,10 @@ LOG_LOST = "the region has lost writes since: it went on from one replica, or it
 TOO_MANY_DELETED = "more keys of the range were deleted at once than a watch can name"
 
 
-def why_lost(history: History, after: Position, with_old: bool, now: Position) -> str:
+def why_lost(history: History, watch: Watch, after: Position, now: Position) -> str:
     """Why the changes from ``after`` on cannot be given; empty if they can."""
-    if not history.has(after, with_old):
-        return NO_OLD_VALUES if history.has(after, False) else TOO_OLD
+    if not history.has(watch.start, watch.end, after, watch.with_old):
+        return NO_OLD_VALUES if history.has(watch.start, watch.end, after, False) else TOO_OLD
     return LOG_LOST if after > now or is_after_recovery(after, now) else ""
 
 
@@ -41,6 +41,8 @@ class Collector:
         is_complete = False
         for item in items:
             number, kind, key, value, old = item
+            if is_complete and number >= self._next[2]:
+                break  # no earlier: after a merge several items can have one number
             if kind == NOT_RECORDED:
                 if not ranges_overlap(start, end, key, value or b""):
                     continue
@@ -57,7 +59,6 @@ class Collector:
             if self.size_bytes >= self._size_bytes_max:
                 is_complete = True
                 self._next = (version, index, number + 1)
-                break
         if found:
             self.entries.append((version, index, found))
         return is_complete

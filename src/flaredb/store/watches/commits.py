@@ -18,6 +18,9 @@ from flaredb.store.reads.slices import DELETED_MAX, Moment
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.watches.feeds import RegionFeeds
+from flaredb.store.watches.gap_times import ask_for_dates, await_date
+from flaredb.store.watches.gaps import UNKNOWN_TS
+from flaredb.txn.answers import Abort, ScanLockAnswer
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits, behind, needed_from
 from flaredb.txn.rows import encode_key
 
@@ -27,6 +30,9 @@ PURGE_MS = 300
 ENTRIES_MAX = 500_000
 """Changes in all feeds of a store, some 100 MB. Beyond that the largest feeds are shortened."""
 
+GAP = "rows of the range were deleted with their versions, restored from a backup, or lost with their stores"
+OLD_STORES = "a store of the cluster still runs FlareDB 0.2"
+DATING_MS = 5
 TOO_OLD = "garbage collection has removed versions since then (PD's setting gc-life-time says how long they are kept)"
 
 
@@ -49,8 +55,17 @@ def _lies_in(region: Region, start: bytes, end: bytes) -> bool:
     return ends_inside and plain_key_from(region.start_key) <= start
 
 
-def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | ServerIsBusy:
+def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | ScanLockAnswer | ServerIsBusy:
     followed, region = store.followed, peer.region
+    if followed.is_known_to_all is None:
+        return ServerIsBusy("PD has not told the cluster's version", BUSY_BACKOFF_MS)
+    if not followed.is_known_to_all:
+        return ScanLockAnswer([], Abort(OLD_STORES))
+    gap_ts = _gap_ts(peer, command.start_key, command.end_key)
+    if gap_ts == UNKNOWN_TS:
+        return ServerIsBusy("rows of the range were just deleted or restored; PD is asked for the time", DATING_MS)
+    if needed_from(command.after) < gap_ts:
+        return Commits(reached=behind(gap_ts), lost=GAP)
     if needed_from(command.after) < store.read_times.safe_point:
         return Commits(reached=behind(store.read_times.safe_point), lost=TOO_OLD)
     purging = ServerIsBusy(f"deleted rows of region {region.id} are being purged", BUSY_BACKOFF_MS)
@@ -67,6 +82,20 @@ def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | Serv
     if peer.feeds.scanning:
         followed.scanning[region.id] = None
     return answer
+
+
+def _gap_ts(peer: Peer, start: bytes, end: bytes) -> int:
+    return 0 if peer.gaps is None else peer.gaps.ts_of(encode_key(start), encode_key(end) if end else b"")
+
+
+def meet_gaps(store: StoreState, peer: Peer) -> None:
+    """End the feeds that a new gap has made useless, and have PD asked for its timestamp."""
+    await_date(store, peer)
+    if peer.feeds is not None:
+        for kept in peer.feeds.all():
+            if _gap_ts(peer, kept.feed.start, kept.feed.end) == UNKNOWN_TS:
+                peer.feeds.drop(kept)
+        _answer_woken(store, peer.feeds)
 
 
 def _purge(store: StoreState, region: Region) -> None:
@@ -125,6 +154,8 @@ def close_feeds(store: StoreState) -> None:
 def keep_feeds(store: StoreState) -> None:
     """Run a slice of one scan, and what is due. Pre: the step's batch is written."""
     followed = store.followed
+    if followed.undated:
+        ask_for_dates(store)
     if followed.scanning:
         _scan(store, next(iter(followed.scanning)))
     if store.now_ms >= followed.next_tick_ms:

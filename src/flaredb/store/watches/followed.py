@@ -5,13 +5,25 @@ from __future__ import annotations
 from itertools import count
 
 from flaredb.model.ids import RegionId
+from flaredb.model.store_versions import knows_all_bounds
 from flaredb.store.watches.feeds import RegionFeeds
 
 
 class Followed:
-    """Changed by commits.py only."""
+    """Changed by commits.py and gap_times.py only."""
 
-    __slots__ = ("awaiting", "next_tick_ms", "purged_until_ms", "regions", "scanning", "stamps")
+    __slots__ = (
+        "awaiting",
+        "is_known_to_all",
+        "next_tick_ms",
+        "purged_until_ms",
+        "question_ms",
+        "questions",
+        "regions",
+        "scanning",
+        "stamps",
+        "undated",
+    )
 
     def __init__(self, first_stamp: int) -> None:
         self.regions: dict[RegionId, RegionFeeds] = {}
@@ -23,3 +35,14 @@ class Followed:
         self.awaiting = 0
         """Number of requests that wait for a change."""
         self.next_tick_ms = 0
+        self.undated: dict[RegionId, int] = {}
+        """Replicas with a gap that lacks its timestamp, and the first question to PD whose answer can be it."""
+        self.questions = 0
+        self.question_ms: int | None = None
+        """When the last question was asked; None: it is answered."""
+        self.is_known_to_all: bool | None = None
+        """Whether all stores note gaps and can merge watched regions. None: PD has not told yet."""
+
+    def learn_version(self, cluster_version: str) -> None:
+        """Take the version of the cluster's oldest store."""
+        self.is_known_to_all = knows_all_bounds(cluster_version)

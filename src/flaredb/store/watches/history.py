@@ -3,30 +3,29 @@
 A log entry says what was asked for; whether a compare-and-swap succeeded, or which keys a range held, is known only
 when it is applied. So changes are recorded then, in the batch that applies the entry, under the region's version and
 the entry's index (model/watch.py). The log itself starts and ends the recording (watches/record.py), so all replicas
-have the same history, and a new leader can go on where the last one stopped. A split copies the history to the new
-regions, a snapshot contains it.
+have the same history, and a new leader can go on where the last one stopped. Splits and merges pass it on
+(inheriting.py), a snapshot contains it.
 
 A region that is not watched has no History, and its writes cost nothing more.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import chain
+from collections.abc import Callable, Iterator
 from typing import Protocol
+
+from msgspec.structs import replace
 
 from flaredb.engine.base import CF_DEFAULT, CF_RAFT, Engine, WriteBatch
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import changes_key, decode_changes_key, history_range, history_state_key
 from flaredb.model.limits import MIB
-from flaredb.model.region import Region
 from flaredb.model.watch import NOT_RECORDED, WAS_DELETED, WAS_EXPIRED, WAS_PUT, Entry, Item, Position
+from flaredb.store.watches.spans import Spans, covering
 from flaredb.wire.history import (
     HistoryState,
     decode_items,
-    encode_items,
 )
 from flaredb.wire.records import dump_record, load_record
 
@@ -42,19 +41,22 @@ RECORD_BYTES_MAX = 15 * MIB
 ITEM_BYTES = 16
 """What an item takes besides its key and values, about."""
 
-Changed = Mapping[RegionId, Sequence[Entry]]
+Changed = dict[RegionId, list[Entry]]
+"""The recorded changes that are in a batch, and not yet in the engine."""
 
 
 class History:
     """Since when changes are recorded, and how much they take. The changes themselves are in the engine.
 
-    Invariant: every change at a position in [since, end) is in the engine; there is none at ``end`` or later.
+    Invariant: every change of a key at a position in [its ``since``, end) is in the engine; there is none at ``end`` or
+    later.
     """
 
     __slots__ = (
         "asked_ms",
         "end",
         "is_ending",
+        "kept_from",
         "old_since",
         "part_began_ms",
         "parts",
@@ -63,11 +65,12 @@ class History:
         "unparted_bytes",
     )
 
-    def __init__(
-        self, since: Position, old_since: Position | None, end: Position, size_bytes: int, now_ms: int
-    ) -> None:
+    def __init__(self, since: Spans, old_since: Spans | None, end: Position, size_bytes: int, now_ms: int) -> None:
         self.since = since
         self.old_since = old_since
+        """From where the recorded changes have their old values. None: these are not recorded."""
+        self.kept_from: Position = (0, 0, 0)
+        """The engine has no change before this, once the batch is written."""
         self.end = end
         """Behind the last recorded change."""
         self.size_bytes = size_bytes
@@ -81,10 +84,38 @@ class History:
         self.is_ending = False
         """True once this leader has proposed to end the recording."""
 
-    def has(self, after: Position, with_old: bool) -> bool:
-        """True if no change from this position on is missing."""
-        since = self.old_since if with_old else self.since
-        return since is not None and after >= since
+    @classmethod
+    def begun(cls, since: Position, with_old: bool, now_ms: int) -> History:
+        """An empty history."""
+        return cls(Spans([(b"", since)]), Spans([(b"", since)]) if with_old else None, since, 0, now_ms)
+
+    @property
+    def with_old(self) -> bool:
+        """True if old values are recorded."""
+        return self.old_since is not None
+
+    def record_old(self, since: Position) -> None:
+        """Have old values from this position on, unless they are recorded already."""
+        self.old_since = self.old_since or Spans([(b"", since)])
+
+    def has(self, start: bytes, end: bytes, after: Position, with_old: bool) -> bool:
+        """True if no change of [start, end) from this position on is missing."""
+        if with_old and (self.old_since is None or after < self.old_since.latest(start, end)):
+            return False
+        return after >= self.since.latest(start, end)
+
+    def take_over(self, other: History, start: bytes, end: bytes) -> None:
+        """Count the changes that another history has of [start, end) as part of this one."""
+        self.since.take_range(other.since, start, end)
+        if self.old_since is not None and other.old_since is not None:
+            self.old_since.take_range(other.old_since, start, end)
+        other.close_part(self.part_began_ms)
+        self.parts = deque(sorted([*self.parts, *other.parts]))
+        self.size_bytes += other.size_bytes
+
+    def middle(self) -> Position:
+        """Where the older half of what is kept ends, once the history is half full."""
+        return self.parts[-(PARTS // 2)][0] if len(self.parts) >= PARTS // 2 else (0, 0, 0)
 
     def add(self, end: Position, size_bytes: int, part_bytes: int, now_ms: int) -> None:
         """Count the changes of an entry that is being recorded."""
@@ -103,7 +134,7 @@ class History:
             self.unparted_bytes = 0
 
     def take_outdated(self, size_bytes_max: int, before_ms: int) -> Position | None:
-        """Drop the parts that were complete at ``before_ms``, and those beyond the size. Returns the new ``since``.
+        """Drop the parts that were complete at ``before_ms``, and those beyond the size. Returns where they end.
 
         At least ``size_bytes_max`` stay, so the history may take an eighth more.
         """
@@ -111,16 +142,14 @@ class History:
         while parts and (parts[0][2] <= before_ms or self.size_bytes - parts[0][1] >= size_bytes_max):
             since, size_bytes, _ = parts.popleft()
             self.size_bytes -= size_bytes
-        if since is None:
-            return None
-        self.since = since
-        if self.old_since is not None:
-            self.old_since = max(self.old_since, since)
         return since
 
     def stage_state(self, region_id: RegionId, batch: WriteBatch) -> None:
         """Stage the record on disk."""
-        state = HistoryState(self.since, self.old_since)
+        old = self.old_since
+        state = HistoryState(self.since.latest(), None, self.since.all(), old.all() if old is not None else [])
+        if old is not None:
+            state = replace(state, old_since=max(state.since, old.latest()))
         batch.put(CF_RAFT, history_state_key(region_id), dump_record(state))
 
 
@@ -134,21 +163,49 @@ def load_history(engine: Engine, region_id: RegionId, now_ms: int) -> History | 
     end = state.since
     for key, _ in engine.scan(CF_RAFT, start, stop, reverse=True, limit=1, keys_only=True):
         version, index = decode_changes_key(key)
-        end = (version, index + 1, 0)
+        end = max(end, (version, index + 1, 0))
     size_bytes = engine.approximate_size_bytes(CF_RAFT, start, stop)
-    return History(state.since, state.old_since, end, size_bytes, now_ms)
+    old_since = None if state.old_since is None else Spans(state.old_spans or [(b"", state.old_since)])
+    return History(Spans(state.spans or [(b"", state.since)]), old_since, end, size_bytes, now_ms)
 
 
 def drop_outdated(
-    history: History, region_id: RegionId, size_bytes_max: int, before_ms: int, batch: WriteBatch
+    history: History,
+    region_id: RegionId,
+    size_bytes_max: int,
+    before_ms: int,
+    engine: Engine,
+    unwritten: Changed,
+    batch: WriteBatch,
 ) -> None:
-    """Stage the deletion of changes that are too old or too many."""
-    first = history.since
-    since = history.take_outdated(size_bytes_max, before_ms)
-    if since is not None:
-        start, end = changes_key(region_id, *first[:2]), changes_key(region_id, *since[:2])
-        batch.delete_range(CF_RAFT, start, end)
-        history.stage_state(region_id, batch)
+    """Stage the deletion of changes that are too old or too many. Only watches of their keys lose by it."""
+    until = history.take_outdated(size_bytes_max, before_ms)
+    if until is None or until <= history.kept_from:
+        return
+    keys: list[bytes] = []
+    ranges: list[tuple[bytes, bytes]] = []
+    for _, _, items in entries_from(history, region_id, engine, unwritten, until):
+        keys += [item[2] for item in items]
+        ranges += [(item[2], item[3] or b"") for item in items if item[1] == NOT_RECORDED]
+    history.since.raise_to(until, covering(keys) + ranges)
+    batch.delete_range(CF_RAFT, changes_key(region_id, *history.kept_from[:2]), changes_key(region_id, *until[:2]))
+    history.kept_from = until
+    history.stage_state(region_id, batch)
+
+
+def entries_from(
+    history: History, region_id: RegionId, engine: Engine, unwritten: Changed, until: Position | None = None
+) -> Iterator[Entry]:
+    """The entries that are kept, up to a position or all, in no certain order."""
+    staged = {(version, index, 0): items for version, index, items in unwritten.get(region_id, ())}
+    for version, index, items in read_entries(engine, region_id, history.kept_from):
+        if until is not None and (version, index, 0) >= until:
+            break
+        if (version, index, 0) not in staged:
+            yield version, index, items
+    for at, items in staged.items():
+        if history.kept_from <= at and (until is None or at < until):
+            yield at[0], at[1], items
 
 
 def read_entries(engine: Engine, region_id: RegionId, after: Position) -> Iterator[Entry]:
@@ -161,39 +218,6 @@ def read_entries(engine: Engine, region_id: RegionId, after: Position) -> Iterat
         if number and at == (version, index):
             items = [item for item in items if item[0] >= number]
         yield (*at, items)
-
-
-def copy_history(
-    history: History,
-    parent_id: RegionId,
-    created: Sequence[Region],
-    engine: Engine,
-    unwritten: Changed,
-    batch: WriteBatch,
-) -> None:
-    """Stage the history of the new regions of a split: what their parent has recorded of their keys.
-
-    ``created``: in key order, without a gap. ``unwritten``: the changes that are still in ``batch``.
-    """
-    if not created:
-        return
-    for region in created:
-        history.stage_state(region.id, batch)
-    ends = [region.end_key for region in created]
-    for version, index, items in chain(read_entries(engine, parent_id, history.since), unwritten.get(parent_id, ())):
-        if (version, index, 0) < history.since:
-            continue
-        shares: list[list[Item]] = [[] for _ in created]
-        for item in items:
-            _, kind, key, value, _ = item
-            first = last = bisect_right(ends, key)
-            if kind == NOT_RECORDED:
-                last = bisect_left(ends, value) if value else len(created)
-            for share in shares[first : last + 1]:
-                share.append(item)
-        for region, share in zip(created, shares, strict=True):
-            if share:
-                batch.put(CF_RAFT, changes_key(region.id, version, index), encode_items(share))
 
 
 # ------------------------------------------------ recording

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from flaredb.model.commands import Request
 from flaredb.model.ids import RegionId
 from flaredb.model.region import ranges_overlap
-from flaredb.model.watch import NOT_RECORDED, Entry, Item, Watch
+from flaredb.model.watch import NOT_RECORDED, Entry, Item, Position, Watch
 from flaredb.store.watches.range_index import RangeIndex
 
 DUE_MS = 100
@@ -36,13 +36,19 @@ class WatchedRange:
 class RegionWatches:
     """The watches that wait for changes of one region."""
 
-    __slots__ = ("_index", "ranges", "version")
+    __slots__ = ("_index", "_mark", "ranges", "version")
 
     def __init__(self, version: int) -> None:
         self.version = version
         """Version of the region's epoch when they began to wait."""
         self._index: RangeIndex[WatchedRange] = RangeIndex()
         self.ranges = self._index.ranges
+        self._mark: Position = (0, 0, 0)
+
+    def pass_mark(self, position: Position) -> bool:
+        """True the first time that it is called with so late a position."""
+        is_new, self._mark = position > self._mark, max(position, self._mark)
+        return is_new
 
     def add(self, waiting: Waiting) -> None:
         """Add a watch."""

@@ -46,7 +46,7 @@ def run_watch(store: StoreState, peer: Peer, request: Request) -> None:
     watch = request.command
     assert isinstance(watch, Watch)
     history = peer.history
-    if history is None or history.is_ending or (watch.with_old and history.old_since is None):
+    if history is None or history.is_ending or (watch.with_old and not history.with_old):
         _start_recording(store, peer, request)
         return
     history.asked_ms = store.now_ms
@@ -56,7 +56,7 @@ def run_watch(store: StoreState, peer: Peer, request: Request) -> None:
     now = position_at(peer.region.epoch, peer.applied_index + 1)
     if watch.after is None:
         store.answer(request, Changes([], now))
-    elif lost := why_lost(history, watch.after, watch.with_old, now):
+    elif lost := why_lost(history, watch, watch.after, now):
         store.answer(request, Changes([], now, lost))
     elif watch.after < history.end and (found := _read(store, peer, watch, watch.after, now)) is not None:
         store.answer(request, found)
@@ -124,6 +124,19 @@ def notify_watches(store: StoreState, handled: Sequence[RegionId], changes: Mapp
             _refuse(store, watches)
         elif region_id in changes:
             _deliver(store, peer, watches, changes[region_id])
+            _move_on(store, peer, watches)
+
+
+def _move_on(store: StoreState, peer: Peer | Hibernated, watches: RegionWatches) -> None:
+    """Give quiet watches a new position before the writes of their neighbours push theirs out of the history."""
+    middle = peer.history.middle() if peer.history is not None else None
+    if middle is None or not watches.pass_mark(middle):
+        return
+    moved = Changes([], position_at(peer.region.epoch, peer.applied_index + 1))
+    for waiting in watches.all():
+        if waiting.watch.after is not None and waiting.watch.after < middle:
+            store.watches.end(waiting)
+            store.reply(waiting.request, moved)
 
 
 def _deliver(store: StoreState, peer: Peer | Hibernated, watches: RegionWatches, entries: Sequence[Entry]) -> None:
@@ -199,6 +212,7 @@ def is_unwatched(store: StoreState, replica: Peer | Hibernated) -> bool:
         history is not None
         and replica.is_leader
         and not history.is_ending
+        and replica.region.merge is None
         and replica.region.id not in store.watches.regions
         and store.now_ms - history.asked_ms >= store.config.raftstore.watch_history_time_ms
     )
@@ -224,6 +238,6 @@ def _drop_old(store: StoreState, peer: Peer, history: History) -> None:
         history.close_part(store.now_ms)
     batch = store.engine.batch()
     before_ms = store.now_ms - config.watch_history_time_ms
-    drop_outdated(history, peer.region.id, config.watch_history_size_bytes, before_ms, batch)
+    drop_outdated(history, peer.region.id, config.watch_history_size_bytes, before_ms, store.engine, {}, batch)
     if len(batch):
         store.engine.write(batch)

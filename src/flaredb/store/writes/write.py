@@ -23,6 +23,7 @@ from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
 from flaredb.store.expiry.timekeeping import prolonged
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.proposals import Proposal
+from flaredb.store.watches.gaps import restore_mark
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 from flaredb.wire.long_writes import encode_long_write
 
@@ -133,6 +134,8 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
         wall_ms += doubt_ms * lets_expire  # it only puts, so the time counts for nothing but new expiries
     elif doubt_ms:
         operations = prolonged(operations, doubt_ms)
+    if restores:
+        operations.append(restore_mark(operations))
     version = peer.region.epoch.version
     if type(command) is LongWrite:
         payload = encode_long_write(version, command, wall_ms)

@@ -192,7 +192,7 @@ class CommitWatching:
         core = self._core
         ts = yield from core.timestamp(deadline_ms)
         if self._after is None:
-            self._position = self._complete = self._parts[0].reached = behind(ts)
+            self._position = self._complete = self._parts[0].reached = max(behind(ts), self._complete)
         elif self._after[0] not in (0, core.cluster_id):
             raise ValueError(f"the revision is of cluster {self._after[0]}, not of {core.cluster_id}")
         elif physical_ms(self._position[0]) > physical_ms(ts) + AHEAD_MS_MAX:
@@ -201,6 +201,11 @@ class CommitWatching:
         try:
             self._round_ms = None
             self._take_round((yield from self._read_all(ts, deadline_ms)))
+        except WatchLostError:
+            if self._after is None:  # what has just happened belongs to the past of this watch
+                return (yield from self.begin(deadline_ms))
+            self.close()
+            raise
         except Exception:
             self.close()
             raise

@@ -1,0 +1,49 @@
+"""What watches need of the entries that every replica applies: writes of transactional rows, splits and merges."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flaredb.engine.base import WriteBatch
+from flaredb.model.commands import Operation
+from flaredb.model.region import Region
+from flaredb.store.replicas.peer import Peer, Replica
+from flaredb.store.watches.gaps import UNKNOWN_TS, gap_in, stage_gap, stage_gaps
+from flaredb.store.watches.history import Changed
+from flaredb.store.watches.inheriting import copy_history
+from flaredb.store.watches.record import record_merged
+
+
+def note_write(peer: Peer, operations: Sequence[Operation], batch: WriteBatch) -> None:
+    """Take operations that are being applied."""
+    gap = gap_in(operations) if operations else None
+    if gap is not None:
+        peer.gaps = stage_gap(peer.region, peer.gaps, *gap, batch)
+    elif peer.feeds is not None:
+        peer.feeds.note(operations)
+
+
+def note_split(parent: Peer, created: Sequence[Region], unwritten: Changed, batch: WriteBatch) -> None:
+    """Stage what the new regions of a split take over. ``unwritten``: the changes that are still in ``batch``."""
+    if parent.history is not None:
+        copy_history(parent.history, parent.region.id, created, parent.parts.engine, unwritten, batch)
+    if parent.gaps is not None:
+        for region in created:
+            stage_gaps(region, parent.gaps.gaps, batch)
+
+
+def note_merge(target: Peer, before: Region, source: Peer, unwritten: Changed, batch: WriteBatch) -> None:
+    """Stage what a target takes over from its source, in the entry that it is applying."""
+    if source.gaps is not None:
+        target.gaps = stage_gaps(target.region, source.gaps.gaps + (target.gaps.gaps if target.gaps else []), batch)
+    if target.history is not None or source.history is not None:
+        record_merged(target, before, source, unwritten, batch)
+
+
+def set_gap_times(replica: Replica, ts: int, safe_point: int, batch: WriteBatch) -> None:
+    """Stage the timestamp of the gaps that lack one, and forget those that garbage collection has passed."""
+    if replica.gaps is not None and not replica.gaps.is_new:
+        gaps = [
+            gap._replace(ts=ts) if gap.ts == UNKNOWN_TS else gap for gap in replica.gaps.gaps if gap.ts > safe_point
+        ]
+        replica.gaps = stage_gaps(replica.region, gaps, batch)
