@@ -53,7 +53,10 @@ class LiveScan:
         """The range has no more rows, and the iterator has no error."""
 
     def take_ascending(self, wanted: int) -> list[tuple[bytes, bytes]]:
-        """Up to `wanted` rows; fewer if they are large or the range ends."""
+        """Up to `wanted` rows; fewer if they are large or the range ends.
+
+        The iterator stays at the last of them, because a step may have to pass over many deleted rows.
+        """
         rows: list[tuple[bytes, bytes]] = []
         iterator, end, keys_only = self.iterator, self._end, self._keys_only
         assert iterator is not None
@@ -61,8 +64,10 @@ class LiveScan:
         if self._seeks:
             iterator.seek(self._start)
             self._seeks = self._shared
+        else:
+            step()
         room_bytes = _CHUNK_BYTES
-        while len(rows) < wanted and room_bytes > 0:
+        while wanted:
             if not valid():
                 iterator.status()
                 self.is_over = True
@@ -74,6 +79,8 @@ class LiveScan:
             row_value = b"" if keys_only else value()
             rows.append((row_key, row_value))
             room_bytes -= len(row_value)
+            if len(rows) == wanted or room_bytes <= 0:
+                break
             step()
         if rows:
             self._start = rows[-1][0] + b"\0"
@@ -88,8 +95,10 @@ class LiveScan:
         if self._seeks:
             self._seek_below_end()
             self._seeks = self._shared
+        else:
+            step()
         room_bytes = _CHUNK_BYTES
-        while len(rows) < wanted and room_bytes > 0:
+        while wanted:
             if not valid():
                 iterator.status()
                 self.is_over = True
@@ -101,6 +110,8 @@ class LiveScan:
             row_value = b"" if keys_only else value()
             rows.append((row_key, row_value))
             room_bytes -= len(row_value)
+            if len(rows) == wanted or room_bytes <= 0:
+                break
             step()
         if rows:
             self._end = rows[-1][0]

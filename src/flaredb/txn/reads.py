@@ -19,8 +19,10 @@ from flaredb.txn.answers import (
 from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvGet, KvScan, Op, ReadCommand, ScanLock
 from flaredb.txn.rows import (
     DELETE,
+    EXPIRING_HEAD_BYTES,
     HEAD_BYTES,
     PUT,
+    PUT_EXPIRING,
     Lock,
     decode_key,
     decode_keys,
@@ -37,7 +39,7 @@ CHUNK_ROWS = 512
 """Rows that a scan takes at once. They have short values: long ones are read one by one."""
 
 CHUNK_ROWS_MIN = 16
-"""The least, even if fewer are wanted: deleted keys have rows, too."""
+"""The least, even if fewer are wanted: deleted keys have rows, too. It doubles with each chunk of a scan."""
 
 CHUNK_KEYS = 64
 """Keys that a batch of gets looks up at once."""
@@ -184,9 +186,11 @@ def _scan(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, 
     answer = PairsAnswer([])
     step = max(command.sample_step, 1)
     wanted = (command.limit - 1) * step + 1
-    start, end = _encoded_bounds(command.start_key, command.end_key, region)
+    start, end = encoded_bounds(command.start_key, command.end_key, region)
+    least = CHUNK_ROWS_MIN
     while len(answer.pairs) < wanted and (end is None or start < end):
-        count = min(max(wanted - len(answer.pairs), CHUNK_ROWS_MIN), CHUNK_ROWS)
+        count = min(max(wanted - len(answer.pairs), least), CHUNK_ROWS)
+        least = 2 * count
         chunk = _take_chunk(command, view, start, end, count)
         encoded_keys, rows = [row[0] for row in chunk.rows], [row[1] for row in chunk.rows]
         yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, chunk.locked, answer)
@@ -196,6 +200,8 @@ def _scan(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, 
     del answer.pairs[wanted:], answer.commit_ts[wanted:]
     if step > 1:
         answer.pairs, answer.commit_ts = answer.pairs[::step], answer.commit_ts[::step]
+    if expiries := answer.expiries:
+        answer.expiries = {key: expiries[key] for key, _ in answer.pairs if key in expiries}
     return answer
 
 
@@ -233,7 +239,7 @@ def _up_to(last: bytes | None, start: bytes, end: bytes | None, reverse: bool) -
     return (last, end) if reverse else (start, last + b"\x00")
 
 
-def _encoded_bounds(start_key: bytes, end_key: bytes, region: _Bounds) -> tuple[bytes, bytes | None]:
+def encoded_bounds(start_key: bytes, end_key: bytes, region: _Bounds) -> tuple[bytes, bytes | None]:
     """The encoded range of a request inside its region; None is no upper bound."""
     start = max(encode_key(start_key), region[0]) if start_key else region[0]
     end = encode_key(end_key) if end_key else b""
@@ -268,6 +274,7 @@ def _add_pairs(
     is_plain = not locked and command.isolation is not _RC_CHECK_TS and not command.need_commit_ts
     pairs, version = answer.pairs, command.version.to_bytes(8, "big")
     key_only = isinstance(command, KvScan) and command.key_only
+    now_ms = physical_ms(judged_at(command))
     size_bytes = sum(map(len, encoded_keys)) + sum(map(len, filter(None, rows)))
     for key, encoded, row in zip(keys, encoded_keys, rows, strict=True):
         if is_plain and row is not None and row[1:9] <= version:
@@ -276,6 +283,11 @@ def _add_pairs(
                 pairs.append((key, b"" if key_only else row[HEAD_BYTES:]))
                 continue
             if kind == DELETE:
+                continue
+            if kind == PUT_EXPIRING:
+                if now_ms < (expires_ms := expiry_of(row)):
+                    pairs.append((key, b"" if key_only else row[EXPIRING_HEAD_BYTES:]))
+                    answer.expiries[key] = expires_ms
                 continue
         seen, commit_ts, expires_ms = locked.get(encoded) or _look_up(command, view, key, encoded, row, key_only)
         if seen is None:
@@ -295,7 +307,7 @@ def _add_pairs(
 
 
 def _look_up(
-    command: KvBatchGet | KvScan, view: View, key: bytes, encoded: bytes, latest: bytes | None, key_only: bool
+    command: KvGet | KvBatchGet | KvScan, view: View, key: bytes, encoded: bytes, latest: bytes | None, key_only: bool
 ) -> _Met:
     """What the read sees of an unlocked key."""
     if latest is None:
@@ -315,7 +327,7 @@ def _look_up(
 
 def _scan_lock(command: ScanLock, view: View, region: _Bounds) -> Generator[int, None, ScanLockAnswer]:
     answer = ScanLockAnswer([])
-    start, end = _encoded_bounds(command.start_key, command.end_key, region)
+    start, end = encoded_bounds(command.start_key, command.end_key, region)
     wanted = command.limit or MAX_TS
     while len(answer.locks) < wanted:
         rows = list(view.scan("txn-lock", start, end, limit=CHUNK_ROWS))

@@ -213,5 +213,15 @@ def has_value(row: bytes | None, ts: int) -> bool:
     return row[0] < PUT_EXPIRING or ts >> LOGICAL_BITS < expiry_of(row)
 
 
+def gone_since(row: bytes | None, ts: int) -> int | None:
+    """The timestamp from which on no read finds a value in a row of ``txn-latest``.
+
+    None if it has one that has not expired at ``ts``.
+    """
+    if row is None:
+        return 0
+    return None if has_value(row, ts) else max(int.from_bytes(row[1:9], "big"), expiry_of(row) << LOGICAL_BITS)
+
+
 ABSENT = Version(DELETE, 0, 0, 0)
 """Stands for a key that was never written."""

@@ -48,9 +48,14 @@ def version_row(view: View, encoded: bytes, latest: bytes | None, ts: int) -> by
     """
     if latest is None or int.from_bytes(latest[1:9], "big") <= ts:
         return latest
-    for _, row in view.scan("txn-history", version_key(encoded, ts), versions_end(encoded)):
-        if row[0] != LOCK:
-            return row
+    first, end = version_key(encoded, ts), versions_end(encoded)
+    for limit in (1, None):  # an engine reads ahead, and the first is nearly always the one
+        row = None
+        for _, row in view.scan("txn-history", first, end, limit=limit):
+            if row[0] != LOCK:
+                return row
+        if row is None:
+            break
     return None
 
 

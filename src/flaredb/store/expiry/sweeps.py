@@ -17,7 +17,7 @@ from flaredb.store.admission import take_request
 from flaredb.store.expiry.rows import encode_expiry
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
-from flaredb.store.reads.slices import DELETED_MAX
+from flaredb.store.reads.moment import DELETED_MAX
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 

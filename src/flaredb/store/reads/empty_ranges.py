@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from flaredb.store.reads.sparse_ranges import SparseRanges
+
 RANGES_MAX = 16
 
 
@@ -17,13 +19,15 @@ class EmptyRanges:
     Invariant: no range contains a row. So ``written`` must be called for all rows, in the step that writes them.
     """
 
-    __slots__ = ("_ranges",)
+    __slots__ = ("_ranges", "sparse")
 
     def __init__(self) -> None:
         self._ranges: list[tuple[int, bytes, bytes]] = []
+        self.sparse = SparseRanges()
+        """What takes their place for transactional scans."""
 
     def __bool__(self) -> bool:
-        return bool(self._ranges)
+        return bool(self._ranges or self.sparse)
 
     def add(self, cf: int, start: bytes, end: bytes) -> None:
         """Add [start, end), which has no row now. Adjacent ranges are merged."""
@@ -48,6 +52,10 @@ class EmptyRanges:
 
     def written(self, rows: Mapping[tuple[int, bytes], bytes | None]) -> None:
         """Take out the rows that a step has written, by column family and key. None: deleted."""
+        if self.sparse:
+            self.sparse.written(rows)
+        if not self._ranges:
+            return
         for (cf, key), value in rows.items():
             if value is None:
                 continue
@@ -60,4 +68,4 @@ class EmptyRanges:
 
     def clear(self) -> None:
         """Forget all ranges, because rows were written without a call of ``written``."""
-        self._ranges = []
+        self._ranges, self.sparse = [], SparseRanges()

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator
 from typing import Any
 
-from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, Reader, Snapshot
+from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine
 from flaredb.model.commands import (
     DATA_CFS,
     BatchGet,
@@ -23,10 +23,13 @@ from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import is_expired, without_expired
 from flaredb.store.reads.empty_ranges import EmptyRanges
+from flaredb.store.reads.moment import DELETED_MAX as DELETED_MAX
+from flaredb.store.reads.moment import Moment
+from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import Abort, PairsAnswer
-from flaredb.txn.commands import KvScan
-from flaredb.txn.reads import read_slices
+from flaredb.txn.commands import KvScan, ScanLock
+from flaredb.txn.reads import encoded_bounds, judged_at, read_slices
 from flaredb.wire.crc64 import crc64_xz
 
 Row = tuple[bytes, bytes]
@@ -49,65 +52,11 @@ _NOT_THE_LAST_REGION = (
     "first one: give IterReverse an upper bound"
 )
 
-DELETED_MAX = 16_384
-"""How many deleted rows a scan may skip in a row, which takes one or two milliseconds."""
-
 PAGE_ROWS_MIN, PAGE_ROWS_MAX = 64, 512
 """Rows that a scan looks up at once to see whether they have expired. After expired rows it reads at least the first
 number, however few it still needs."""
 
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
-
-
-class Moment:
-    """The engine's state when a read began: the engine itself within that step, a snapshot afterwards."""
-
-    __slots__ = ("_engine", "_snapshot", "deleted_max", "scanned_cf")
-
-    def __init__(self, engine: Engine, deleted_max: int) -> None:
-        self._engine = engine
-        self._snapshot: Snapshot | None = None
-        self.deleted_max = deleted_max
-        self.scanned_cf = DATA_CFS[0]
-        """The column family of the last scan, which may meet too many deleted rows."""
-
-    @property
-    def reader(self) -> Reader:
-        """The engine or the snapshot to read from."""
-        return self._snapshot or self._engine
-
-    def get(self, cf: str, key: bytes) -> bytes | None:
-        """As Reader.get."""
-        return self.reader.get(cf, key)
-
-    def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
-        """As Reader.multi_get."""
-        return self.reader.multi_get(cf, keys)
-
-    def scan(
-        self,
-        cf: str,
-        start: bytes,
-        end: bytes | None,
-        *,
-        reverse: bool = False,
-        limit: int | None = None,
-        keys_only: bool = False,
-    ) -> Iterator[Row]:
-        """As Reader.scan, with the limit for deleted rows."""
-        self.scanned_cf = cf
-        return self.reader.scan(
-            cf, start, end, reverse=reverse, limit=limit, keys_only=keys_only, deleted_max=self.deleted_max
-        )
-
-    def keep(self) -> None:
-        """Take a snapshot, so that the read can go on in later steps. Pre: nothing was written since it began."""
-        self._snapshot = self._snapshot or self._engine.snapshot(DELETED_MAX)
-
-    def close(self) -> None:
-        """Release the snapshot."""
-        if self._snapshot is not None:
-            self._snapshot.close()
 
 
 class ReadJob:
@@ -200,16 +149,23 @@ class ReadJob:
         if isinstance(asked, KvScan) and asked.reverse and not asked.end_key and self.region.end_key:
             return PairsAnswer([], error=Abort(_NOT_THE_LAST_REGION))
         bounds = (self.region.start_key, self.region.end_key)
-        slices = read_slices(command.command, self.moment, bounds)
+        view = None
+        if isinstance(asked, KvScan | ScanLock):
+            ts = judged_at(asked) if isinstance(asked, KvScan) else 0
+            view = SkippingView(self._engine, self.moment, self._empty_ranges.sparse, ts)
+        slices = read_slices(asked, view or self.moment, bounds)
         while True:
             try:
                 size_bytes = next(slices)
             except StopIteration as done:
                 return done.value
             self.size_bytes += size_bytes
-            self.left_bytes -= size_bytes + SLICE_BYTES // 2
+            work_bytes = SLICE_BYTES if view is None else SCAN_BYTES + 4 * size_bytes  # rows can be few and short
+            self.left_bytes -= size_bytes + min(work_bytes, SLICE_BYTES // 2)
             if self.left_bytes <= 0:
                 self._check_size()
+                if view is not None:
+                    view.keep(*encoded_bounds(asked.start_key, asked.end_key, bounds))
                 yield
 
     def _scan(self, scan: Scan) -> Generator[None, None, None]:

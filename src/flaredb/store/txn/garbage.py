@@ -16,7 +16,7 @@ from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import is_behind
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
-from flaredb.store.reads.slices import DELETED_MAX, Moment
+from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.txn.commands import CollectGarbage

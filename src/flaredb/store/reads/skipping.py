@@ -1,0 +1,162 @@
+"""The rows as a transactional scan reads them: without the deleted ones of known sparse ranges, which it also finds."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, TooManyDeleted
+from flaredb.store.reads.moment import DELETED_MAX, Moment
+from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseFamily, SparseRange, SparseRanges
+from flaredb.txn.rows import PUT, gone_since
+
+Rows = list[tuple[bytes, bytes]]
+
+TRACES_MAX = 64
+"""Removed rows in a row that make a range worth remembering. The engine skips so many in about the time of a seek."""
+
+GONE_MIN = 12
+"""The same for deleted or expired keys among those that a scan reads at once, if they are three quarters of them."""
+
+_LATEST, _LOCKS = "txn-latest", "txn-lock"
+_ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
+
+
+class SkippingView:
+    """A txn.view.View for one read at ``ts``. Its scans may leave out rows in which that read would find nothing.
+
+    The store's ranges tell of the engine's present. A read that goes on in a snapshot calls ``keep`` first.
+    """
+
+    __slots__ = ("_engine", "_is_kept", "_known", "_moment", "_sparse", "_ts")
+
+    def __init__(self, engine: Engine, moment: Moment, sparse: SparseRanges, ts: int) -> None:
+        self._engine = engine
+        self._moment = moment
+        self._sparse = sparse
+        self._ts = ts
+        self._known = {_LATEST: sparse.latest, _LOCKS: sparse.locks}
+        self._is_kept = False
+
+    def keep(self, start: bytes, end: bytes | None) -> None:
+        """Copy what is known of the range that is read. Pre: the first call is in the step in which the read began.
+
+        It takes the locks, too: a snapshot's scan would pass over removed ones up to the next lock of the whole store.
+        """
+        if self._is_kept:
+            return
+        end = end or _ABOVE_EVERY_KEY
+        keys = [key for key, _ in self.scan(_LOCKS, start, end, limit=LIVE_MAX)]
+        locks = SparseFamily([SparseRange(start, end, live=keys)]) if len(keys) < LIVE_MAX else SparseFamily()
+        self._known = {_LATEST: self._sparse.latest.copy(start, end), _LOCKS: locks}
+        self._is_kept = True
+
+    def get(self, cf: str, key: bytes) -> bytes | None:
+        """See View."""
+        return self._moment.get(cf, key)
+
+    def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
+        """See View."""
+        return self._moment.multi_get(cf, keys)
+
+    def scan(
+        self,
+        cf: str,
+        start: bytes,
+        end: bytes | None,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """See View. Errors: TooManyDeleted."""
+        family = self._known.get(cf)
+        if family is None or limit is None:
+            return self._moment.scan(cf, start, end, reverse=reverse, limit=limit, keys_only=keys_only)
+        rows: Rows = []
+        for low, high, known in family.pieces(start, end or _ABOVE_EVERY_KEY, reverse):
+            left = limit - len(rows)
+            if known is not None and known.floor_ts <= self._ts:
+                rows += self._look_up(cf, known, low, high, reverse, left)
+            elif known is None and not self._is_kept:
+                rows += self._explore(cf, family, low, high, reverse, left)
+            else:
+                found = list(self._moment.scan(cf, low, high, reverse=reverse, limit=left))
+                if known is None and cf == _LATEST and self._is_sparse(found):
+                    self._explore_again(*_passed(found, low, high, reverse, left), reverse, left)
+                rows += found
+            if len(rows) >= limit:
+                break
+        return iter(rows)
+
+    def _look_up(self, cf: str, known: SparseRange, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows:
+        keys = known.keys(low, high, self._ts)
+        if reverse:
+            keys.reverse()
+        rows: Rows = []
+        at = 0
+        while at < len(keys) and len(rows) < limit:
+            some = keys[at : at + limit - len(rows)]
+            at += len(some)
+            for key, row in zip(some, self._moment.multi_get(cf, some), strict=True):
+                if row is not None:
+                    rows.append((key, row))
+                if not self._is_kept and (row is None or (cf == _LATEST and row[0] != PUT)):
+                    since_ts = gone_since(row, self._ts)  # it has expired, or was in a range that was deleted
+                    if since_ts is not None and since_ts <= self._ts:
+                        known.remove(key, since_ts)
+        return rows
+
+    def _explore(self, cf: str, family: SparseFamily, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows:
+        """Read a piece of the engine's present that is in no range, and remember it if that is worth it."""
+        rows, has_traces = self._read(cf, low, high, reverse, limit)
+        is_link = len(rows) < min(limit, GONE_MIN) and family.adjoins(low, high)
+        if has_traces or is_link or (cf == _LATEST and self._is_sparse(rows)):
+            new = SparseRange(*_passed(rows, low, high, reverse, limit))
+            for key, row in reversed(rows) if reverse else rows:
+                since_ts = gone_since(row, self._ts) if cf == _LATEST else None
+                if since_ts is None:
+                    new.live.append(key)
+                else:
+                    new.gone.append((since_ts, key))
+            new.gone.sort()
+            family.insert(new)
+        return rows
+
+    def _explore_again(self, start: bytes, end: bytes, reverse: bool, limit: int) -> None:
+        """Remember a piece that is sparse in the snapshot, as it is now."""
+        family = self._sparse.latest
+        for low, high, known in family.pieces(start, end, reverse):
+            if known is None:
+                with suppress(TooManyDeleted):
+                    self._explore(_LATEST, family, low, high, reverse, limit)
+
+    def _is_sparse(self, rows: Rows) -> bool:
+        others = [row for _, row in rows if row[0] != PUT]
+        least = max(GONE_MIN, len(rows) * 3 // 4)
+        return len(others) >= least and sum(gone_since(row, self._ts) is not None for row in others) >= least
+
+    def _read(self, cf: str, low: bytes, high: bytes, reverse: bool, limit: int) -> tuple[Rows, bool]:
+        """The first rows of a piece, and whether the engine had to skip many removed ones. Errors: TooManyDeleted.
+
+        In reverse it also skips those below the piece, up to the next row. Reading upwards avoids that.
+        """
+        scan = self._engine.scan
+        for deleted_max in (TRACES_MAX, DELETED_MAX):
+            has_traces = deleted_max > TRACES_MAX
+            with suppress(TooManyDeleted):
+                return list(scan(cf, low, high, reverse=reverse, limit=limit, deleted_max=deleted_max)), has_traces
+            if reverse:
+                with suppress(TooManyDeleted):
+                    rows = list(scan(cf, low, high, limit=limit, deleted_max=deleted_max))
+                    if len(rows) < limit:
+                        return rows[::-1], has_traces
+        self._moment.scanned_cf = cf
+        raise TooManyDeleted
+
+
+def _passed(rows: Rows, low: bytes, high: bytes, reverse: bool, limit: int) -> tuple[bytes, bytes]:
+    """The part of [low, high) of which a scan with a limit has returned all rows."""
+    if len(rows) < limit:
+        return low, high
+    return (rows[-1][0], high) if reverse else (low, rows[-1][0] + b"\x00")
