@@ -10,13 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client.core.errors import ClientError
+from flaredb.client.core.errors import ClientError, ConflictError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.old_locks import finish_old_locks
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.repeats import Repeats
 from flaredb.model.commands import TxnDelete
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import RegionId
@@ -105,7 +106,8 @@ class TxnClient:
             work = self._overwrite
         if self._rng.random() < self._cluster.options.workload.client_deaths:
             self._driver.steps_left = self._rng.randrange(1, STEPS_TO_DEATH)
-        self.run(work, is_pessimistic, self._think)
+        lost_on = self._accounts[self._count % len(self._accounts)] if self._count % 7 == 0 else None
+        self.run(work, is_pessimistic, self._think, lost_on)
 
     def audit(self, then: Callable[[], None]) -> None:
         """Read all keys at one timestamp."""
@@ -116,9 +118,13 @@ class TxnClient:
         self._driver.start(finish_old_locks(self._core, max_ts, REGION_MS), then)
 
     def run(
-        self, work: Callable[[Transaction, TxnOperations], Plan], is_pessimistic: bool, then: Callable[[], None]
+        self,
+        work: Callable[[Transaction, TxnOperations], Plan],
+        is_pessimistic: bool,
+        then: Callable[[], None],
+        lost_on: bytes | None = None,
     ) -> None:
-        """Run one transaction and record it."""
+        """Run one transaction and record it. ``lost_on``: it takes its turn, as after conflicts on this key."""
         operations = TxnOperations(self._core, is_pessimistic, None)
         record = Transaction(self.name, 0, self._world.moment())
         self._cluster.transactions.append(record)
@@ -127,9 +133,10 @@ class TxnClient:
         self.is_running = True
 
         def plan() -> Plan:
+            if lost_on is not None:
+                yield from _take_turn(operations, lost_on)
             yield from work(record, operations)
             record.writes = dict(operations.txn.writes)
-            record.locks = {key: lock.for_update_ts for key, lock in operations.txn.locks.items()}
             yield from operations.commit()
 
         def finish(result: Any) -> None:
@@ -137,6 +144,7 @@ class TxnClient:
             is_over, self.is_running = True, False
             txn = operations.txn
             record.start_ts, record.returned = txn.start_ts, self._world.moment()
+            record.locks = {key: lock.for_update_ts for key, lock in txn.locks.items()}  # a commit may take some
             record.outcome = _outcome(result)
             if record.outcome is Outcome.DONE:
                 record.commit_ts = txn.commit_ts
@@ -203,7 +211,7 @@ class TxnClient:
         value = yield from operations.get_for_update(key) if is_locking else operations.get(key)
         txn = operations.txn
         held = txn.locks.get(key)
-        if held is not None:
+        if held is not None and held.has_value:
             record.reads.append(Read(key, held.for_update_ts, value, is_locked=True))
         else:
             assert txn.view is not None
@@ -255,6 +263,13 @@ class TxnClient:
     def _value(self, balance: int) -> bytes:
         """A balance, and what makes the value unique."""
         return b"%d|%b.%d" % (balance, self.name.encode(), self._count)
+
+
+def _take_turn(operations: TxnOperations, key: bytes) -> Plan:
+    repeats = Repeats(operations.core, operations.txn.deadline_ms(operations.core.now_ms()))
+    while not repeats.needs_turn:
+        yield from repeats.pause(ConflictError("lost", key=key))
+    yield from repeats.take_turn(operations.txn)
 
 
 def _balance(value: bytes | None) -> int:

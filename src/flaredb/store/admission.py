@@ -275,6 +275,8 @@ def expire(store: StoreState, peer: Peer) -> None:
 def _expire_txns(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
     still_locked, late = take_late_txns(txns, store.now_ms)
     waits_ended(store, txns)
+    if txns.released_reads:
+        store.touched.add(peer.region.id)
     for request in still_locked:
         answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
         store.touched.add(peer.region.id)

@@ -107,6 +107,7 @@ from flaredb.store.replication.leadership import (
 from flaredb.store.snapshots.install import ask_again, unfinished_installs
 from flaredb.store.state import LEAVING_PRIORITY, StoreState
 from flaredb.store.txn.deciding import settle
+from flaredb.store.txn.riding import end_rides
 from flaredb.store.upkeep import Upkeep
 from flaredb.store.watches.watching import close_watches, notify_watches, tend_histories, tick_watches
 from flaredb.store.writes.proposing import propose, release_delayed_writes
@@ -198,6 +199,8 @@ class Store(StoreState):
             if self.waiting_requests and self.now_ms >= self._next_expiry_ms:
                 self._expire()
             self.wall_ms = self.time.settle(self)
+            if self.delays.riding:
+                end_rides(self)
             propose(self)
             if self.installer:
                 self._executor.empty_ranges.clear()
@@ -241,6 +244,8 @@ class Store(StoreState):
             due_ms = min(due_ms, self._next_expiry_ms)
             if self.delays.delayed:  # the first delay ends first
                 due_ms = min(due_ms, next(iter(self.delays.delayed.values())).until_ms)
+            if self.delays.riding:
+                due_ms = min(due_ms, next(iter(self.delays.riding.values())))
         return due_ms - self._lost_ms
 
     def has_work(self) -> bool:

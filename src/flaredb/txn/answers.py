@@ -310,7 +310,7 @@ class PessimisticLockAnswer:
     results: list[LockResult] = field(default_factory=list)
     """Of a request with ``force_lock``, instead of the two above."""
     expires_ms: list[int] = field(default_factory=list)
-    """One for each of ``values``, or none if none of them expires."""
+    """One for each of ``values`` or ``results``, or none if none of them expires."""
 
 
 @dataclass(slots=True)

@@ -175,6 +175,8 @@ class Prewrite:
     skip_constraint_check: bool = False
     is_retry_request: bool = False
     """From the context: the client sent the request before."""
+    may_wait: bool = False
+    """From the context: the client gives the request a second or more, so it may wait for a lock. For the caller."""
 
 
 @dataclass(slots=True)

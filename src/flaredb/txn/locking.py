@@ -67,6 +67,8 @@ def _lock_key(
             conflict_ts = latest.newest_ts
     elif lock.locked_with_conflict:
         conflict_ts = lock.for_update_ts
+        if conflict_ts > for_update_ts and not command.force_lock:  # the client has not heard of that conflict
+            return WriteConflict(start_ts, 0, conflict_ts, key, command.primary, ConflictReason.PESSIMISTIC_RETRY)
     seen = version_row(view, encoded, row, max(for_update_ts, conflict_ts))
     value = value_of(view, encoded, seen) if has_value(seen, max(for_update_ts, conflict_ts)) else None
     if value is not None and mutation.assertion == Assertion.NOT_EXIST:
@@ -80,9 +82,9 @@ def _lock_key(
         if new is not None:
             operations.append(put_lock(encoded, new))
     _add_result(command, answer, value, conflict_ts)
-    if value is not None and answer.values and (expires_ms := expiry_of(seen)):
+    if value is not None and command.return_values and (expires_ms := expiry_of(seen)):
         answer.expires_ms = answer.expires_ms or [0] * len(command.mutations)
-        answer.expires_ms[len(answer.values) - 1] = expires_ms
+        answer.expires_ms[len(answer.values or answer.results) - 1] = expires_ms
     return None
 
 

@@ -148,8 +148,12 @@ def _status_answer(response: Any) -> answers.TxnStatusAnswer:
 
 
 def _lock_answer(response: Any) -> answers.PessimisticLockAnswer:
+    results = [
+        answers.LockResult(answers.LockResultType(each.type), each.value, each.existence, each.locked_with_conflict_ts)
+        for each in response.results
+    ]
     return answers.PessimisticLockAnswer(
-        _errors_in(response), list(response.values), list(response.not_founds), expires_ms=list(response.expires_ms)
+        _errors_in(response), list(response.values), list(response.not_founds), results, list(response.expires_ms)
     )
 
 
@@ -214,6 +218,14 @@ _Request = tuple[RawMethod, Any, pb.Context | None]
 
 
 _BY_RULE = pb.Context(request_source=commands.FOLLOWS_RULE)
+
+_PREWRITE_CONTEXTS = {
+    (False, False): None,
+    (True, False): pb.Context(is_retry_request=True),
+    (False, True): pb.Context(max_execution_duration_ms=20_000),  # as client-go
+    (True, True): pb.Context(is_retry_request=True, max_execution_duration_ms=20_000),
+}
+"""By ``is_retry_request`` and ``may_wait``."""
 
 
 def _seen(command: Any) -> pb.Context | None:
@@ -280,7 +292,7 @@ def _prewrite(command: commands.Prewrite) -> _Request:
         try_one_pc=command.try_one_pc,
         max_commit_ts=command.max_commit_ts,
     )
-    return _PREWRITE, request, pb.Context(is_retry_request=True) if command.is_retry_request else None
+    return _PREWRITE, request, _PREWRITE_CONTEXTS[command.is_retry_request, command.may_wait]
 
 
 def _commit(command: commands.Commit) -> _Request:
@@ -352,6 +364,8 @@ def _lock(command: commands.PessimisticLock) -> _Request:
         is_first_lock=command.is_first_lock,
         wait_timeout=command.wait_timeout,
     )
+    if command.force_lock:
+        request.wake_up_mode = pb.PessimisticLockWakeUpMode.WakeUpModeForceLock
     return _LOCK, request, None
 
 

@@ -32,6 +32,7 @@ class TxnContext:
     isolation: c.Isolation
     is_retry_request: bool
     follows_rule: bool
+    may_wait: bool
 
 
 CONTEXTS_MAX = 1_024
@@ -52,6 +53,7 @@ def _read_context(encoded: bytes) -> TxnContext:
         _number(c.Isolation, context.isolation_level, "isolation level"),
         context.is_retry_request,
         context.request_source == c.FOLLOWS_RULE,
+        context.max_execution_duration_ms >= 1_000,
     )
 
 
@@ -145,6 +147,7 @@ def read_prewrite(request: pb.PrewriteRequest, rules: RequestRules) -> TxnWrite 
     if not mutations:
         return Immediate(a.PrewriteAnswer())
     actions = [_number(c.PessimisticAction, each, "pessimistic action") for each in request.pessimistic_actions]
+    context = read_context(request.context)  # type: ignore[arg-type]
     command = c.Prewrite(
         mutations,
         request.primary_lock,
@@ -161,7 +164,8 @@ def read_prewrite(request: pb.PrewriteRequest, rules: RequestRules) -> TxnWrite 
         request.max_commit_ts,
         _number(c.AssertionLevel, request.assertion_level, "assertion level"),
         request.skip_constraint_check,
-        read_context(request.context).is_retry_request,  # type: ignore[arg-type]
+        context.is_retry_request,
+        context.may_wait,
     )
     return TxnWrite(command, size_bytes + sum(map(len, command.secondaries)))
 

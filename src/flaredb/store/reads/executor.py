@@ -23,7 +23,7 @@ from flaredb.store.messages import Note, PurgeRange
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, SLICE_BYTES, ReadJob, clip
 from flaredb.store.replicas.peer import Peer
-from flaredb.txn.answers import GetAnswer, PairsAnswer
+from flaredb.txn.answers import GetAnswer, Locked, PairsAnswer
 from flaredb.txn.commands import MAX_TS, KvGet
 from flaredb.txn.reads import get
 
@@ -44,8 +44,8 @@ ROOM_LOOK_MS = 10
 
 
 class ReadExecutor:
-    """Invariants: every read given to ``run`` is answered once, or waits here, or is in ``may_have_expired``;
-    ``held_bytes`` is the size of all rows that jobs have found so far.
+    """Invariants: every read given to ``run`` is answered once, or waits here, or is in ``may_have_expired`` or
+    ``met_errors``; ``held_bytes`` is the size of all rows that jobs have found so far.
     """
 
     __slots__ = (
@@ -72,6 +72,7 @@ class ReadExecutor:
         "empty_ranges",
         "held_bytes",
         "may_have_expired",
+        "met_errors",
     )
 
     def __init__(
@@ -115,6 +116,8 @@ class ReadExecutor:
         self.held_bytes = 0
         self.may_have_expired: list[tuple[Request, Any, int]] = []
         """Reads at MAX_TS with values that expire, their answers, and the earliest expiry. The caller answers them."""
+        self.met_errors: list[tuple[Request, Any]] = []
+        """Short reads of versions with their answers, which may name a lock to wait for. The caller answers them."""
 
     def has_work(self) -> bool:
         """True while the next step could go on with a read."""
@@ -183,6 +186,8 @@ class ReadExecutor:
         self._left_bytes -= size_bytes + 2 * GET_BYTES
         if command.version == MAX_TS and isinstance(answer, GetAnswer) and answer.expires_ms:
             self.may_have_expired.append((request, answer, answer.expires_ms))
+        elif type(answer) is GetAnswer and answer.error is not None:
+            self.met_errors.append((request, answer))
         else:
             self._answer(request, answer)
 
@@ -190,6 +195,8 @@ class ReadExecutor:
         command: Any = job.request.command
         if isinstance(result, PairsAnswer) and result.expiries and command.command.version == MAX_TS:
             self.may_have_expired.append((job.request, result, min(result.expiries.values())))
+        elif type(result) is PairsAnswer and job.is_new and any(type(pair[1]) is Locked for pair in result.pairs):
+            self.met_errors.append((job.request, result))
         else:
             self._answer(job.request, result)
 

@@ -16,6 +16,7 @@ from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
+from flaredb.store.txn.waiting import read_waits
 from flaredb.store.watches.commits import meet_gaps, run_commits, tend_feeds
 from flaredb.store.watches.watching import run_watch
 from flaredb.txn.commands import MAX_TS, ReadCommand, ScanLock
@@ -54,6 +55,11 @@ def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[Regio
         executor.run_slices(others_wait=store.has_effects())
     if executor.may_have_expired:
         _answer_or_ask(store, executor)
+    if executor.met_errors:
+        met, executor.met_errors = executor.met_errors, []
+        for request, answer in met:
+            if not read_waits(store, request, answer):
+                store.answer(request, answer)
 
 
 def _answer_or_ask(store: StoreState, executor: ReadExecutor) -> None:

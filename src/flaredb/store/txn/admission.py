@@ -57,6 +57,7 @@ def take_late_txns(txns: RegionTxns, now_ms: int) -> tuple[list[Request], list[R
     """Remove the requests whose deadline has passed. Returns those that can be answered, because the lock in their way
     is known, and those that cannot."""
     txns.expire_searches(now_ms)
+    txns.release_patient_reads(now_ms)
     answered, late = [], txns.take_late_reads(now_ms)
     for pending in list(txns.waiting):
         if pending.awaited_lock and pending.awaited_until_ms <= now_ms:

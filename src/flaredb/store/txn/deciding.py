@@ -27,19 +27,15 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.state import StoreState
 from flaredb.store.txn.admission import answer_as_read
-from flaredb.store.txn.deadlocks import wait_begins, waits_ended
+from flaredb.store.txn.deadlocks import waits_ended
 from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.read_times import ASK_AGAIN_MS
 from flaredb.store.txn.referring import refers, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.store.txn.wait_graph import Wait
+from flaredb.store.txn.riding import wait_for_ride
+from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_way
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES
-from flaredb.txn.answers import (
-    Locked,
-    PessimisticLockAnswer,
-    PessimisticRollbackAnswer,
-    ResolveLockAnswer,
-)
+from flaredb.txn.answers import PessimisticRollbackAnswer, ResolveLockAnswer
 from flaredb.txn.commands import PessimisticLock, PessimisticRollback, Prewrite, ResolveLock
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.parts import InParts
@@ -50,10 +46,6 @@ from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 KEYS_PER_STEP = 256
 """Keys of a region that are decided in one step, which takes some milliseconds. Commands on more keys are decided in
 several steps, so that other commands are not delayed."""
-
-LOCK_WAIT_MS_MAX = 1_000
-"""Longest wait for a lock. Clients repeat the request then; the Rust and Python ones give a call up after 2 s."""
-
 
 _WALKED = {
     ResolveLock: ResolveLockAnswer,
@@ -72,6 +64,8 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
     if txns.deletions and not txns.in_log:
         _delete(store, peer, txns)
     if txns.deletions or (txns.is_deleting and txns.in_log):
+        return
+    if wait_for_ride(store, peer, txns):
         return
     for walk in list(txns.walks):
         if not walk.is_under_way:
@@ -135,6 +129,8 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         return 0
     store.read_times.note(ts_read(command), store.now_ms)
     pending.max_ts = store.read_times.max_ts
+    if pending.awaited_since_ms:
+        add_waited_time(store, pending)
     if len(pending.keys) > KEYS_PER_STEP:
         if pending.under_decision is None:
             pending.under_decision = InParts(command, KEYS_PER_STEP)
@@ -145,12 +141,16 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         decision = part
     else:
         decision = decide(command, store.engine, pending.max_ts, store.read_times.safe_point)
+    lock = None if decision.operations else lock_in_way(decision.answer)
+    if lock is not None:
+        _set_answer(pending.request, decision.answer)
+        if command_waits(store, txns, pending, lock):
+            return 0
     if not decision.operations:
         if pending.walk is not None and decision.answer == _WALKED[type(command)]():
             txns.drop(pending)  # its locks went meanwhile
-        elif not (isinstance(command, PessimisticLock) and _waits(store, txns, pending, decision.answer)):
-            if txns.drop_request(pending):
-                _answer(store, peer, pending.request, decision.answer)
+        elif txns.drop_request(pending):
+            _answer(store, peer, pending.request, decision.answer)
         return 0
     size_bytes = _entry_size_bytes(decision.operations)
     size_bytes_max = store.config.raftstore.raft_entry_max_size_bytes
@@ -231,25 +231,6 @@ def _delete(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
     for pending in txns.ready:
         pending.under_decision = None  # the range may have the rows that it was decided on
     _propose(store, peer, txns, [alone], size_bytes)
-
-
-def _waits(store: StoreState, txns: RegionTxns, pending: Pending, answer: object) -> bool:
-    """Let a pessimistic lock wait for the lock in its way, if there is one and its client wants to wait."""
-    command: PessimisticLock = pending.command
-    assert isinstance(answer, PessimisticLockAnswer)
-    if not answer.errors or not isinstance(answer.errors[0], Locked) or command.wait_timeout < 0:
-        return False
-    if not pending.awaited_until_ms:
-        pending.awaited_until_ms = store.now_ms + min(command.wait_timeout or LOCK_WAIT_MS_MAX, LOCK_WAIT_MS_MAX)
-    if pending.awaited_until_ms <= store.now_ms:
-        return False
-    _set_answer(pending.request, answer)
-    lock = answer.errors[0].lock
-    txns.await_lock(pending, lock.key)
-    if not command.is_first_lock:
-        pending.wait = Wait(command.start_ts, lock.start_ts, lock.key)
-        wait_begins(store, pending.wait)
-    return True
 
 
 def _go_on(store: StoreState, peer: Peer, txns: RegionTxns, walk: Walk) -> None:

@@ -64,6 +64,9 @@ class Pending:
     awaited_until_ms: int = 0
     """When the command stops waiting for locks."""
 
+    awaited_since_ms: int = 0
+    """When its last wait began; 0 once it is decided again."""
+
 
 class Latches:
     """The queues of one region's keys."""

@@ -12,7 +12,7 @@ from flaredb.model.commands import DELETE, TXN_LOCK, Request, TxnDelete
 from flaredb.model.keys import encode_memcomparable
 from flaredb.store.txn.latches import Latches, Pending, Walk
 from flaredb.store.txn.wait_graph import Wait
-from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, PessimisticRollback
+from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, PessimisticLock, PessimisticRollback
 from flaredb.txn.witnesses import Witnesses
 
 
@@ -20,7 +20,8 @@ class RegionTxns:
     """The commands of transactions in one region, from their arrival until their writes are applied.
 
     Invariants: a command that is not proposed is in ``waiting``, and either in ``ready``, or behind others in the
-    latches, or in ``lock_waits``, or waits for a timestamp of PD. A proposed one keeps its latches until ``settle``.
+    latches, or in ``lock_waits``, or in ``riders``, or waits for a timestamp of PD. A proposed one keeps its latches
+    until ``settle``.
     """
 
     __slots__ = (
@@ -28,6 +29,7 @@ class RegionTxns:
         "_barriers",
         "_clockless",
         "_latches",
+        "_locked_reads",
         "_referred",
         "_searches",
         "_term",
@@ -37,10 +39,12 @@ class RegionTxns:
         "ended_waits",
         "in_log",
         "is_deleting",
+        "is_hurried",
         "knows_reads",
         "lock_waits",
         "ready",
         "released_reads",
+        "riders",
         "waiting",
         "walks",
     )
@@ -49,6 +53,10 @@ class RegionTxns:
         self._latches = Latches()
         self.ready: deque[Pending] = deque()
         """Commands that have their latches and can be decided."""
+        self.riders: list[Pending] = []
+        """Commits that have their latches and wait for another command's log entry (riding.py)."""
+        self.is_hurried = False
+        """The riders must not wait any longer."""
         self.waiting: dict[Pending, None] = {}
         """All commands that are not proposed, in the order of their arrival."""
         self.in_log = 0
@@ -78,12 +86,14 @@ class RegionTxns:
         self._barriers: dict[bytes, int] = {}
         """Keys whose new version is being written, and the timestamp from which reads must see it."""
         self._barred_reads: list[Request] = []
+        self._locked_reads: dict[bytes, list[tuple[Request, int]]] = {}
+        """Reads that wait for a lock to go, and until when, by its encoded key."""
         self.released_reads: list[Request] = []
         """Reads that waited for one of these keys, and can try again."""
 
     def is_idle(self) -> bool:
         """True if nothing waits, and nothing is latched."""
-        return not (self._searches or self._referred) and not (
+        return not (self._searches or self._referred or self._locked_reads) and not (
             self.waiting or self.walks or self.deletions or self.in_log or self._barred_reads or self.released_reads
         )
 
@@ -91,7 +101,9 @@ class RegionTxns:
         """True if there is something to decide."""
         if self.in_log and (self.deletions or self.is_deleting):
             return False  # a deletion runs alone
-        return bool(self.ready or self.deletions) or any(not walk.is_under_way for walk in self.walks)
+        if self.ready or self.deletions or (self.riders and (self.is_hurried or len(self.waiting) > len(self.riders))):
+            return True
+        return bool(self.walks) and any(not walk.is_under_way for walk in self.walks)
 
     # ------------------------------------------------ commands
 
@@ -114,7 +126,7 @@ class RegionTxns:
             self._leave_lock_wait(pending)
             return
         if not pending.blocked_at:
-            for queue in (self.ready, self._clockless):
+            for queue in (self.ready, self._clockless, self.riders):
                 if pending in queue:
                     queue.remove(pending)
         self._unlatch(pending)
@@ -129,6 +141,17 @@ class RegionTxns:
                 return False  # it was refused meanwhile, because it took too long
             self.walks.remove(pending.walk)
         return True
+
+    def hurry(self) -> bool:
+        """End the wait of the riders. False if there are none."""
+        self.is_hurried = bool(self.riders)
+        return self.is_hurried
+
+    def board(self) -> None:
+        """Make the riders the first of the commands that are ready."""
+        self.ready.extendleft(reversed(self.riders))
+        self.riders.clear()
+        self.is_hurried = False
 
     def lead(self, term: int) -> None:
         """Note the term in which commands are decided."""
@@ -154,6 +177,8 @@ class RegionTxns:
             self.drop(pending)
         requests += [walk.request for walk in self.walks]
         requests += self.deletions + self._barred_reads + self.released_reads
+        requests += [request for reads in self._locked_reads.values() for request, _ in reads]
+        self._locked_reads.clear()
         self.walks, self.deletions, self._barred_reads, self.released_reads = [], [], [], []
         return requests
 
@@ -175,9 +200,9 @@ class RegionTxns:
             if pending.reads_wait_from:
                 for key in pending.keys:
                     del self._barriers[key]
-            self._unlatch(pending)
-            if self.lock_waits:
+            if self.lock_waits or self._locked_reads:
                 self._wake(pending)
+            self._unlatch(pending)
             if pending.walk is not None:
                 pending.walk.is_under_way = False
         self.released_reads += self._barred_reads
@@ -236,6 +261,7 @@ class RegionTxns:
             for key in command.keys
             for pending in (*self.lock_waits.get(encode_memcomparable(key), ()), *self._latches.queue(key))
             if pending.awaited_until_ms
+            and isinstance(pending.command, PessimisticLock)
             and pending.command.start_ts == command.start_ts
             and pending.command.for_update_ts <= command.for_update_ts
         )
@@ -257,14 +283,45 @@ class RegionTxns:
             pending.wait = None
 
     def _wake(self, done: Pending) -> None:
-        """Let the commands try again whose lock is gone, the oldest transaction first."""
+        """Let those try again whose lock ``done`` has removed: the oldest transaction first, and all of them before the
+        commands that have only just come. Pre: ``done`` still has its latches."""
+        woken: list[Pending] = []
         for operation in done.operations:
-            if operation[0] == DELETE and operation[1] == TXN_LOCK and operation[2] in self.lock_waits:
-                for pending in sorted(self.lock_waits.pop(operation[2]), key=lambda each: each.command.start_ts):
-                    self._end_wait(pending)
-                    self._latch(pending)
+            if operation[0] == DELETE and operation[1] == TXN_LOCK:
+                woken += self.lock_waits.pop(operation[2], ())
+                self.released_reads += [request for request, _ in self._locked_reads.pop(operation[2], ())]
+        if not woken:
+            return
+        behind = {pending for key in done.keys for pending in self._latches.queue(key)[1:]}
+        newcomers = [pending for pending in self.waiting if pending in behind] if behind else []
+        for pending in newcomers:
+            self._unlatch(pending)
+        for pending in sorted(woken, key=lambda each: each.command.start_ts):
+            self._end_wait(pending)
+            self._latch(pending)
+        for pending in newcomers:
+            self._latch(pending)
 
     # ------------------------------------------------ reads
+
+    @property
+    def has_waiting_reads(self) -> bool:
+        """True if a read waits for a lock."""
+        return bool(self._locked_reads)
+
+    def await_unlock(self, request: Request, encoded_key: bytes, until_ms: int) -> None:
+        """Keep a read until the lock on the key is gone, or until that time."""
+        self._locked_reads.setdefault(encoded_key, []).append((request, until_ms))
+
+    def release_patient_reads(self, now_ms: int) -> None:
+        """Let the reads try again that have waited for a lock for long enough."""
+        locked, self._locked_reads = self._locked_reads, {}
+        for encoded_key, reads in locked.items():
+            for request, until_ms in reads:
+                if until_ms <= now_ms:
+                    self.released_reads.append(request)
+                else:
+                    self.await_unlock(request, encoded_key, until_ms)
 
     def bars(self, request: Request) -> bool:
         """True if the read must wait for a version that is being written. It is kept until it can try again."""

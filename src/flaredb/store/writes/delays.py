@@ -26,7 +26,7 @@ class WriteDelay:
 class WriteDelays:
     """Which regions wait, and until when. Their requests stay with the replicas."""
 
-    __slots__ = ("delayed", "held_txns", "held_until_ms")
+    __slots__ = ("delayed", "held_txns", "held_until_ms", "riding")
 
     def __init__(self) -> None:
         self.delayed: dict[RegionId, WriteDelay] = {}
@@ -35,6 +35,8 @@ class WriteDelays:
         """All writes of the store wait until then."""
         self.held_txns: set[RegionId] = set()
         """Regions whose transactional commands wait for that."""
+        self.riding: dict[RegionId, int] = {}
+        """Regions whose commits wait for another entry (store/txn/riding.py), and until when, the earliest first."""
 
     def hold(self, until_ms: int) -> None:
         """Let all writes wait."""
@@ -78,3 +80,4 @@ class WriteDelays:
         """The replica is gone."""
         self.delayed.pop(region_id, None)
         self.held_txns.discard(region_id)
+        self.riding.pop(region_id, None)

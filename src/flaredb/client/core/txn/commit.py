@@ -17,17 +17,18 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from flaredb.client.core.batches import cut
-from flaredb.client.core.errors import ClientError, ConflictError, TimeoutError, UndeterminedError, shown
+from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TimeoutError, UndeterminedError, shown
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
-from flaredb.client.core.steps import AnyOf, Background, Group, Plan, Wait
+from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries
 from flaredb.client.core.txn.keeping import keep_alive
-from flaredb.client.core.txn.key_errors import error_of, rolled_back
+from flaredb.client.core.txn.key_errors import AGAIN, error_of, rolled_back
 from flaredb.client.core.txn.locking import release
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
+from flaredb.client.core.txn.repeats import Repeats, lock_rest
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.client.core.txn.validation import needs_validation, validate
 from flaredb.model.limits import MIB
@@ -38,12 +39,14 @@ from flaredb.txn.answers import (
     CommitAnswer,
     CommitTsExpired,
     Locked,
+    LockInfo,
     LockNotFound,
     PrewriteAnswer,
     TxnStatusAnswer,
     WriteConflict,
 )
 from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Commit, Mutation, Op, PessimisticAction, Prewrite
+from flaredb.txn.times import is_expired
 
 TTL_MS_MIN = 3_000
 """How long the locks of a small optimistic transaction outlive its client. They exist for the commit only."""
@@ -58,8 +61,8 @@ ASYNC_KEY_BYTES_MAX = 4_096
 WINDOW_MS = 2_000
 """Servers may choose a commit timestamp so far ahead of the present; otherwise the client asks PD for one."""
 
-AGAIN_MS_MAX = 20
-"""Most milliseconds before a commit that conflicted is tried again."""
+WAITING_LEFT_MS = 400
+"""With less time left a store may not let a prewrite wait for a lock: the outcome would be unknown at the deadline."""
 
 MAYBE_DONE = (Cause.ANSWER_LOST, Cause.UNDETERMINED_RESULT, Cause.STALE_COMMAND)
 """Failures after which a request may have been carried out, or may still be."""
@@ -122,7 +125,8 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     if not txn.writes:
         try:
             check_unexpired(txn, txn.for_update_ts)
-            if txn.locks and needs_validation(txn, txn.locks):  # its locks have read newer values than its snapshot
+            if txn.is_pessimistic and txn.locks and needs_validation(txn, txn.locks):
+                # Its locks have read newer values than its snapshot.
                 yield from validate(core, txn, txn.locks, (yield from core.timestamp(deadline_ms)), deadline_ms)
         except ClientError:
             yield from _end(core, txn, Phase.ROLLED_BACK)
@@ -140,7 +144,7 @@ def _commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     core.commits += 1
     try:
         if txn.asked:
-            yield Background(release(core, txn, list(txn.asked)))
+            yield Background(release(core, txn, list(txn.asked), is_final=True))
         yield from _repeat_commit(core, txn, deadline_ms)
     finally:
         core.commits -= 1
@@ -148,21 +152,28 @@ def _commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
 
 def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     has_read = bool(txn.start_ts)
+    repeats = None if has_read else Repeats(core, deadline_ms)
     while True:
         try:
-            yield from _commit_once(core, txn, deadline_ms)
+            yield from _commit_once(core, txn, deadline_ms, repeats)
             return
-        except ConflictError:
-            if has_read or core.now_ms() >= deadline_ms:
+        except (ConflictError, DeadlockError) as error:
+            if repeats is None:
                 raise
+            yield from repeats.pause(error)
         # Its writes depend on nothing that it has read, so they may as well come after those of the other transaction.
-        txn.start_ts = 0
-        yield Wait(1 + core.rng.randrange(AGAIN_MS_MAX))
+        txn.start_ts = txn.for_update_ts = 0
+        txn.locks, txn.asked, txn.primary = {}, set(), None
 
 
-def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
+def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeats | None) -> Plan:
+    """``repeats``: the earlier attempts of a transaction that has read nothing."""
     txn.phase = Phase.COMMITTING
     try:
+        if repeats is not None and repeats.needs_turn:
+            yield from repeats.take_turn(txn)
+        if txn.locks and not txn.is_pessimistic:
+            yield from lock_rest(core, txn, repeats is None, deadline_ms)
         job = yield from _prepare(core, txn, deadline_ms)
     except ClientError:
         yield from _end(core, txn, Phase.ROLLED_BACK)
@@ -184,7 +195,8 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
                 raise _undetermined(job, error) from error
             txn.phase = Phase.ROLLED_BACK
             if job.prewritten or txn.locks:
-                yield Background(_roll_back(core, txn.start_ts, job.prewritten.union(txn.locks)))
+                # Also the primary if it was never locked: client-go waits until it tells the outcome.
+                yield Background(_roll_back(core, txn.start_ts, {job.primary, *job.prewritten, *txn.locks}))
             raise
     txn.commit_ts, txn.phase = job.committed_ts, Phase.COMMITTED
 
@@ -199,7 +211,7 @@ def _end(core: TxnCore, txn: TxnState, phase: Phase) -> Plan:
     """End a transaction of which no key was prewritten."""
     txn.phase = phase
     if txn.locks or txn.asked:
-        yield Background(release(core, txn, [*txn.locks, *txn.asked]))
+        yield Background(release(core, txn, [*txn.locks, *txn.asked], is_final=True))
 
 
 # ---------------------------------------------------------------- first phase
@@ -263,7 +275,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
             mutations,
             job.primary,
             txn.start_ts,
-            (LOCK_TTL_MS if txn.locks else _ttl_ms(txn.commit_bytes)) + core.now_ms() - txn.began_ms,
+            (LOCK_TTL_MS if txn.is_pessimistic else _ttl_ms(txn.commit_bytes)) + core.now_ms() - txn.began_ms,
             txn_size=len(mutations),
             min_commit_ts=job.min_commit_ts,
             for_update_ts=txn.for_update_ts,
@@ -273,6 +285,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
             try_one_pc=is_one_phase,
             max_commit_ts=job.max_commit_ts,
             is_retry_request=tries > 1,
+            may_wait=job.deadline_ms - core.now_ms() >= WAITING_LEFT_MS,
         )
 
     waits = LockWait()
@@ -308,7 +321,22 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
             if txn.locks and isinstance(refusal, Abort):
                 raise rolled_back(items[0][0])  # a pessimistic lock has expired and was removed
             raise error_of(refusal, items[0][0])
+        if (job.validates or not has_all) and mutations[0].key not in job.prewritten:
+            _give_way(core, txn, locks)
         yield from clear_way(core, locks, waits, job.deadline_ms)
+
+
+def _give_way(core: TxnCore, txn: TxnState, locks: list[LockInfo]) -> None:
+    """Raise ConflictError unless the locks are prewritten ones of older transactions, or are left over.
+
+    A transaction that has prewritten keys waits for no others, so that no waits form a circle. The commit of the holder
+    would be a conflict anyway.
+    """
+    now_ts = txn.start_ts + ((core.now_ms() - txn.began_ms) << LOGICAL_BITS)
+    for lock in locks:
+        is_over = is_expired(lock.start_ts, lock.ttl, now_ts) or core.outcome_of(lock.start_ts) is not None
+        if not is_over and (lock.start_ts > txn.start_ts or lock.op == Op.PESSIMISTIC_LOCK):
+            raise ConflictError(f"another transaction is changing key {shown(lock.key)}: {AGAIN}", key=lock.key)
 
 
 def _ttl_ms(size_bytes: int) -> int:

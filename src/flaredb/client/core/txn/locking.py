@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.errors import ClientError
+from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.steps import Background, Plan
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
-from flaredb.client.core.txn.state import LOCK_TTL_MS, HeldLock, Phase, TxnState, changed_since_read
+from flaredb.client.core.txn.state import HeldLock, TxnState, changed_since_read
 from flaredb.txn.answers import Locked, PessimisticLockAnswer, WriteConflict
-from flaredb.txn.commands import Assertion, Mutation, Op, PessimisticLock, PessimisticRollback
+from flaredb.txn.commands import MAX_TS, Assertion, Mutation, Op, PessimisticLock, PessimisticRollback
 
 SERVER_WAIT_MS = 1_000
 """How long the server holds a request that waits for a lock; the client repeats it until the deadline."""
@@ -25,6 +25,7 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
     wanted = sorted({key for key in keys if key not in txn.locks})
     if not wanted:
         return
+    phase = txn.phase
     if not txn.start_ts:
         txn.start_ts = txn.for_update_ts = yield from core.timestamp(deadline_ms)
         txn.began_ms = core.now_ms()
@@ -51,13 +52,14 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
             txn.locks.pop(key, None)
         if not txn.locks:
             txn.primary = None
-        txn.asked.difference_update(wanted)
+        if isinstance(error, TransactionError):  # else a lock may have a later for_update_ts than is known here
+            txn.asked.difference_update(wanted)
         yield Background(release(core, txn, wanted))
         waits.blame(error)
         raise
-    if txn.phase is not Phase.OPEN:
+    if txn.phase is not phase:
         # The caller was interrupted before it could give this call up, and has ended the transaction.
-        yield Background(release(core, txn, wanted))
+        yield Background(release(core, txn, wanted, is_final=True))
 
 
 def _lock_part(
@@ -76,7 +78,7 @@ def _lock_part(
         for_update_ts = read_ts
     while True:
 
-        def make(for_update_ts: int = for_update_ts) -> PessimisticLock:
+        def make(keys: list[bytes] = keys, for_update_ts: int = for_update_ts) -> PessimisticLock:
             return PessimisticLock(
                 [
                     Mutation(Op.PESSIMISTIC_LOCK, key, b"", Assertion.NOT_EXIST if must_not_exist else Assertion.NONE)
@@ -84,21 +86,18 @@ def _lock_part(
                 ],
                 primary,
                 txn.start_ts,
-                LOCK_TTL_MS + core.now_ms() - txn.began_ms,
+                txn.lock_ttl_ms + core.now_ms() - txn.began_ms,
                 for_update_ts,
                 min_commit_ts=for_update_ts + 1,
                 return_values=True,
+                force_lock=len(keys) == 1 and not read,
                 is_first_lock=not txn.locks,
                 wait_timeout=min(SERVER_WAIT_MS, (deadline_ms - core.now_ms()) * 2 // 3) or -1,
             )
 
         answer: PessimisticLockAnswer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
         if not answer.errors:
-            for key, value, is_missing in zip(keys, answer.values, answer.not_founds, strict=True):
-                txn.locks[key] = HeldLock(for_update_ts, None if is_missing else value, has_value=True)
-            for key, expires_ms in zip(keys, answer.expires_ms, strict=False):
-                txn.locks[key].expires_ms = expires_ms
-            txn.asked.difference_update(keys)
+            yield from _note_locks(core, txn, keys, answer, for_update_ts, deadline_ms)
             return
         error = answer.errors[0]
         if isinstance(error, Locked):
@@ -109,19 +108,52 @@ def _lock_part(
             raise error_of(error, keys[0])
         elif read:
             raise changed_since_read(error.key or keys[0])
+        elif len(keys) > 1 and error.key in keys:
+            # Only a request for one key keeps its place in the queue when the holder commits.
+            at = keys.index(error.key)
+            for part in filter(None, (keys[:at], [error.key])):
+                yield from _lock_part(core, txn, part, must_not_exist, waits, deadline_ms)
+            keys = keys[at + 1 :]
+            if not keys:
+                return
         if not read:
             for_update_ts = yield from core.timestamp(deadline_ms)
             txn.for_update_ts = max(txn.for_update_ts, for_update_ts)
 
 
-def release(core: TxnCore, txn: TxnState, keys: list[bytes]) -> Plan:
-    """Remove pessimistic locks. For the background: it goes on for CLEANUP_MS at most."""
+def _note_locks(
+    core: TxnCore, txn: TxnState, keys: list[bytes], answer: PessimisticLockAnswer, for_update_ts: int, deadline_ms: int
+) -> Plan:
+    """Take the answer that has granted the locks. One that was waited for may be of a later time than was asked."""
+    values = [None if is_missing else value for value, is_missing in zip(answer.values, answer.not_founds, strict=True)]
+    conflict_ts = 0
+    for result in answer.results:
+        values, conflict_ts = [(result.value or b"") if result.existence else None], result.locked_with_conflict_ts
+    for key, value in zip(keys, values, strict=True):
+        txn.locks[key] = HeldLock(max(for_update_ts, conflict_ts), value, has_value=True)
+    for key, expires_ms in zip(keys, answer.expires_ms, strict=False):
+        txn.locks[key].expires_ms = expires_ms
+    txn.asked.difference_update(keys)
+    if conflict_ts:
+        txn.for_update_ts = max(txn.for_update_ts, conflict_ts)
+        newest_ts = yield from core.timestamp(deadline_ms)  # a snapshot needs one of PD's
+        txn.for_update_ts = max(txn.for_update_ts, newest_ts)
+
+
+def release(core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False) -> Plan:
+    """Remove pessimistic locks. For the background: it goes on for CLEANUP_MS at most.
+
+    ``is_final``: the transaction will not lock these keys again, so that a late request can do no harm.
+    """
+    return _release(core, txn.start_ts, MAX_TS if is_final else txn.for_update_ts, keys)
+
+
+def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]) -> Plan:
     deadline_ms = core.now_ms() + CLEANUP_MS
-    for_update_ts = txn.for_update_ts
 
     def ask(items: Items) -> Plan:
-        command = PessimisticRollback(txn.start_ts, for_update_ts, [key for (key,) in items])
+        command = PessimisticRollback(start_ts, for_update_ts, [key for (key,) in items])
         return ask_region(core, items, lambda: command, deadline_ms)
 
     if keys:
-        yield from run_by_region(core, [(key,) for key in sorted(keys)], ask, deadline_ms)
+        yield from run_by_region(core, [(key,) for key in sorted(set(keys))], ask, deadline_ms)

@@ -39,7 +39,7 @@ LARGE_TXN_KEYS = 16
 WAIT_MS_MIN = 2
 WAIT_MS_MAX = 100
 HOLDER_WAITS_MAX = 6
-"""A validation gives way to an older transaction at once, and to a younger one after so many waits."""
+"""A validation gives way to a younger transaction at once, like a prewrite, and to an older one after so many waits."""
 
 CLEANUP_MS = 20_000
 """How long background requests go on."""
@@ -58,19 +58,23 @@ class Status:
 class LockWait:
     """Waits between attempts of one request that locks are in the way of."""
 
-    __slots__ = ("_lock", "_tries", "holder_ts")
+    __slots__ = ("_lock", "_resumed_ms", "_tries", "holder_ts")
 
     def __init__(self) -> None:
         self.holder_ts = 0
         """start_ts of the waiter if it validates its reads. The other one may be waiting for its locks in turn."""
         self._tries = 0
+        self._resumed_ms = 0
         self._lock: LockInfo | None = None
         """The last lock that was in the way."""
 
     def wait(self, core: TxnCore, lock: LockInfo, ttl_ms: int, deadline_ms: int) -> Plan:
-        """Wait before the next attempt. Errors: LockTimeoutError after the deadline."""
+        """Wait before the next attempt, unless the last one took as long: a store has let it wait.
+
+        Errors: LockTimeoutError after the deadline.
+        """
         self._lock = lock
-        if self.holder_ts and (lock.start_ts < self.holder_ts or self._tries >= HOLDER_WAITS_MAX):
+        if self.holder_ts and (lock.start_ts > self.holder_ts or self._tries >= HOLDER_WAITS_MAX):
             raise ConflictError(
                 f"another transaction is changing key {shown(lock.key)}, which this one has read: {AGAIN}", key=lock.key
             )
@@ -78,13 +82,29 @@ class LockWait:
         if left_ms <= 0:
             raise lock_timeout(lock)
         full_ms = min(WAIT_MS_MIN << min(self._tries, 10), WAIT_MS_MAX, max(ttl_ms, 1))
+        pause_ms = max(1, min(int(full_ms * (1 + core.rng.random()) / 2), left_ms))
+        if self._tries:
+            pause_ms -= core.now_ms() - self._resumed_ms
         self._tries += 1
-        yield Wait(max(1, min(int(full_ms * (1 + core.rng.random()) / 2), left_ms)))
+        if pause_ms > 0:
+            yield Wait(pause_ms)
+        self._resumed_ms = core.now_ms()
 
     def blame(self, error: ClientError) -> None:
         """Raise LockTimeoutError if the deadline passed after a wait: whatever was asked last had no time left."""
         if self._lock is not None and isinstance(error, TimeoutError) and not isinstance(error, LockTimeoutError):
             raise lock_timeout(self._lock) from error
+
+    def blaming(self, read: Plan) -> Plan:
+        """The plan of a read, whose deadline may pass while a store lets it wait for the same lock again."""
+        return read if self._lock is None else self._blaming(read)
+
+    def _blaming(self, read: Plan) -> Plan:
+        try:
+            return (yield from read)
+        except TimeoutError as error:
+            self.blame(error)
+            raise
 
 
 def lock_timeout(lock: LockInfo) -> LockTimeoutError:
@@ -106,7 +126,7 @@ def look_past(
     waits.holder_ts = seen.holder_ts
     for lock in {lock.start_ts: lock for lock in locks}.values():
         was_seen = lock.start_ts in seen.resolved or lock.start_ts in seen.committed
-        status: Status = yield from status_of(core, lock, read_ts, deadline_ms, seen.holder_ts)
+        status: Status = yield from status_of(core, lock, read_ts, deadline_ms)
         if status.ttl_ms:
             if status.is_pushed and not was_seen:
                 seen.resolved.add(lock.start_ts)
@@ -155,7 +175,7 @@ def by_txn(locks: Iterable[LockInfo]) -> Iterable[list[LockInfo]]:
 # ---------------------------------------------------------------- what became of a transaction
 
 
-def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: int, holder_ts: int = 0) -> Plan:
+def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: int) -> Plan:
     """Ask the primary what became of the transaction that holds ``lock``; an expired one is rolled back.
 
     Result: Status.
@@ -165,8 +185,6 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
         return Status(commit_ts=commit_ts)
     is_pessimistic = lock.op == Op.PESSIMISTIC_LOCK
     rolls_back = force_sync = False
-    waits = LockWait()
-    waits.holder_ts = holder_ts
     while True:
         current_ts = (yield from core.timestamp(deadline_ms)) if lock.ttl else MAX_TS
         question = CheckTxnStatus(
@@ -183,9 +201,9 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
         if isinstance(answer.error, TxnNotFound):
             # Its prewrite of the primary may be on its way, unless the transaction is too old for that.
             left_ms = _ttl_left_ms(lock, lock.ttl, current_ts)
-            rolls_back = left_ms <= 0
-            if not rolls_back:
-                yield from waits.wait(core, lock, left_ms, deadline_ms)
+            if left_ms > 0:
+                return Status(left_ms)  # or it has failed: then the lock goes, but the primary may never tell
+            rolls_back = True
             continue
         if isinstance(answer.error, PrimaryMismatch):
             return Status()  # an old lock of a transaction that has another primary now

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from flaredb.client.core.errors import TransactionError
 from flaredb.client.core.limits import (
     check_deleted_range,
     check_exact_ttl,
@@ -18,8 +17,8 @@ from flaredb.client.core.limits import (
 )
 from flaredb.client.core.results import SwapResult
 from flaredb.client.core.retry import refused
-from flaredb.client.core.steps import Plan, Wait
-from flaredb.client.core.txn import commit, reads
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn import commit, reads, repeats
 from flaredb.client.core.txn.expiry import expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
@@ -30,9 +29,6 @@ from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Expiry, Phase, TxnState
 from flaredb.client.core.txn.view import ReadView
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
-
-RETRY_MS_MIN = 2
-RETRY_MS_MAX = 500
 
 
 class TxnOperations:
@@ -393,19 +389,8 @@ def _from_commit(ttl: Any) -> Expiry | None:
     return None if ttl is None else Expiry(check_exact_ttl(ttl), is_from_commit=True)
 
 
-class Repeats:
-    """The attempts of one run_transaction."""
+class Repeats(repeats.Repeats):
+    """The attempts of one run_transaction, which may take ``timeout`` seconds."""
 
     def __init__(self, core: TxnCore, timeout: float) -> None:
-        self._core = core
-        self.until_ms = core.now_ms() + check_timeout(timeout, core.options)
-        self._tries = 0
-
-    def pause(self, error: Exception) -> Plan:
-        """Wait before the next attempt. Errors: ``error`` if the deadline has passed or a repetition cannot help."""
-        left_ms = self.until_ms - self._core.now_ms()
-        if not isinstance(error, TransactionError) or not error.retryable or left_ms <= 0:
-            raise error
-        full_ms = min(RETRY_MS_MIN << min(self._tries, 10), RETRY_MS_MAX)
-        self._tries += 1
-        yield Wait(max(1, min(left_ms, int(full_ms * self._core.rng.random()))))
+        super().__init__(core, core.now_ms() + check_timeout(timeout, core.options))

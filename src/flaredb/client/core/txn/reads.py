@@ -29,7 +29,8 @@ def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int) -> Plan:
         return KvGet(key, view.ts, frozenset(seen.resolved), frozenset(seen.committed))
 
     while True:
-        answer: bytes | GetAnswer | None = yield from core.call_with_retry(key, make, deadline_ms)
+        read = core.call_with_retry(key, make, deadline_ms)
+        answer: bytes | GetAnswer | None = yield from (read if waits is None else waits.blaming(read))
         if type(answer) is not GetAnswer:
             return answer
         if answer.error is None:
@@ -64,7 +65,7 @@ def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int
         def make(keys: list[bytes] = keys) -> KvBatchGet:
             return KvBatchGet(keys, view.ts, frozenset(view.seen.resolved), frozenset(view.seen.committed))
 
-        answer: PairsAnswer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
+        answer: PairsAnswer = yield from waits.blaming(ask_region(core, [(key,) for key in keys], make, deadline_ms))
         pairs, locks = _sorted_out(answer, keys[0])
         found.update(pairs)
         view.expiries.update(answer.expiries)
@@ -173,7 +174,7 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan:
         asked = PageRequest(cursor)
         at = cursor.high if cursor.reverse else cursor.low
         try:
-            answer = yield from core.call_with_retry(at, asked.make, deadline_ms, below=cursor.reverse)
+            answer = yield from waits.blaming(core.call_with_retry(at, asked.make, deadline_ms, below=cursor.reverse))
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue

@@ -9,8 +9,9 @@ from flaredb.client.core.errors import TransactionError
 from flaredb.client.core.limits import check_key, check_timeout
 from flaredb.client.core.steps import AnyOf, Group, Plan
 from flaredb.client.core.txn import reads
-from flaredb.client.core.txn.operations import Repeats, TxnOperations
+from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.core.txn.view import ReadView
 
 Call = Callable[[TxnOperations], Plan]
@@ -39,7 +40,7 @@ def repeated(core: TxnCore, call: Call, timeout: float | None, then_locks: bool 
 
     ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
     """
-    repeats = Repeats(core, check_timeout(timeout, core.options) / 1000)
+    repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
 
     def attempt(is_pessimistic: bool) -> Plan:
         operations = TxnOperations(core, is_pessimistic, timeout, repeats.until_ms, is_serializable=True)

@@ -87,7 +87,10 @@ class TxnState:
     """Optimistic: keys to lock at the commit although they are not written."""
 
     locks: dict[bytes, HeldLock] = field(default_factory=dict)
-    """Pessimistic: the locks held, by key."""
+    """Pessimistic, or taking its turn (repeats.py): the locks held, by key."""
+
+    lock_ttl_ms: int = LOCK_TTL_MS
+    """How long these locks last without a heartbeat."""
 
     asked: set[bytes] = field(default_factory=set)
     """Pessimistic: keys whose lock was asked for without an answer yet. If the caller gave up, they may be locked."""

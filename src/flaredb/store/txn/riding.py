@@ -1,0 +1,62 @@
+"""Commits that nobody waits for ride with the region's next log entry, instead of having one of their own.
+
+The commit of an async commit's locks, or of secondary keys, only cleans up: the transaction is committed already, and
+clients send it in the background. So it waits a moment for another command of the region. Whoever meets one of its
+locks ends the wait. It is decided and answered as always, only later.
+"""
+
+from __future__ import annotations
+
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.state import StoreState
+from flaredb.store.txn.latches import Pending
+from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.txn.commands import Commit
+from flaredb.txn.rows import encode_key
+from flaredb.txn.versions import lock_on
+
+RIDE_MS = 10
+"""How long a commit waits for another command. Watches hear of the transaction that much later."""
+
+RIDER_KEYS_MAX = 16
+RIDERS_MAX = 64
+
+
+def wait_for_ride(store: StoreState, peer: Peer, txns: RegionTxns) -> bool:
+    """True if all that is ready can wait, and does so now. Otherwise the commits that have waited are ready, too."""
+    ready = txns.ready
+    if (
+        ready
+        and len(ready) + len(txns.riders) == len(txns.waiting) <= RIDERS_MAX
+        and not (txns.is_hurried or txns.has_waiting_reads or txns.walks)
+        and all(type(pending.command) is Commit for pending in ready)
+        and all(_only_cleans_up(store, pending) for pending in ready)
+    ):
+        txns.riders += ready
+        ready.clear()
+        store.delays.riding.setdefault(peer.region.id, store.now_ms + RIDE_MS)
+        return True
+    txns.board()
+    store.delays.riding.pop(peer.region.id, None)
+    return False
+
+
+def end_rides(store: StoreState) -> None:
+    """Let the commits go that have waited for long enough."""
+    riding = store.delays.riding
+    while riding:
+        region_id, until_ms = next(iter(riding.items()))
+        if until_ms > store.now_ms:
+            return
+        del riding[region_id]
+        peer = store.awake.get(region_id)
+        if peer is not None and peer.txns is not None and peer.txns.hurry():
+            store.touched.add(region_id)
+
+
+def _only_cleans_up(store: StoreState, pending: Pending) -> bool:
+    keys = pending.keys
+    lock = lock_on(store.engine, encode_key(keys[0])) if len(keys) <= RIDER_KEYS_MAX else None
+    if lock is None or lock.start_ts != pending.command.start_ts:
+        return False
+    return lock.use_async_commit or lock.primary not in keys

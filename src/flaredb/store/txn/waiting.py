@@ -1,0 +1,103 @@
+"""Requests that meet another transaction's lock wait here for it to go, instead of being repeated by their clients.
+
+Every wait has a limit, because only a client finds out whether the holder is still alive.
+
+Waits must not form circles (ADR 55). Those of pessimistic locks are known to the deadlock detector. A transaction that
+may have prewritten other keys waits only for the prewritten lock of an older one; of any other lock its client hears
+at once.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from flaredb.model.commands import Request
+from flaredb.store.state import StoreState
+from flaredb.store.txn.deadlocks import wait_begins
+from flaredb.store.txn.latches import Pending
+from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.txn.wait_graph import Wait
+from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
+from flaredb.txn.commands import Op, PessimisticLock, Prewrite
+from flaredb.txn.requests import LOCK_TTL_MS_MAX
+from flaredb.txn.rows import encode_key
+from flaredb.txn.times import is_expired
+from flaredb.txn.versions import lock_on
+
+LOCK_WAIT_MS_MAX = 1_000
+"""Longest wait of a pessimistic lock. Clients repeat the request then; the Rust and Python ones give up after 2 s."""
+
+PREWRITE_WAIT_MS = 100
+READ_WAIT_MS = 30
+"""Long enough for a commit that is under way. Waits end at the next look at deadlines, up to 50 ms later."""
+
+SMALL_TXN_KEYS = 256
+"""A transaction with more keys in a region takes long to commit. Reads pass its locks instead of waiting."""
+
+
+def lock_in_way(answer: object) -> LockInfo | None:
+    """The first lock that keeps a prewrite or a pessimistic lock from its keys."""
+    errors = getattr(answer, "errors", None)
+    return errors[0].lock if errors and type(errors[0]) is Locked else None
+
+
+def command_waits(store: StoreState, txns: RegionTxns, pending: Pending, lock: LockInfo) -> bool:
+    """Let a command wait for ``lock``, if its client allows that and the time is not over."""
+    command: Prewrite | PessimisticLock = pending.command
+    if isinstance(command, PessimisticLock):
+        if command.wait_timeout < 0:
+            return False
+        limit_ms = min(command.wait_timeout or LOCK_WAIT_MS_MAX, LOCK_WAIT_MS_MAX)
+    else:
+        if command.for_update_ts or not command.may_wait or _is_abandoned(store, lock, command.start_ts):
+            return False
+        if not command.try_one_pc and (lock.op == Op.PESSIMISTIC_LOCK or lock.start_ts > command.start_ts):
+            return False
+        limit_ms = PREWRITE_WAIT_MS
+    pending.awaited_until_ms = pending.awaited_until_ms or store.now_ms + limit_ms
+    if pending.awaited_until_ms <= store.now_ms:
+        return False
+    pending.awaited_since_ms = store.now_ms
+    pending.under_decision = None
+    txns.await_lock(pending, lock.key)
+    if isinstance(command, PessimisticLock) and not command.is_first_lock:
+        pending.wait = Wait(command.start_ts, lock.start_ts, lock.key)
+        wait_begins(store, pending.wait)
+    return True
+
+
+def add_waited_time(store: StoreState, pending: Pending) -> None:
+    """Keep the time that a command has waited from shortening the life of the locks that it takes."""
+    command = pending.command
+    command.lock_ttl = min(command.lock_ttl + store.now_ms - pending.awaited_since_ms, LOCK_TTL_MS_MAX)
+    pending.awaited_since_ms = 0
+
+
+def read_waits(store: StoreState, request: Request, answer: Any) -> bool:
+    """Let a read whose answer has an error wait, if that is the lock of a commit which is about to end."""
+    peer = store.awake.get(request.region_id)
+    errors = [value for _, value in answer.pairs] if type(answer) is PairsAnswer else [answer.error]
+    lock = next((error.lock for error in errors if type(error) is Locked), None)
+    if lock is None or peer is None or not peer.is_leader:
+        return False
+    txns = peer.txns = peer.txns or RegionTxns()
+    if txns.hurry():
+        store.touched.add(request.region_id)
+    read = request.command.command  # type: ignore[union-attr]
+    until_ms = request.deadline_ms - store.config.read_timeout_ms + READ_WAIT_MS
+    if until_ms <= store.now_ms or lock.txn_size > SMALL_TXN_KEYS:
+        return False
+    if any(start_ts < lock.start_ts for start_ts in read.resolved_locks):
+        return False  # it may be the validation of a serializable commit, which names its own locks
+    encoded = encode_key(lock.key)
+    present = lock_on(store.engine, encoded)  # a long read has seen the rows of an earlier step
+    if present is None or present.start_ts != lock.start_ts or _is_abandoned(store, lock, 0):
+        return False
+    txns.await_unlock(request, encoded, until_ms)
+    return True
+
+
+def _is_abandoned(store: StoreState, lock: LockInfo, known_ts: int) -> bool:
+    """True if the lock's client is probably gone. Of pessimistic locks only the primary would tell."""
+    now_ts = max(store.read_times.max_ts, known_ts)
+    return lock.op != Op.PESSIMISTIC_LOCK and (not lock.ttl or is_expired(lock.start_ts, lock.ttl, now_ts))
