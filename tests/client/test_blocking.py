@@ -1,18 +1,17 @@
 """The synchronous client never waits for a loop that cannot answer.
 
-At the end of a process, in forks, after interrupts, with green threads, on the loop's own thread.
+At the end of a process, after interrupts, in signal handlers, on the loop's own thread.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gc
 import os
-import signal
 import subprocess
 import sys
 import threading
-import types
 import warnings
 from collections.abc import Callable
 from typing import Any
@@ -21,9 +20,9 @@ import pytest
 
 import flaredb
 from flaredb import aio
-from flaredb.client import loop_thread
-from flaredb.client.core.steps import KeepVersions
-from flaredb.errors import ConnectionError, ForkError, GreenThreadsError, UndeterminedError, WrongLoopError
+from flaredb.client import runner
+from flaredb.client.core.steps import Background, KeepVersions, Wait
+from flaredb.errors import ConnectionError, UndeterminedError, WrongLoopError
 from flaredb.local.waiting import wait_until
 from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster
@@ -43,8 +42,6 @@ LAST_CALLS = {
     ),
     "a module's object is deleted": "s = Session(); db.get(b'a')",
 }
-FIRST_CALLS = (LAST_CALLS["the first call at all"], LAST_CALLS["a thread that begins late"])
-"""Python 3.12 starts no thread that late."""
 
 PROGRAM = """
 import atexit, sys, threading, weakref
@@ -66,9 +63,6 @@ db = flaredb.connect(sys.argv[1], timeout=60)
 def test_last_calls_of_a_process(code: str, shared_cluster: Cluster) -> None:
     arguments = [sys.executable, "-W", "ignore", "-c", PROGRAM + code, shared_cluster.address]
     ran = subprocess.run(arguments, capture_output=True, text=True, timeout=HANG_S)
-    if sys.version_info[:2] == (3, 12) and code in FIRST_CALLS:
-        assert "the interpreter is shutting down" in ran.stderr
-        return
     assert (ran.returncode, ran.stderr) == (0, "")
     assert "done" in ran.stdout
 
@@ -110,66 +104,124 @@ def test_a_call_on_the_loops_own_thread_is_refused(db: flaredb.Client) -> None:
                 seen.append(type(error))
         called.set()
 
-    loop_thread.loop_thread().do(call)
+    db._runner._loop.call_soon_threadsafe(call)
     assert called.wait(HANG_S)
     assert seen == [WrongLoopError, None], "a call is refused, closing does not wait"
 
 
-def test_a_wake_up_that_was_interrupted_is_made_up_for(db: flaredb.Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Ctrl-C, or any signal handler that raises, may come in the middle of waking the loop."""
+INTERRUPTED = """
+import random, signal, sys, threading, flaredb
 
-    class Interrupt(BaseException):
+class Alarm(eval(sys.argv[2])):
+    pass
+
+def ring(*_):
+    raise Alarm
+
+def beside():
+    while not done:
+        db.put(b"beside", b"1")
+        pause.wait(0.01)
+
+db = flaredb.connect(sys.argv[1], timeout=60)
+rows = {b"interrupted/%d" % number: b"%d" % number for number in range(3)}
+db.put_many(rows)
+done, pause, chance = False, threading.Event(), random.Random(1)
+other = threading.Thread(target=beside)
+other.start()
+signal.signal(signal.SIGALRM, ring)
+for _ in range(150):
+    try:
+        signal.setitimer(signal.ITIMER_REAL, chance.uniform(0.00001, 0.001))
+        while signal.getitimer(signal.ITIMER_REAL)[0]:
+            assert db.get(b"interrupted/1") == b"1"
+        pause.wait(5)  # the signal is on its way
+        print("lost")
+    except Alarm:
         pass
+    assert db.get_dict(rows) == rows
+    assert db.get(b"interrupted/2") == b"2"
+done = True
+other.join()
+db.close()
+"""
 
-    def interrupted(*_: Any) -> None:
-        raise Interrupt
 
-    thread = loop_thread.loop_thread()
-    stand_in = types.SimpleNamespace(call_soon_threadsafe=interrupted)
-    with monkeypatch.context() as patch:
-        patch.setattr(thread, "loop", stand_in)
-        with pytest.raises(Interrupt):
-            db.get(b"k")
-    with pytest.raises(ConnectionError):
-        db.get(b"k")
+@pytest.mark.process
+@pytest.mark.parametrize("kind", ["KeyboardInterrupt", "TimeoutError"])
+def test_a_signal_handler_may_raise_anywhere(kind: str, shared_cluster: Cluster) -> None:
+    """Its error reaches the caller, the next call is right, and the writes of another thread do not suffer."""
+    arguments = [sys.executable, "-W", "ignore", "-c", INTERRUPTED, shared_cluster.address, kind]
+    ran = subprocess.run(arguments, capture_output=True, text=True, timeout=HANG_S)
+    assert (ran.returncode, ran.stdout, ran.stderr) == (0, "", "")
+
+
+@pytest.mark.process
+def test_a_call_within_a_call(shared_cluster: Cluster) -> None:
+    """As a signal handler or a finalizer makes it, while its thread holds the client's connections."""
+
+    def plan() -> Any:
+        yield from db._operations.put(b"outer", b"1", None, None, None, None)
+        db.put(b"inner", b"2")
+        return (yield from db._operations.get(b"inner", None, None))
+
+    def at_first() -> Any:
+        db.put(b"inner", b"3")
+        return (yield from db._operations.get(b"inner", None, None))
+
+    def works(call: Callable[[], Any], value: bytes) -> bool:
+        with contextlib.suppress(WrongLoopError):  # the background thread had the turn
+            assert db._run(call()) == value
+            return True
+        return False
+
+    with shared_cluster.connect() as db:
+        assert wait_until(lambda: works(plan, b"2"), HANG_S)
+        assert wait_until(lambda: works(at_first, b"3"), HANG_S)
+
+
+@pytest.mark.process
+def test_a_lone_caller_needs_no_other_thread(shared_cluster: Cluster) -> None:
+    def plan() -> Any:
+        yield from db._operations.get(b"k", None, None)
+        return threading.get_ident()
+
+    with shared_cluster.connect() as db:
+        assert wait_until(lambda: db._run(plan()) == threading.get_ident(), HANG_S)
+
+
+def test_plans_in_the_background_go_on_between_calls(db: flaredb.Client) -> None:
+    ended = threading.Event()
+
+    def later() -> Any:
+        yield Wait(20)
+        ended.set()
+
+    def plan() -> Any:
+        yield Background(later())
+
+    for _ in range(5):
+        ended.clear()
+        db._run(plan())
+        assert ended.wait(HANG_S)
 
 
 def test_a_blocked_loop_ends_calls(db: flaredb.Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """A logging handler that runs on the loop may wait for a lock that the caller holds."""
-    monkeypatch.setattr(loop_thread, "LOOK_S", 0.01)
+    monkeypatch.setattr(runner, "LOOK_S", 0.01)
     release, blocked = threading.Event(), threading.Event()
 
     def block() -> None:
         blocked.set()
         release.wait(HANG_S)
 
-    loop_thread.loop_thread().do(block)
+    db._runner._loop.call_soon_threadsafe(block)
     assert blocked.wait(HANG_S)
     try:
         with pytest.raises(UndeterminedError, match="has been blocked"):
             db.get(b"k")
     finally:
         release.set()
-
-
-@pytest.mark.parametrize("connect", [flaredb.connect, aio.connect])
-@pytest.mark.parametrize(
-    ("module", "question", "cure"),
-    [
-        ("gevent.monkey", "is_module_patched", "gevent.monkey.patch_all(thread=False)"),
-        ("eventlet.patcher", "is_monkey_patched", "eventlet.monkey_patch(thread=False)"),
-    ],
-)
-def test_green_threads_are_refused_at_once(
-    connect: Callable[[str], Any], module: str, question: str, cure: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    patcher = types.SimpleNamespace(**{question: lambda _name: True})
-    monkeypatch.setitem(sys.modules, module, patcher)  # type: ignore[arg-type]
-    with pytest.raises(GreenThreadsError) as caught:
-        connect(NOBODY)
-    assert cure in str(caught.value)
-    monkeypatch.setitem(sys.modules, module, types.SimpleNamespace(**{question: lambda _name: False}))  # type: ignore[arg-type]
-    connect(NOBODY)
 
 
 def open_sockets(port: str) -> int:
@@ -214,33 +266,6 @@ async def test_asyncio_clients_that_are_dropped_free_their_sockets(shared_cluste
     async with asyncio.timeout(HANG_S):
         while open_sockets(pd_port) > before:
             await asyncio.sleep(0.01)
-
-
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="there is no fork")
-def test_a_fork_does_not_wait_for_its_parents_threads(db: flaredb.Client) -> None:
-    """A thread that the child does not have may have held the client's lock."""
-    held, release = threading.Event(), threading.Event()
-
-    def hold() -> None:
-        with db._lock:
-            held.set()
-            release.wait(HANG_S)
-
-    holder = threading.Thread(target=hold)
-    holder.start()
-    assert held.wait(HANG_S)
-    pid = os.fork()
-    if not pid:
-        signal.alarm(HANG_S)
-        try:
-            db.get(b"k")
-        except ForkError:
-            os._exit(0)
-        finally:
-            os._exit(1)
-    release.set()
-    holder.join()
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
 
 
 @pytest.mark.parametrize("step", [object(), KeepVersions("reader", 1, 60, 0)], ids=["at once", "in a task"])

@@ -142,11 +142,8 @@ def test_a_client_that_is_not_closed_says_so() -> None:
     db = flaredb.connect(NOBODY, timeout=0.05)
     with pytest.raises(ConnectionError):
         db.get(b"k")
-    driver, thread = db._driver, db._thread
     with pytest.warns(ResourceWarning, match="was not closed"):
         db.__del__()
-    assert driver is not None
-    assert thread is not None
     db.close()
 
 
@@ -267,73 +264,3 @@ async def test_closing_ends_the_calls_under_way(filled: str) -> None:
     await db.close()
     outcomes = await asyncio.gather(*calls, return_exceptions=True)
     assert all(outcome is None or isinstance(outcome, bytes | ClosedError) for outcome in outcomes)
-
-
-FORK = """
-import os, sys, flaredb
-from flaredb.errors import ForkError
-
-def in_child(work):
-    pid = os.fork()
-    if not pid:
-        try:
-            work()
-        except BaseException as error:
-            print("child:", type(error).__name__, error, file=sys.stderr)
-            os._exit(1)
-        os._exit(0)
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
-
-def reads():
-    assert db.get(b"001") == b"v1"
-    db.close()
-
-def is_refused():
-    for used in (db, flaredb.connect(sys.argv[1])):
-        try:
-            used.get(b"001")
-        except ForkError as error:
-            assert "after the fork" in str(error)
-        else:
-            raise AssertionError("not refused")
-    db.close()
-
-db = flaredb.connect(sys.argv[1])
-in_child(reads)
-assert db.get(b"001") == b"v1"
-in_child(is_refused)
-assert db.get(b"001") == b"v1"
-db.close()
-db = flaredb.connect(sys.argv[1])  # never used here, and the used client is closed
-in_child(is_refused)
-db.close()
-"""
-
-
-@pytest.mark.process
-def test_fork_before_the_first_call_works_and_after_it_is_refused(filled: str) -> None:
-    ran = subprocess.run([sys.executable, "-c", FORK, filled], capture_output=True, text=True, timeout=HANG_S)
-    assert ran.returncode == 0, ran.stderr
-
-
-def test_a_process_that_ends_leaves_no_task_to_complain_of() -> None:
-    """gRPC ends a call in a task of its own, which may outlive the last client by a moment."""
-    code = """
-import asyncio
-from flaredb.client.loop_thread import loop_thread
-
-async def lingers():
-    try:
-        await asyncio.sleep(60)
-    finally:
-        print("was told to end")
-
-async def start():
-    global task
-    task = asyncio.ensure_future(lingers())
-    await asyncio.sleep(0)
-
-loop_thread().run(start(), 5)
-"""
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False, timeout=HANG_S)
-    assert (done.returncode, done.stdout, done.stderr) == (0, "was told to end\n", "")

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-import grpc
 import pytest
 import uvloop
 
@@ -16,7 +15,7 @@ from flaredb.model.commands import COMPARE_AND_SWAP, PUT, CasResult, Get, Write
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.model.region import Peer, Region, RegionEpoch
-from flaredb.rpc.kv import KvCall, KvLink, KvLinks, KvLinkSettings
+from flaredb.rpc.kv import KvCall, KvLinks, KvLinkSettings
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.service import KvService
 from flaredb.wire.raw_client import encode_context, encode_request
@@ -174,24 +173,6 @@ async def test_a_store_without_frames_is_called_one_by_one() -> None:
         made.send(later)
         assert await later.outcome() == b"v"
         assert made.resolved == 1
-
-
-async def test_why_frames_are_refused_is_heard_though_a_write_fails_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    plain = KvLink._write_all
-
-    async def fails_first(self: KvLink, stream: Any, channel: grpc.aio.Channel) -> None:
-        if stream is None:
-            return await plain(self, stream, channel)
-        frame = self._next_frame()
-        assert frame
-        await stream.write(frame)
-        raise grpc.aio.UsageError("the call has ended")
-
-    monkeypatch.setattr(KvLink, "_write_all", fails_first)
-    async with rig(frames=False) as made:
-        calls = [put(b"%02d" % number) for number in range(20)]
-        made.send(*calls)
-        assert [await call.outcome() for call in calls] == [None] * 20
 
 
 @pytest.mark.parametrize("frames", [True, False])

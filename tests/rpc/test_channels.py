@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-import struct
 from typing import Any
 
-import grpc
 import pytest
 
-from flaredb.rpc import channels
+from flaredb.rpc import channels, sockets
+from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdAbsent, PdClient, PdClientTimes
 from tests.patience import HANG_S
 from tests.server.fake_pd import FakePd, eventually
@@ -26,6 +25,7 @@ class PingCounter:
 
     def __init__(self) -> None:
         self.pings: list[int] = []
+        self.answers = True
         self.left = 0
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -38,7 +38,7 @@ class PingCounter:
             while True:
                 head = await reader.readexactly(9)
                 payload = await reader.readexactly(int.from_bytes(head[:3], "big"))
-                if head[3] in (SETTINGS, PING) and not head[4] & ACK:
+                if self.answers and head[3] in (SETTINGS, PING) and not head[4] & ACK:
                     self.pings[number] += head[3] == PING
                     answer = payload if head[3] == PING else b""
                     writer.write(bytes((0, 0, len(answer), head[3], ACK, 0, 0, 0, 0)) + answer)
@@ -49,73 +49,47 @@ class PingCounter:
             self.left -= 1
 
 
-async def connect(address: str, count: int, counter: PingCounter) -> grpc.aio.Channel:
-    channel = channels.open_channel(address)
-    channel.get_state(try_to_connect=True)
-    await eventually(lambda: len(counter.pings) == count)
-    return channel
-
-
-async def test_an_idle_connection_does_not_ping(monkeypatch: pytest.MonkeyPatch) -> None:
-    """PD of TiKV answers such pings with GOAWAY (too_many_pings), which gRPC prints on the user's terminal."""
+async def test_only_a_connection_with_calls_pings(monkeypatch: pytest.MonkeyPatch) -> None:
+    """PD of TiKV answers other pings with GOAWAY (too_many_pings)."""
+    monkeypatch.setattr(sockets, "PING_AFTER_S", 0.02)
+    monkeypatch.setattr(sockets, "PING_TIMEOUT_S", 0.2)
     counter = PingCounter()
     server = await asyncio.start_server(counter.serve, "127.0.0.1", 0)
     address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    often = {**dict(channels.CHANNEL_OPTIONS), "grpc.keepalive_time_ms": 50}
-    monkeypatch.setattr(channels, "CHANNEL_OPTIONS", tuple(often.items()))
-    ours = await connect(address, 1, counter)
-    monkeypatch.setattr(channels, "CHANNEL_OPTIONS", tuple({**often, "grpc.keepalive_permit_without_calls": 1}.items()))
-    other = await connect(address, 2, counter)
-    await eventually(lambda: counter.pings[1] >= 5)
-    # gRPC measures the bandwidth by a ping when a connection begins.
-    assert counter.pings[0] <= 1
-    await ours.close()
-    await other.close()
+    async with channels.open_channel(address) as idle, channels.open_channel(address) as busy:
+        await idle.connect()
+        call = busy.unary_unary("/never/Answered")(b"")
+        await eventually(lambda: len(counter.pings) == 2 and counter.pings[1] >= 2)
+        assert counter.pings[0] == 0
+        counter.answers = False
+        with pytest.raises(RpcError, match="does not answer pings"):
+            await call
     await eventually(lambda: not counter.left)
     server.close()
 
 
-class NameServer(asyncio.DatagramProtocol):
-    """DNS with one name, whose address may change."""
+async def test_a_server_that_moved_is_found_by_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As a pod does that comes back with another address. Nothing listens at the name's first address."""
+    hosts = ["127.0.0.3", "127.0.0.1"]
 
-    def __init__(self, address: str) -> None:
-        self.address = address
-        self.transport: Any = None
+    async def look_up(name: bytes, port: int, **_options: Any) -> Any:
+        assert name == b"pd.test"
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (host, port)) for host in hosts]
 
-    def connection_made(self, transport: Any) -> None:
-        self.transport = transport
-
-    def datagram_received(self, data: bytes, sender: Any) -> None:
-        end = data.index(b"\0", 12) + 5
-        (kind,) = struct.unpack("!H", data[end - 4 : end - 2])
-        answer = b""
-        if kind == 1:
-            answer = struct.pack("!HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(self.address)
-        head = data[:2] + struct.pack("!HHHHH", 0x8180, 1, bool(answer), 0, 0)
-        self.transport.sendto(head + data[12:end] + answer, sender)
-
-
-async def test_a_server_that_moved_is_found_by_its_name() -> None:
-    """As a pod does that comes back with another address. gRPC by itself keeps an answer of DNS for 30 s."""
-    loop = asyncio.get_running_loop()
-    transport, names = await loop.create_datagram_endpoint(lambda: NameServer("127.0.0.1"), ("127.0.0.1", 0))
-    port = transport.get_extra_info("sockname")[1]
+    monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", look_up)
     pd = await FakePd().start()
-    channel = channels.open_channel(f"dns://127.0.0.1:{port}/pd.test:{pd.port}")
-    await asyncio.wait_for(channel.channel_ready(), HANG_S)
-    await pd.stop()
-    names.address = "127.0.0.2"
-    moved = await asyncio.start_server(lambda _reader, writer: arrived.set_result(writer), "127.0.0.2", pd.port)
-    arrived = loop.create_future()
-    channel.get_state(try_to_connect=True)
-    async with asyncio.timeout(25):
-        while not arrived.done():
-            await asyncio.wait((arrived,), timeout=0.05)
-            channel.get_state(try_to_connect=True)
-    arrived.result().close()
-    await channel.close()
+    async with channels.open_channel(f"pd.test:{pd.port}") as channel:
+        await channel.connect()
+        await pd.stop()
+        hosts[1] = "127.0.0.2"
+        counter = PingCounter()
+        moved = await asyncio.start_server(counter.serve, "127.0.0.2", pd.port)
+        async with asyncio.timeout(HANG_S):
+            while not counter.pings:
+                await channel.connect(wait_for_ready=True)
+                await asyncio.sleep(0.01)
+    await eventually(lambda: not counter.left)
     moved.close()
-    transport.close()
 
 
 @pytest.mark.parametrize(
@@ -173,8 +147,7 @@ async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter | None
 
 async def test_a_pd_that_falls_silent_is_dialled_anew(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its machine is gone, but nothing closes the connection. Pings would notice only after 10 s or more."""
-    without_pings = {**dict(channels.CHANNEL_OPTIONS), "grpc.keepalive_time_ms": 3_600_000}
-    monkeypatch.setattr(channels, "CHANNEL_OPTIONS", tuple(without_pings.items()))
+    monkeypatch.setattr(sockets, "PING_AFTER_S", 3_600)
     pd = await FakePd().start()
     proxy = Proxy(pd.port)
     server = await asyncio.start_server(proxy.serve, "127.0.0.1", 0)

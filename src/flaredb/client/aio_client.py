@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, overload
 
+from flaredb.client import forks
 from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.core.errors import WrongLoopError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.steps import Plan
 from flaredb.client.driver import Driver, closed_error, make_core, no_copy_error
-from flaredb.client.forks import check_threads, fork_error, note_use
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.pending import AsyncPending, FuturePending
 
@@ -56,21 +56,21 @@ class Client(AsyncCalls):
         ``ca``, ``cert``, ``key``: files with the certificates for TLS; None: those of FLAREDB_CA, FLAREDB_CERT and
         FLAREDB_KEY. ``options``: everything else; arguments and the URL override it.
 
-        Errors: ConfigError for addresses or options that cannot work; GreenThreadsError.
+        Errors: ConfigError for addresses or options that cannot work.
         """
-        check_threads()
         self.options = client_options(addresses, timeout, cf, idempotent, options, ca, cert, key)
         self._core = make_core(self.options)
         self._operations = Operations(self._core)
         self._driver: Driver | None = None
-        self._pid = 0
         self._closed = False
+        forks.watch(self)
 
     async def close(self) -> None:
         """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
+        forks.notice()
         self._closed = True
         driver, self._driver = self._driver, None
-        if driver is not None and self._pid == os.getpid() and driver.loop is asyncio.get_running_loop():
+        if driver is not None and driver.loop is asyncio.get_running_loop():
             await driver.close()
 
     async def __aenter__(self) -> Client:
@@ -94,12 +94,12 @@ class Client(AsyncCalls):
         driver = getattr(self, "_driver", None)
         if driver is not None:
             warnings.warn(f"{self!r} was not closed; use async with, or await close()", ResourceWarning, 2, source=self)
-            if self._pid == os.getpid() and not driver.loop.is_closed():
+            if forks.pid == os.getpid() and not driver.loop.is_closed():
                 driver.loop.call_soon_threadsafe(driver.begin_close)
 
     async def _run(self, plan: Plan) -> Any:
         driver = self._driver
-        if driver is None or driver.loop is not asyncio.get_running_loop() or self._pid != os.getpid():
+        if driver is None or driver.loop is not asyncio.get_running_loop() or forks.pid != os.getpid():
             driver = self._connected()
         future = driver.loop.create_future()
         driver.start(plan, future)
@@ -111,16 +111,17 @@ class Client(AsyncCalls):
         driver.start(plan, future)
         return FuturePending(future)
 
+    def _after_fork(self) -> None:
+        forks.leave_behind(self._core, self._driver)
+        self._driver = None
+
     def _connected(self) -> Driver:
         if self._closed:
             raise closed_error()
+        forks.notice()
         driver = self._driver
         if driver is None:
-            note_use()
             driver = self._driver = Driver(self._core, asyncio.get_running_loop())
-            self._pid = os.getpid()
-        elif self._pid != os.getpid():
-            raise fork_error()
         elif driver.loop is not asyncio.get_running_loop():
             raise WrongLoopError(
                 "this client has its connections on another event loop; make one client per loop (per asyncio.run), "

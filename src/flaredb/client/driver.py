@@ -68,17 +68,29 @@ class PlanRun(Run):
             self._driver.ended()
             answer.set_result(stop.value)
         except Exception as error:
+            if self._is_strict() and not hasattr(answer, "is_callers") and not _is_ours(error):
+                raise
             self._driver.ended()
             error.__suppress_context__ = True  # hides the driver's own errors: the message describes them
             answer.set_exception(error)
         else:
-            if self._driver.closed:
-                self._interrupt(closed_error())
-            else:
-                try:
-                    self.take(step)
-                except Exception as error:
-                    self.end(error)  # nothing else would answer the caller
+            self.go_on(step)
+
+    def go_on(self, step: Any) -> None:
+        """Carry out the step that the plan has yielded, unless the client is closed."""
+        if self._driver.closed:
+            self._interrupt(closed_error())
+        else:
+            try:
+                self.take(step)
+            except Exception as error:
+                if self._is_strict():
+                    raise
+                self.end(error)  # nothing else would answer the caller
+
+    def _is_strict(self) -> bool:
+        """Whether an error may come from a signal handler, and must reach the caller that runs the loop (runner.py)."""
+        return getattr(self._driver.loop, "is_strict", False)
 
     def _interrupt(self, error: Exception) -> None:
         """Raise ``error`` inside the plan and stop it. Only the plan knows whether a write was applied, or may be."""
@@ -247,6 +259,22 @@ class Driver:
         self._under_way += 1
         PlanRun(self, plan, answer).answered(None)
 
+    def adopt(self, plan: Plan, step: Any, answer: Answer) -> None:
+        """Like begin, for a plan that has yielded its first step already."""
+        self._under_way += 1
+        PlanRun(self, plan, answer).go_on(step)
+
+    def take_over_from(self, former: Driver) -> None:
+        """Go on with the same cluster, in place of a driver whose connections have ended."""
+        self.links.take_over_from(former.links)
+        self._last_addresses = former._last_addresses
+        if former.pd.tracker.members:
+            self.pd.learn_from(former.pd)
+
+    def admits(self, more: int) -> bool:
+        """Whether ``start`` would run a plan, after ``more`` others."""
+        return not self.closed and self._under_way + more < self.core.options.calls_max
+
     def await_any(self, step: AnyOf, answered: Callable[[None], None]) -> None:
         """Carry out an AnyOf. A plan that waited for the group before has been given up, and ends."""
         group = step.group
@@ -342,6 +370,10 @@ class Driver:
 
     def _forget_address(self, store_id: int) -> None:
         self._addresses.pop(store_id, None)
+
+
+def _is_ours(error: Exception) -> bool:
+    return type(error).__module__.startswith("flaredb.")
 
 
 def closed_error() -> ClosedError:

@@ -1,48 +1,84 @@
-"""Detects processes in which gRPC would hang, forked ones and those with green threads, and raises an error."""
+"""What becomes of clients in a forked child: they start afresh, and leave all that was under way to the parent."""
 
 from __future__ import annotations
 
 import os
 import sys
+from contextlib import suppress
+from importlib import import_module
+from typing import Any, NoReturn, Protocol
+from weakref import WeakSet
 
-from flaredb.client.core.errors import ForkError, GreenThreadsError
-
-_user_pid = 0
-
-
-def note_use() -> None:
-    """Record that this process makes connections.
-
-    Errors: ForkError if it was forked from a process that has made some; GreenThreadsError.
-    """
-    global _user_pid
-    check_threads()
-    if not _user_pid:
-        _user_pid = os.getpid()
-    elif _user_pid != os.getpid():
-        raise fork_error()
+from flaredb.client.core.errors import ForkError
+from flaredb.client.core.region_cache import RegionCache
+from flaredb.client.core.retry import Core
+from flaredb.rpc.descriptors import disown_all
 
 
-def check_threads() -> None:
-    """Raise GreenThreadsError if gevent or eventlet has replaced Python's threads."""
-    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
-    if gevent is not None and gevent.is_module_patched("threading"):
-        raise _green_threads_error("gevent", "gevent.monkey.patch_all(thread=False)")
-    if eventlet is not None and eventlet.is_monkey_patched("thread"):
-        raise _green_threads_error("eventlet", "eventlet.monkey_patch(thread=False)")
+class Forkable(Protocol):
+    """A client."""
+
+    def _after_fork(self) -> None:
+        """Forget the parent's connections."""
 
 
-def _green_threads_error(library: str, cure: str) -> GreenThreadsError:
-    return GreenThreadsError(
-        f"{library} has replaced Python's threads, which gRPC needs: every call would hang. Use workers with real "
-        f"threads (gunicorn -k gthread, celery -P threads), or leave threads as they are: {cure}; a call then stops "
-        "the other greenlets while it runs"
-    )
+pid = os.getpid()
+"""The process to which the clients' state belongs."""
+
+_LOADED_ON_USE = ("client.txn.performer", "client.txn.sync_transaction", "client.txn.aio_transaction")
+
+_clients: WeakSet[Forkable] = WeakSet()
+_left_behind: list[object] = []
+"""Never freed: finalizers of the parent's plans, tasks and sockets must not run here."""
+
+
+def watch(client: Forkable) -> None:
+    """Have a new client told of forks."""
+    notice()
+    _clients.add(client)
+
+
+def notice() -> None:
+    """Tell the clients if this is a new process. Servers in C, such as uWSGI, fork without running Python's hooks."""
+    global pid
+    if pid != os.getpid():
+        disown_all()
+        for client in list(_clients):
+            client._after_fork()
+        pid = os.getpid()
+
+
+def leave_behind(core: Core, connections: object) -> None:
+    """Make a client's core fit for the child. Another thread of the parent may have been changing it."""
+    _left_behind.append((connections, core.txn))
+    core.cache = RegionCache()
+    core.rng.seed()
+    parents: Any = vars(core).pop("txn", None)
+    if parents is not None:
+        # The parent's transactions keep this core. Without a clock and a way to the stores they can do nothing.
+        parents.now_ms = parents.ask_store = _refuse
 
 
 def fork_error() -> ForkError:
-    """The error for a process that was forked from one that had used gRPC."""
+    """The error for what belongs to the parent process."""
     return ForkError(
-        "this process was forked after its parent had called a cluster, and gRPC does not survive a fork: make the "
-        "first call after the fork (a client made before it is fine), or start processes by spawn"
+        "this transaction, snapshot or call began before the process was forked, and belongs to the parent; "
+        "begin a new one, with the same client"
     )
+
+
+def _refuse(*_arguments: object) -> NoReturn:
+    raise fork_error()
+
+
+def _finish_imports() -> None:
+    """Calls load code when they first need it. A child would wait for ever for an import of a thread that it lacks."""
+    if _clients:
+        begun = [name for name in list(sys.modules) if name.startswith("flaredb.")]
+        for name in (*begun, *(f"flaredb.{name}" for name in _LOADED_ON_USE)):
+            with suppress(ImportError):
+                import_module(name)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_finish_imports, after_in_child=notice)

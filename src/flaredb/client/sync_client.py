@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import os
 import sys
-import threading
 import warnings
 from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, overload
 
+from flaredb.client import forks
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.steps import Plan
 from flaredb.client.dict_syntax import DictReads, DictWrites
-from flaredb.client.driver import Driver, closed_error, make_core, no_copy_error
-from flaredb.client.forks import check_threads, fork_error, note_use
-from flaredb.client.loop_thread import LoopThread, ThreadAnswer, loop_thread
+from flaredb.client.driver import closed_error, make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.pending import SyncPending
+from flaredb.client.runner import Runner
 from flaredb.client.sync_calls import SyncCalls
 
 if TYPE_CHECKING:
@@ -27,7 +26,6 @@ if TYPE_CHECKING:
 
 K = TypeVar("K")
 V = TypeVar("V")
-CLOSE_DEADLINE_S = 10.0
 
 
 class MappingCalls(SyncCalls, DictReads, DictWrites):
@@ -40,8 +38,8 @@ class Client(MappingCalls):
         with flaredb.connect("127.0.0.1:2379") as db:
             db.put(b"k", b"v")
 
-    Creating a client does no I/O; the first call connects. The connections belong to an event loop in
-    a background thread, so the client also works where another loop is running. Calls of several threads share frames.
+    Creating a client does no I/O; the first call connects. Calls of several threads share frames. The client also works
+    inside a running event loop, in greenlets, and in a forked child, which makes connections of its own.
     """
 
     def __init__(
@@ -62,30 +60,25 @@ class Client(MappingCalls):
         ``ca``, ``cert``, ``key``: files with the certificates for TLS; None: those of FLAREDB_CA, FLAREDB_CERT and
         FLAREDB_KEY. ``options``: everything else; arguments and the URL override it.
 
-        Errors: ConfigError for addresses or options that cannot work; GreenThreadsError.
+        Errors: ConfigError for addresses or options that cannot work.
         """
-        check_threads()
         self.options = client_options(addresses, timeout, cf, idempotent, options, ca, cert, key)
         self._core = make_core(self.options)
         self._operations = Operations(self._core)
-        # Reentrant: a finalizer or signal handler that runs while it is held may use this client.
-        self._lock = threading.RLock()
-        self._thread: LoopThread | None = None
-        self._driver: Driver | None = None
+        self._runner: Runner | None = None
+        self._runners: dict[int, Runner] = {}
+        """By process id. Threads agree on one by ``setdefault``, because a lock could be held during a fork."""
         self._closed = False
+        forks.watch(self)
 
     def close(self) -> None:
         """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
-        with self._lock:
-            self._closed = True
-            thread, driver = self._thread, self._driver
-            self._thread = self._driver = None
-        if thread is None or driver is None or thread.pid != os.getpid():
-            return
-        if thread.runs_here():
-            thread.do(driver.begin_close)
-        else:
-            thread.run(driver.close(), CLOSE_DEADLINE_S)
+        forks.notice()
+        self._closed = True
+        self._runner = None
+        runner = self._runners.pop(forks.pid, None)
+        if runner is not None:
+            runner.close()
 
     def __enter__(self) -> Client:
         return self
@@ -103,36 +96,39 @@ class Client(MappingCalls):
     def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
         if is_finalizing():  # modules may be gone, and the connections end with the process
             return
-        thread, driver = getattr(self, "_thread", None), getattr(self, "_driver", None)
-        if thread is not None and driver is not None:
+        runner = getattr(self, "_runners", {}).pop(os.getpid(), None)
+        if runner is not None:
+            runner.begin_close()
             warnings.warn(f"{self!r} was not closed; use with, or close()", ResourceWarning, 2, source=self)
-            if thread.pid == os.getpid() and thread.has_thread():
-                thread.do(driver.begin_close)
 
     def _run(self, plan: Plan) -> Any:
-        return self._begin(plan).result()
+        runner = self._runner
+        if runner is None or runner.pid != os.getpid():
+            runner = self._connected()
+        return runner.run(plan)
 
     def _begin(self, plan: Plan) -> SyncPending:
-        thread, driver = self._thread, self._driver
-        if thread is None or driver is None or thread.pid != os.getpid():
-            thread, driver = self._connected()
-        thread.check_can_wait()
-        answer = ThreadAnswer(thread)
-        thread.do(lambda: driver.start(plan, answer))
-        return answer
+        return self._connected().begin(plan)
 
-    def _connected(self) -> tuple[LoopThread, Driver]:
-        if self._thread is not None and self._thread.pid != os.getpid():
-            # Do not take the lock: a thread of the parent process may have held it during the fork.
-            raise fork_error()
-        with self._lock:
-            if self._closed:
-                raise closed_error()
-            if self._thread is None or self._driver is None:
-                note_use()
-                self._thread = loop_thread()
-                self._driver = Driver(self._core, self._thread.loop)
-            return self._thread, self._driver
+    def _after_fork(self) -> None:
+        runners, self._runners, self._runner = self._runners, {}, None
+        for runner in runners.values():
+            runner.is_inherited = True
+        forks.leave_behind(self._core, runners)
+
+    def _connected(self) -> Runner:
+        forks.notice()
+        runner = self._runners.get(forks.pid)
+        if runner is None and not self._closed:
+            made = Runner(self._core)
+            runner = self._runners.setdefault(forks.pid, made)
+            if runner is not made:
+                made.begin_close()
+        self._runner = runner
+        if runner is None or self._closed:
+            self.close()  # another thread may have closed it meanwhile
+            raise closed_error()
+        return runner
 
 
 @overload

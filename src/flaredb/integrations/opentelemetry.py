@@ -25,7 +25,7 @@ from flaredb.model.outcomes import FAILURES
 IDS_MAX = 16
 """A span names at most this many regions and stores."""
 
-_METHODS = ((Client, "_begin"), (aio.Client, "_begin"), (aio.Client, "_run"))
+_METHODS = ((Client, "_begin"), (Client, "_run"), (aio.Client, "_begin"), (aio.Client, "_run"))
 """The methods that start the plans of calls. They run in the caller's context, which has the parent span."""
 
 _originals: dict[tuple[type, str], Callable[..., Any]] = {}
@@ -68,8 +68,6 @@ def _name_of_call(plan: Plan) -> str:
     """The name of the client's method that the program has called, such as "get"; "" if the client itself made the
     call."""
     caller = sys._getframe(2)  # behind this function and start_traced
-    if caller.f_code.co_name == "_run" and caller.f_back is not None:
-        caller = caller.f_back
     owner, _, method = caller.f_code.co_qualname.partition(".")
     if owner.endswith("Watch"):
         return ""  # it waits for changes for as long as there are none

@@ -13,13 +13,12 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, TypeVar
 
-import grpc
-
 from flaredb.local.waiting import pause
 from flaredb.model.address import Address
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_range
-from flaredb.rpc.channels import channel_credentials
+from flaredb.rpc.blocking import BlockingChannel
+from flaredb.rpc.errors import RpcError
 from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.pb import kvrpcpb_pb2, metapb_pb2, pdpb_pb2
@@ -87,7 +86,7 @@ class Probe:
         """``pd_address``: host:port of PD, or of several members, separated by commas."""
         self._tls = tls
         self._pd_addresses = pd_address.split(",")
-        self._channels: dict[str, grpc.Channel] = {}
+        self._channels: dict[str, BlockingChannel] = {}
         self._cluster_id = 0
 
     def regions(self) -> list[RegionView]:
@@ -195,23 +194,12 @@ class Probe:
         return self._call(self._pd_addresses[0], method, request)
 
     def _call(self, address: str, method: Method, request: Any, timeout_s: float = CALL_TIMEOUT_S) -> Any:
-        call = method.on(self._channel(address))
-        try:
-            return call(request, timeout=timeout_s)
-        except grpc.RpcError as error:
-            raise ProbeFailed(
-                f"{address} does not answer {method.name}: {error.code().name} {error.details()}"
-            ) from error
-
-    def _channel(self, address: str) -> grpc.Channel:
         if address not in self._channels:
-            # Reconnect to a restarted process at once, not after gRPC's default of a second.
-            options = [("grpc.initial_reconnect_backoff_ms", 100), ("grpc.max_reconnect_backoff_ms", 200)]
-            if self._tls:
-                self._channels[address] = grpc.secure_channel(address, channel_credentials(self._tls), options)
-            else:
-                self._channels[address] = grpc.insecure_channel(address, options)
-        return self._channels[address]
+            self._channels[address] = BlockingChannel(address, self._tls)
+        try:
+            return self._channels[address].call(method, request, timeout_s)
+        except RpcError as error:
+            raise ProbeFailed(f"{address} does not answer {method.name}: {error.code.name} {error.details}") from error
 
 
 def asked_again(question: Callable[[], _T], deadline_s: float) -> _T:

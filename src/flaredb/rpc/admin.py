@@ -5,12 +5,12 @@ from __future__ import annotations
 from types import TracebackType
 from typing import Any, Self
 
-import grpc
-
 from flaredb.model.errors import FlareDBError
 from flaredb.rpc.channels import open_channel
+from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.admin import CALL_PATH, Command, decode_result, encode
+from flaredb.wire.http2 import Status
 
 TIMEOUT_S = 10.0
 
@@ -49,14 +49,14 @@ class StoreAdmin:
         try:
             data = await self._channel.unary_unary(CALL_PATH)(encode(command), timeout=timeout_s, wait_for_ready=True)
             return decode_result(command, data)
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             raise self._explain(error) from error
         except ValueError as error:
             raise CommandRefused(f"store at {self._address}: {error}") from error
 
-    def _explain(self, error: grpc.aio.AioRpcError) -> FlareDBError:
-        if error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
-            return StoreUnreachable(f"the store at {self._address} does not answer: {error.details()}")
-        if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+    def _explain(self, error: RpcError) -> FlareDBError:
+        if error.code in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED):
+            return StoreUnreachable(f"the store at {self._address} does not answer: {error.details}")
+        if error.code is Status.UNIMPLEMENTED:
             return CommandRefused(f"the store at {self._address} has no such call: it is TiKV's, or an older version")
-        return CommandRefused(f"the store at {self._address} refuses: {error.details()}")
+        return CommandRefused(f"the store at {self._address} refuses: {error.details}")

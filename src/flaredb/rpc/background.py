@@ -66,3 +66,17 @@ class Background:
     def _tell(self, name: str, error: BaseException) -> None:
         fields = {"task": name, "error": str(error) or type(error).__name__}
         self._log.error("a background task failed", exc_info=error, extra={"fields": fields})
+
+
+async def end_other_tasks(deadline_s: float) -> None:
+    """Cancel the loop's other tasks. Otherwise asyncio warns about them once the loop has stopped."""
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    if others:
+        await asyncio.wait(others, timeout=deadline_s)
+
+
+def before_waiting(loop: asyncio.AbstractEventLoop) -> Callable[[Callable[[], None]], object]:
+    """The function by which a callback runs before ``loop`` waits again: to send in one piece what has gathered."""
+    return getattr(loop, "before_waiting", loop.call_soon)

@@ -6,10 +6,9 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
-import grpc
-
 from flaredb.model.errors import FlareDBError
 from flaredb.rpc.channels import open_channel
+from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.backup_stream import BACKUP_PATH, Failed, Read, Request, RowsChunk, encode_request, read_frame
 
@@ -39,7 +38,7 @@ class StoreBackup:
     async def connect(self) -> None:
         """Wait until the store has taken the connection. Errors: BackupFailed after CONNECT_TIMEOUT_S."""
         try:
-            await asyncio.wait_for(self._channel.channel_ready(), CONNECT_TIMEOUT_S)
+            await asyncio.wait_for(self._channel.connect(wait_for_ready=True), CONNECT_TIMEOUT_S)
         except TimeoutError as late:
             raise BackupFailed(f"{self._name} cannot be reached") from late
 
@@ -68,8 +67,8 @@ class StoreBackup:
 
     async def _receive(self) -> Any:
         data = await self._call.read()
-        if data is grpc.aio.EOF:
-            raise BackupFailed(f"{self._name} ended the stream: {await self._call.details()}")
+        if data is None:
+            raise BackupFailed(f"{self._name} ended the stream")
         received = read_frame(data)
         if isinstance(received, Failed):
             raise BackupFailed(f"{self._name}: {received.reason}")
@@ -91,6 +90,5 @@ class _Patience:
             await self._timeout.__aexit__(kind, error, trace)
         except TimeoutError as late:
             raise BackupFailed(f"{self._name} did not answer within {ANSWER_TIMEOUT_S:g} s") from late
-        if isinstance(error, grpc.aio.AioRpcError | asyncio.InvalidStateError):
-            details = error.details() if isinstance(error, grpc.aio.AioRpcError) else str(error)
-            raise BackupFailed(f"{self._name} does not answer: {details}") from error
+        if isinstance(error, RpcError):
+            raise BackupFailed(f"{self._name} does not answer: {error}") from error

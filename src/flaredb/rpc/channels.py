@@ -1,50 +1,208 @@
-"""gRPC channels of FlareDB's own processes, and their options (wire facts 3.10)."""
+"""gRPC channels: calls to one address, on a connection that is made when one is needed (ADR 54)."""
 
 from __future__ import annotations
 
-from typing import Any
+import asyncio
+from collections.abc import Callable
+from typing import Any, Self
 
-import grpc
-
+from flaredb.rpc.calls import Call
+from flaredb.rpc.connection import Stream
+from flaredb.rpc.errors import RpcError
+from flaredb.rpc.heads import Metadata, request_head
+from flaredb.rpc.sockets import UNIX, Line, dial
 from flaredb.security.tls import NO_TLS, Tls
+from flaredb.wire.http2 import Status
 
-CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
-    # Notice within 13 s that a machine is gone. Ping only during calls: TiKV's PD closes connections that ping more.
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 3_000),
-    ("grpc.keepalive_permit_without_calls", 0),
-    ("grpc.http2.max_pings_without_data", 0),
-    # FlareDB's own limits refuse large messages, with errors that name the setting.
-    ("grpc.max_receive_message_length", -1),
-    ("grpc.max_send_message_length", -1),
-    # Reconnect soon after a process restarts; the default waits up to two minutes.
-    ("grpc.initial_reconnect_backoff_ms", 50),
-    ("grpc.min_reconnect_backoff_ms", 1_000),
-    ("grpc.max_reconnect_backoff_ms", 500),
-    # Find a server that moved by its name; by default DNS answers are kept for 30 s.
-    ("grpc.dns_min_time_between_resolutions_ms", 500),
-    # The callers retry themselves, and processes of a cluster are never behind a web proxy.
-    ("grpc.enable_retries", 0),
-    ("grpc.enable_http_proxy", 0),
-    # Clients in one process do not share connections, so a broken one affects only its owner.
-    ("grpc.use_local_subchannel_pool", 1),
-)
+REDIAL_S_MIN = 0.05
+REDIAL_S_MAX = 0.5
+"""Pauses between attempts to connect, while calls wait for the server to come up."""
 
 
-def open_channel(address: str, tls: Tls = NO_TLS) -> grpc.aio.Channel:
-    """A channel to host:port; connects with the first call. Pre: called on the event loop that will use it.
+class Channel:
+    """Calls to one server, from one event loop. It never repeats a call. Close it, or use ``async with``."""
+
+    def __init__(self, address: str, tls: Tls) -> None:
+        self._address = address
+        self._authority = "localhost" if address.startswith(UNIX) else address
+        self._tls = tls
+        self._is_tls = tls.grpc_context() is not None
+        self._line: Line | None = None
+        self._lines: set[Line] = set()
+        """Also those that only finish their calls, after GOAWAY."""
+
+        self._waiting: dict[Stream, bool] = {}
+        """Calls without a connection, and whether they go on waiting when an attempt to connect fails."""
+
+        self._dialling: asyncio.Task[None] | None = None
+        self._emptied = asyncio.Event()
+        self._is_closed = False
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_error: object) -> None:
+        await self.close()
+
+    def begin(
+        self,
+        path: str,
+        on_message: Callable[[bytes], None],
+        on_end: Callable[[RpcError | None], None],
+        request: bytes | None = None,
+        *,
+        timeout: float | None = None,
+        metadata: Metadata = (),
+        wait_for_ready: bool = False,
+    ) -> Stream:
+        """Begin a call; no callback is called before this returns. ``request``: the only one of a unary call."""
+        stream = Stream(request_head(self._authority, self._is_tls, path, metadata, timeout), on_message, on_end)
+        if request is not None:
+            stream.send(request, is_last=True)
+        if timeout is not None:
+            _limit(stream, timeout)
+        line = self._line
+        if self._is_closed:
+            error = RpcError(Status.UNAVAILABLE, "the channel is closed", is_unsent=True)
+            asyncio.get_running_loop().call_soon(stream.end, error)
+        elif line is not None and not line.connection.is_draining:
+            line.connection.open(stream)
+        else:
+            self._wait(stream, wait_for_ready)
+        return stream
+
+    def unary_unary(
+        self, path: str, encode: Callable[[Any], bytes] = bytes, decode: Callable[[bytes], Any] = bytes
+    ) -> Callable[..., Call]:
+        """A method as a function of its request and the options of ``begin``."""
+
+        def start(request: Any, **options: Any) -> Call:
+            call = Call(encode, decode)
+            call.stream = self.begin(path, call.on_message, call.on_end, encode(request), **options)
+            return call
+
+        return start
+
+    def stream_stream(
+        self, path: str, encode: Callable[[Any], bytes] = bytes, decode: Callable[[bytes], Any] = bytes
+    ) -> Callable[..., Call]:
+        """A method with streams of requests and responses, as a function of the options of ``begin``."""
+
+        def start(**options: Any) -> Call:
+            call = Call(encode, decode)
+            call.stream = self.begin(path, call.on_message, call.on_end, **options)
+            return call
+
+        return start
+
+    async def connect(self, *, wait_for_ready: bool = False) -> None:
+        """Wait for a connection. Errors: RpcError if an attempt fails, unless ``wait_for_ready``."""
+        if self._line is None:
+            call = Call(bytes, bytes)
+            call.stream = Stream(b"", call.on_message, call.on_end)  # without headers it is never opened
+            self._wait(call.stream, wait_for_ready)
+            await call.read()
+
+    async def close(self, grace_s: float = 0.0) -> None:
+        """End the connections, after calls under way have had ``grace_s`` to finish."""
+        self._is_closed = True
+        dialling = self._dialling
+        try:
+            if grace_s and self._lines:
+                self._emptied.clear()
+                for line in list(self._lines):
+                    line.connection.drain()
+                await asyncio.wait_for(self._emptied.wait(), grace_s)
+        except TimeoutError:
+            pass
+        finally:
+            self.abort()
+        if dialling is not None:
+            await asyncio.wait((dialling,))
+
+    def abort(self) -> None:
+        """End the connections and calls at once."""
+        self._is_closed = True
+        if self._dialling is not None:
+            self._dialling.cancel()
+        waiting, self._waiting = self._waiting, {}
+        for stream in waiting:
+            stream.end(RpcError(Status.UNAVAILABLE, "the channel was closed", is_unsent=True))
+        for line in list(self._lines):
+            line.close("the channel was closed", Status.CANCELLED)
+
+    def _wait(self, stream: Stream, is_patient: bool) -> None:
+        self._waiting[stream] = is_patient
+        if self._dialling is None:
+            self._dialling = asyncio.get_running_loop().create_task(self._dial())
+
+    async def _dial(self) -> None:
+        pause_s = REDIAL_S_MIN
+        try:
+            while any(not stream.has_ended for stream in self._waiting):
+                try:
+                    line = await dial(self._address, self._tls.grpc_context())
+                    if line.connection.is_draining:
+                        raise ConnectionAbortedError("the server takes no more calls")
+                except OSError as error:
+                    self._fail_impatient(error)
+                    if self._waiting:
+                        await asyncio.sleep(pause_s)
+                        pause_s = min(pause_s * 2, REDIAL_S_MAX)
+                else:
+                    self._use(line)
+            self._waiting.clear()
+        finally:
+            self._dialling = None
+
+    def _use(self, line: Line) -> None:
+        self._line = line
+        self._lines.add(line)
+        line.on_closed = self._forget
+        waiting, self._waiting = self._waiting, {}
+        for stream in waiting:
+            if stream.head:
+                line.connection.open(stream)
+            else:
+                stream.end(None)
+
+    def _fail_impatient(self, error: OSError) -> None:
+        waiting = self._waiting
+        self._waiting = {stream: True for stream, is_patient in waiting.items() if is_patient and not stream.has_ended}
+        text = f"failed to connect to {self._address}: {error.strerror or error}"
+        for stream, is_patient in waiting.items():
+            if not is_patient:
+                stream.end(RpcError(Status.UNAVAILABLE, text, is_unsent=True, dial=error))
+
+    def _forget(self, line: Line) -> None:
+        self._lines.discard(line)
+        if self._line is line:
+            self._line = None
+        if not self._lines:
+            self._emptied.set()
+
+
+def _limit(stream: Stream, timeout_s: float) -> None:
+    """Have the stream end at its deadline."""
+    on_end = stream.on_end
+
+    def expire() -> None:
+        stream.cancel(RpcError(Status.DEADLINE_EXCEEDED, "Deadline Exceeded", is_unsent=not stream.id))
+
+    def end(error: RpcError | None) -> None:
+        timer.cancel()
+        on_end(error)
+
+    timer = asyncio.get_running_loop().call_later(timeout_s, expire)
+    stream.on_end = end
+
+
+def open_channel(address: str, tls: Tls = NO_TLS) -> Channel:
+    """A channel to host:port or unix:PATH; connects with the first call.
 
     Errors: ConfigError if the certificates cannot be read.
     """
-    if not tls:
-        return grpc.aio.insecure_channel(address, options=CHANNEL_OPTIONS)
-    return grpc.aio.secure_channel(address, channel_credentials(tls), options=CHANNEL_OPTIONS)
-
-
-def channel_credentials(tls: Tls) -> grpc.ChannelCredentials:
-    """The certificates as the gRPC library takes them. Errors: ConfigError if they cannot be read."""
-    ca, cert, key = tls.pem()
-    return grpc.ssl_channel_credentials(ca, key or None, cert or None)
+    return Channel(address, tls)
 
 
 def address_of_url(url: str) -> str:

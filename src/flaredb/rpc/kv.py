@@ -2,34 +2,36 @@
 
 A link stands for one connection: it resolves the store's address, connects, sends calls, and ends with the connection.
 Then calls that were not sent yet get NotSent, the others ResponseLost, and the next call to the store creates a new
-link. Each link has one reader and one writer task, because a task or future for each call would be slower.
+link. A link works by callbacks, because a task or future for each call would be slower.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
+import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Set
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-import grpc
+from google.protobuf.message import DecodeError
 
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause, NotSent, Rejected, ResponseLost
-from flaredb.rpc.channels import open_channel
+from flaredb.rpc.background import before_waiting
+from flaredb.rpc.channels import Channel, open_channel
+from flaredb.rpc.connection import Stream
+from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pulse import Pulse
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.wire.client_frames import entry, frame, read_frame
+from flaredb.wire.client_frames import entry, frame, frame_of_one, read_frame
+from flaredb.wire.http2 import Status
 from flaredb.wire.link_metadata import link_metadata
 from flaredb.wire.raw_client import RawMethod
 from flaredb.wire.services import TIKV_METHODS
 
 _BATCH_COMMANDS = TIKV_METHODS["BatchCommands"].path
-_STATUS_WAIT_S = 1.0
-_END_WAIT_S = 0.3
 _SWEEPS_COUNTED_MAX = 4
 """A late sweep counts for at most this many: while the event loop is blocked, no response can be heard."""
 
@@ -114,12 +116,17 @@ class KvLinks:
         self._swept_ms = 0
         self._tokens: dict[int, bytes] = {}
         """One per store: a link to a former store must not fence that to its successor at the same address."""
+        self._closing: set[asyncio.Task[None]] = set()
         self._made = 0
         self._silent: set[int] = set()
         """Stores whose last link was silent when it ended."""
 
         self.on_sweep: Callable[[int], None] = lambda _elapsed_ms: None
         """Called regularly while calls wait."""
+
+    def take_over_from(self, former: KvLinks) -> None:
+        """Have new connections fence those of ``former``."""
+        self._tokens, self._made = former._tokens, former._made
 
     def all(self) -> list[KvLink]:
         """The links that have not ended."""
@@ -139,6 +146,8 @@ class KvLinks:
 
     def forget(self, link: KvLink) -> None:
         """Remove a link that has ended."""
+        self._closing.add(link.task)
+        link.task.add_done_callback(self._closing.discard)
         if self._links.get(link.store_id) is link:
             del self._links[link.store_id]
             (self._silent.add if link.pulse.is_silent else self._silent.discard)(link.store_id)
@@ -149,7 +158,9 @@ class KvLinks:
             self._sweeper.cancel()
         links = list(self._links.values())
         self._links.clear()
-        await asyncio.gather(*(link.close() for link in links))
+        for link in links:
+            link.end("the client was closed")
+        await asyncio.gather(*self._closing, return_exceptions=True)
 
     def _sweep(self) -> None:
         # Schedule the next sweep first: after an error in one call's ``answered``, all others keep their deadlines.
@@ -189,26 +200,32 @@ class KvLink:
         self._has_waited = False
         """The next frame has waited for more requests, and leaves now."""
         self._has_stream = True
-        self._wake_writer = asyncio.Event()
-        self.pulse = Pulse(self._settings.quiet_ms, self._wake_writer.set, is_silent=is_silent)
+        self._loop = asyncio.get_running_loop()
+        self._before_waiting = before_waiting(self._loop)
+        self._is_woken = False
+        self.pulse = Pulse(self._settings.quiet_ms, self._wake, is_silent=is_silent)
         """While it is silent nothing is sent, so new writes can still go to another store."""
-        self._unary: dict[asyncio.Task[Any], KvCall] = {}
+        self._unary: dict[Stream, KvCall] = {}
         self._watches = 0
         """How many of ``_unary`` are watches."""
         self._address = ""
-        self._stream: Any = None
+        self._channel: Channel | None = None
+        """None until it is connected, and after the end."""
+        self._stream: Stream | None = None
         self._has_ended = False
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self.task = self._loop.create_task(self._run())
 
     def send(self, call: KvCall) -> None:
         """Queue a call."""
-        if call.method.waits:
-            self._pending_watches.append(call)
-        elif self._has_stream and call.method.in_frames:
+        if call.method.in_frames and self._has_stream:
             self._pending.append(call)
+        elif call.method.waits:
+            self._pending_watches.append(call)
         else:
             self._pending_unary.append(call)
-        self._wake_writer.set()
+        if not self._is_woken:
+            self._is_woken = True
+            self._before_waiting(self._write)
 
     @property
     def is_busy(self) -> bool:
@@ -227,7 +244,7 @@ class KvLink:
         """Answer the calls whose deadline has passed, and end the link if its connection is dead."""
         if not self.is_busy:
             return
-        waiting = (*filter(None, self._sent.values()), *self.unsent())  # gRPC keeps the deadlines of unary calls
+        waiting = (*filter(None, self._sent.values()), *self.unsent())  # unary calls have their own timers
         self.abandon({call for call in waiting if call.due_ms <= now_ms})
         self.pulse.advance(elapsed_ms, only_watches=not self._sent and 0 < self._watches == len(self._unary))
         if self.pulse.bypassed_ms:
@@ -239,7 +256,7 @@ class KvLink:
             return
         in_frames = {number: call for number, call in self._sent.items() if call is not None and call in calls}
         self._sent.update(dict.fromkeys(in_frames))
-        unary = [self._take_unary(task) for task, call in list(self._unary.items()) if call in calls]
+        unary = [self._take_unary(stream) for stream, call in list(self._unary.items()) if call in calls]
         unsent = [call for queue in self._queues() for call in _take(queue, calls)]
         tail = f", and {why}" if why else ""
         for call in (*in_frames.values(), *unary):
@@ -258,27 +275,11 @@ class KvLink:
         for call in calls:
             call.cuts = cuts + 1
         self._links.forget(self)
-        self._task.cancel()
         self.abandon(calls, "the connection has gone silent")
+        self.end("the connection has gone silent")
 
     def _queues(self) -> tuple[deque[KvCall], ...]:
         return self._pending, self._pending_unary, self._pending_watches
-
-    async def close(self) -> None:
-        """End the link. If all calls are answered, the store ends the stream.
-
-        gRPC delivers the last events of a cancelled stream later, and prints a traceback if the event loop is closed by
-        then.
-        """
-        if self._stream is not None and not self._sent and not self.pulse.is_silent:
-            with suppress(grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
-                await self._stream.done_writing()
-                await asyncio.wait((self._task,), timeout=_END_WAIT_S)
-        self._task.cancel()
-        await asyncio.gather(self._task, return_exceptions=True)
-        if not self._has_ended:
-            # The task was cancelled before it began, so its cleanup did not run.
-            self._end("the client was closed")
 
     def _name(self) -> str:
         return f"store {self.store_id} at {self._address}" if self._address else f"store {self.store_id}"
@@ -286,98 +287,73 @@ class KvLink:
     # ------------------------------------------------------------ connection
 
     async def _run(self) -> None:
-        channel: grpc.aio.Channel | None = None
+        """Connect, and hold the connection until ``end`` cancels this task."""
+        channel: Channel | None = None
         why = "the client was closed"
         try:
             self._address = await self._links.resolve(self.store_id)
             channel = open_channel(self._address, self._links.tls)
             await self._connect(channel)
+            self._channel = channel
+            self._stream = channel.begin(_BATCH_COMMANDS, self._take, self._on_stream_end, metadata=self._metadata)
+            self._stream.on_drained = self._wake
             self.pulse.connected(channel, self._address, self._links.tls)
-            why = await self._carry(channel)
-        except asyncio.CancelledError:
-            raise
+            self._wake()
+            await self._loop.create_future()
         except Exception as error:
             why = str(error) or type(error).__name__
         finally:
-            self._end(why)
+            self._answer_all(why)
             if channel is not None:
-                await asyncio.gather(self.pulse.stop(), channel.close())
+                channel.abort()
+                await self.pulse.stop()
+                await channel.close()
 
-    async def _connect(self, channel: grpc.aio.Channel) -> None:
+    async def _connect(self, channel: Channel) -> None:
         """Wait until the connection is established. Errors: ConnectionError."""
-        ready = grpc.ChannelConnectivity.READY
-        failed = (grpc.ChannelConnectivity.TRANSIENT_FAILURE, grpc.ChannelConnectivity.SHUTDOWN)
         try:
             async with asyncio.timeout(self._settings.connect_timeout_ms / 1000):
-                while (state := channel.get_state(try_to_connect=True)) is not ready:
-                    if state in failed:
-                        raise ConnectionError(f"{self._name()} refuses connections")
-                    await channel.wait_for_state_change(state)
+                await channel.connect()
+        except RpcError as error:
+            reason = "" if isinstance(error.dial, ConnectionRefusedError) else f": {error.dial or error}"
+            if not isinstance(error.dial, TimeoutError):
+                raise ConnectionError(f"{self._name()} refuses connections{reason}") from None
         except TimeoutError:
-            raise ConnectionError(
-                f"{self._name()} does not take a connection within {self._settings.connect_timeout_ms / 1000:g} s"
-            ) from None
+            pass
+        else:
+            return
+        raise ConnectionError(
+            f"{self._name()} does not take a connection within {self._settings.connect_timeout_ms / 1000:g} s"
+        )
 
-    async def _carry(self, channel: grpc.aio.Channel) -> str:
-        """Send calls until the connection ends. Returns why it ended."""
-        loop = asyncio.get_running_loop()
-        while True:
-            begin = channel.stream_stream(_BATCH_COMMANDS)
-            stream = self._stream = begin(metadata=self._metadata) if self._has_stream else None
-            reader = loop.create_task(self._read_all(stream, channel))
-            writer = loop.create_task(self._write_all(stream, channel))
-            try:
-                await asyncio.wait((reader, writer), return_when=asyncio.FIRST_COMPLETED)
-                if stream is not None and not reader.done():
-                    # A write fails as soon as the stream has ended. The reader gets the reason a little later.
-                    await asyncio.wait((reader,), timeout=_STATUS_WAIT_S)
-                ended = reader if reader.done() else writer
-                why = ended.exception() or "it closed the connection"
-            finally:
-                for task in (reader, writer):
-                    task.cancel()
-                await asyncio.gather(reader, writer, return_exceptions=True)
-            if stream is not None and stream.done() and await self._lacks_stream(stream, channel):
-                self._without_stream()
-                continue
-            if _is_other_cluster(why):
-                self._pending.extend(filter(None, self._sent.values()))  # such a store has carried out none of them
-                self._sent.clear()
-            if stream is not None:
-                stream.cancel()
-            return f"{self._name()}: {_text_of(why)}"
+    def _on_stream_end(self, error: RpcError | None) -> None:
+        self._stream = None
+        if error is not None and (error.code is Status.UNIMPLEMENTED or error.is_unsent or _is_other_cluster(error)):
+            self._pending.extendleft(filter(None, reversed(self._sent.values())))  # the store has carried out none
+            self._sent.clear()
+        if error is not None and error.code is Status.UNIMPLEMENTED:
+            self._has_stream = False
+            self._pending_unary.extend(self._pending)
+            self._pending.clear()
+            self._wake()
+        else:
+            self.end(f"{self._name()}: {error or 'it closed the connection'}")
 
-    async def _lacks_stream(self, ended: Any, channel: grpc.aio.Channel) -> bool:
-        """True if the store has no BatchCommands.
+    def end(self, why: str) -> None:
+        """End the connection, and answer all unfinished calls."""
+        if not self._has_ended:
+            self.task.cancel()
+            self._answer_all(why)
 
-        If a write fails before the status arrives, the library reports INTERNAL instead of the status. Then a second
-        stream without requests gets the real one.
-        """
-        if await ended.code() is grpc.StatusCode.INTERNAL:
-            ended = channel.stream_stream(_BATCH_COMMANDS)(timeout=_STATUS_WAIT_S)
-            await ended.done_writing()
-        return await ended.code() is grpc.StatusCode.UNIMPLEMENTED
-
-    def _without_stream(self) -> None:
-        """Send everything again as unary calls: the store has no BatchCommands, so it has not read any request."""
-        self._has_stream = False
-        again = [call for call in self._sent.values() if call is not None]
-        self._pending_unary.extend(again)
-        self._pending_unary.extend(self._pending)
-        self._sent.clear()
-        self._pending.clear()
-        self._wake_writer.set()
-
-    def _end(self, why: str) -> None:
-        """Answer all unfinished calls, because the connection has ended."""
+    def _answer_all(self, why: str) -> None:
+        if self._has_ended:
+            return
         self._has_ended = True
-        self._stream = None  # gRPC keeps the socket open as long as a call object exists
+        self._channel = None
         self._links.forget(self)
-        for task in self._unary:
-            task.cancel()
-        sent = [call for call in self._sent.values() if call is not None]
-        unsent = self.unsent()
+        sent, unsent = self.sent(), self.unsent()
         self._sent.clear()
+        self._unary.clear()
         for queue in self._queues():
             queue.clear()
         for call in sent:
@@ -387,22 +363,26 @@ class KvLink:
 
     # ------------------------------------------------------------ the stream
 
-    async def _write_all(self, stream: Any, channel: grpc.aio.Channel) -> None:
-        unanswered_max = self._settings.unanswered_max
-        while True:
-            while self.pulse.is_silent:
-                self._wake_writer.clear()
-                await self._wake_writer.wait()
-            if self._pending_unary or self._pending_watches:
-                plain = len(self._unary) - self._watches
-                self._start_unary(channel, self._pending_unary, self._settings.unary_max - plain)
-                self._start_unary(channel, self._pending_watches, self._settings.watches_max - self._watches)
-            if stream is not None and self._pending and len(self._sent) < unanswered_max and not self._should_wait():
-                if data := self._next_frame():
-                    await stream.write(data)
-                continue
-            self._wake_writer.clear()
-            await self._wake_writer.wait()
+    def _wake(self) -> None:
+        if not self._is_woken:
+            self._is_woken = True
+            self._before_waiting(self._write)
+
+    def _write(self) -> None:
+        """Send what may be sent now."""
+        self._is_woken = False
+        channel, stream, pending, sent = self._channel, self._stream, self._pending, self._sent
+        if channel is None or self.pulse.is_silent:
+            return
+        if self._pending_unary or self._pending_watches:
+            plain = len(self._unary) - self._watches
+            self._start_unary(channel, self._pending_unary, self._settings.unary_max - plain)
+            self._start_unary(channel, self._pending_watches, self._settings.watches_max - self._watches)
+        while pending and stream is not None and not stream.unsent and len(sent) < self._settings.unanswered_max:
+            if (sent or self._has_waited or self._coalesce_timer) and self._should_wait():
+                return
+            if data := self._next_frame():
+                stream.send(data)
 
     def _should_wait(self) -> bool:
         """Whether the next frame should wait a moment for more requests, while answers are outstanding.
@@ -419,19 +399,22 @@ class KvLink:
                 self._coalesce_timer = None
             return False
         if self._coalesce_timer is None:
-            loop = asyncio.get_running_loop()
-            self._coalesce_timer = loop.call_later(settings.coalesce_ms / 1000, self._end_wait)
+            self._coalesce_timer = self._loop.call_later(settings.coalesce_ms / 1000, self._end_wait)
         return True
 
     def _end_wait(self) -> None:
         """Let the next frame leave. The clock is not asked, because timers of uvloop may be up to 1 ms early."""
         self._coalesce_timer = None
         self._has_waited = True
-        self._wake_writer.set()
+        self._wake()
 
     def _next_frame(self) -> bytes:
         """The next frame; b"" if the callers of all pending requests have given up."""
         pending, sent = self._pending, self._sent
+        if len(pending) == 1 and not pending[0].is_given_up():
+            call = sent[self._next_id] = pending.popleft()
+            self._next_id += 1
+            return frame_of_one(call.method.entry_head, call.request, self._next_id - 1)
         count = min(len(pending), self._settings.frame_requests_max)
         bytes_left = self._settings.frame_bytes_max
         entries = []
@@ -448,66 +431,60 @@ class KvLink:
             bytes_left -= len(call.request)
         return frame(entries, range(first, self._next_id)) if entries else b""
 
-    async def _read_all(self, stream: Any, channel: grpc.aio.Channel) -> None:
-        if stream is None:
-            await _until_broken(channel)
-            return
-        while True:
-            data = await stream.read()
-            if data is grpc.aio.EOF:
-                return
-            self._take(data)
-
     def _take(self, data: bytes) -> None:
         self.pulse.heard()
+        try:
+            answers = read_frame(data)
+        except (DecodeError, ValueError) as error:
+            self.end(f"{self._name()}: {error}")
+            return
         pop = self._sent.pop
-        for response, number in zip(*read_frame(data), strict=True):
+        for response, number in answers:
             call = pop(number, None)
             if call is not None:
                 call.answered(_decoded(call.method.decode_entry, response))
         if self._pending:
-            self._wake_writer.set()
+            self._wake()
 
     # ------------------------------------------------------------ unary calls
 
-    def _start_unary(self, channel: grpc.aio.Channel, pending: deque[KvCall], count_max: int) -> None:
-        for _ in range(min(len(pending), count_max)):
+    def _start_unary(self, channel: Channel, pending: deque[KvCall], count_max: int) -> None:
+        while pending and count_max > 0:
             call = pending.popleft()
             if call.is_given_up():
                 call.answered(NotSent("nobody waited for it any more"))
-                continue
-            task = asyncio.get_running_loop().create_task(self._call_unary(channel, call))
-            self._unary[task] = call
-            self._watches += call.method.waits
-            task.add_done_callback(self._unary_done)
+            else:
+                self._call_unary(channel, call)
+                count_max -= 1
 
-    def _take_unary(self, task: asyncio.Task[Any]) -> KvCall:
-        call = self._unary.pop(task)
-        self._watches -= call.method.waits
-        task.cancel()
-        self._wake_writer.set()
-        return call
+    def _call_unary(self, channel: Channel, call: KvCall) -> None:
+        responses: list[bytes] = []
 
-    def _unary_done(self, task: asyncio.Task[Any]) -> None:
-        # Not in the task itself, because a task that is cancelled before it begins never runs.
-        if task not in self._unary:
-            return
-        call = self._take_unary(task)
-        if task.cancelled():
-            call.answered(ResponseLost(f"the connection to {self._name()} was closed before the answer came"))
-        else:
-            call.answered(task.result())
+        def on_end(error: RpcError | None) -> None:
+            if stream not in self._unary:
+                return
+            self._take_unary(stream)
+            if error is None and len(responses) == 1:
+                self.pulse.heard()
+                call.answered(_decoded(call.method.decode, responses.pop()))
+                return
+            error = error or RpcError(Status.INTERNAL, "the call has not exactly one response")
+            if error.dial is not None and not self._has_stream and not self._unary:
+                self.end(f"{self._name()}: {error}")  # the next link asks for the store's address again
+            call.answered(_outcome_of_status(error, call.method.name, self._name()))
 
-    async def _call_unary(self, channel: grpc.aio.Channel, call: KvCall) -> Any:
         timeout_s = max(0.001, (call.due_ms - self._links.now_ms()) / 1000)
-        try:
-            data = await channel.unary_unary(call.method.path)(call.request, timeout=timeout_s)
-        except grpc.aio.AioRpcError as error:
-            return _outcome_of_status(error, call.method.name, self._name())
-        except Exception as error:
-            return ResponseLost(f"{self._name()}: {_text_of(error)}")
-        self.pulse.heard()
-        return _decoded(call.method.decode, data)
+        stream = channel.begin(call.method.path, responses.append, on_end, call.request, timeout=timeout_s)
+        self._unary[stream] = call
+        self._watches += call.method.waits
+
+    def _take_unary(self, stream: Stream) -> KvCall:
+        call = self._unary.pop(stream)
+        self._watches -= call.method.waits
+        stream.cancel()
+        if self._pending_unary or self._pending_watches:
+            self._wake()
+        return call
 
 
 def _take(queue: deque[KvCall], calls: Set[KvCall]) -> list[KvCall]:
@@ -520,43 +497,25 @@ def _take(queue: deque[KvCall], calls: Set[KvCall]) -> list[KvCall]:
     return taken
 
 
-def _is_other_cluster(error: object) -> bool:
+def _is_other_cluster(error: RpcError) -> bool:
     """True for the status by which a store refuses the requests of another cluster's client."""
-    return (
-        isinstance(error, grpc.aio.AioRpcError)
-        and error.code() is grpc.StatusCode.INVALID_ARGUMENT
-        and "this store belongs to cluster" in (error.details() or "")
-    )
+    return error.code is Status.INVALID_ARGUMENT and "this store belongs to cluster" in error.details
 
 
 def _decoded(decode: Callable[[bytes], Any], data: bytes) -> Any:
     try:
         return decode(data)
-    except Exception as error:
+    except (DecodeError, ValueError, LookupError, TypeError, struct.error) as error:
         # The store has answered, so a write may have been carried out, but the result cannot be read.
         return ResponseLost(f"the answer cannot be read: {error}")
 
 
-def _outcome_of_status(error: grpc.aio.AioRpcError, name: str, store: str) -> NotSent | Rejected | ResponseLost:
-    text = f"{store} answered {name} with {error.code().name}: {error.details() or 'no reason given'}"
-    if _is_other_cluster(error):
+def _outcome_of_status(error: RpcError, name: str, store: str) -> NotSent | Rejected | ResponseLost:
+    text = f"{store} answered {name} with {error.code.name}: {error.details or 'no reason given'}"
+    if error.is_unsent or _is_other_cluster(error):
         return NotSent(text)
-    if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+    if error.code is Status.UNIMPLEMENTED:
         return Rejected(f"UNIMPLEMENTED: {text}")
-    if error.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED):
+    if error.code in (Status.INVALID_ARGUMENT, Status.PERMISSION_DENIED):
         return Rejected(text)
     return ResponseLost(text)
-
-
-def _text_of(why: object) -> str:
-    if isinstance(why, grpc.aio.AioRpcError):
-        return str(why.details() or why.code().name)
-    return str(why) or type(why).__name__
-
-
-async def _until_broken(channel: grpc.aio.Channel) -> None:
-    """Return once the channel's connection is broken."""
-    state = channel.get_state()
-    while state is grpc.ChannelConnectivity.READY:
-        await channel.wait_for_state_change(state)
-        state = channel.get_state()

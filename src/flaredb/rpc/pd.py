@@ -15,8 +15,6 @@ from functools import cached_property
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
-import grpc
-
 from flaredb.model.cluster import (
     NO_PROCESS,
     NodeState,
@@ -42,7 +40,8 @@ from flaredb.model.pd_errors import (
 )
 from flaredb.model.region import Region
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.rpc.channels import address_of_url
+from flaredb.rpc.channels import Channel, address_of_url
+from flaredb.rpc.errors import RpcError
 from flaredb.rpc.outage import Outage
 from flaredb.rpc.pd_channels import PdChannels
 from flaredb.rpc.pd_errors import error_of_header, error_of_status
@@ -51,6 +50,7 @@ from flaredb.rpc.pd_search import Membership
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.convert import region_to_pb, store_from_pb, store_to_pb
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
+from flaredb.wire.http2 import Status
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from flaredb.wire.pd_convert import route_from_pb, stats_to_pb
 from flaredb.wire.process_metadata import process_metadata
@@ -176,7 +176,7 @@ class PdClient:
         """Note that the leader at ``address`` failed, so that the next call looks for the leader again."""
         self.tracker.forget(address)
 
-    def channel(self, address: str) -> grpc.aio.Channel:
+    def channel(self, address: str) -> Channel:
         """The connection to a member."""
         return self.channels.to(address)
 
@@ -358,8 +358,8 @@ class PdClient:
         try:
             with self.channels.using(address, call):
                 response = await call
-        except grpc.aio.AioRpcError as error:
-            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+        except RpcError as error:
+            if error.code is Status.DEADLINE_EXCEEDED:
                 self.note_timeout(address, began_s)
             raise error_of_status(name, address, error) from error
         finally:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 
-import grpc
-
-from flaredb.model.pd_errors import PdUnavailable
-from flaredb.rpc.channels import open_channel
+from flaredb.rpc.calls import Call
+from flaredb.rpc.channels import Channel, open_channel
+from flaredb.rpc.connection import Stream
+from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import Tls
+from flaredb.wire.http2 import Status
 
 
 class PdChannels:
@@ -23,11 +23,11 @@ class PdChannels:
         self._grace_s = grace_s
         self._pem = (b"", b"", b"")
         """The certificates with which the channels were opened."""
-        self._channels: dict[str, grpc.aio.Channel] = {}
-        self._calls: dict[Any, str] = {}
+        self._channels: dict[str, Channel] = {}
+        self._calls: dict[Stream, str] = {}
         self._closing: set[asyncio.Task[None]] = set()
 
-    def to(self, address: str) -> grpc.aio.Channel:
+    def to(self, address: str) -> Channel:
         """The connection to a member."""
         if self._tls and self._tls.pem() != self._pem:
             self._pem = self._tls.pem()
@@ -38,32 +38,33 @@ class PdChannels:
             channel = self._channels[address] = open_channel(address, self._tls)
         return channel
 
-    @contextmanager
-    def using(self, address: str, call: Any) -> Iterator[None]:
-        """The block in which a call is awaited; the call ends with it.
+    def track(self, address: str, stream: Stream) -> None:
+        """Have a call end with UNAVAILABLE if the connection is dropped."""
+        on_end = stream.on_end
 
-        Errors: PdUnavailable if the connection is dropped. gRPC reports that as if the task had been cancelled.
-        """
-        task = asyncio.current_task()
-        assert task is not None
-        cancellations = task.cancelling()
-        self._calls[call] = address
+        def end(error: RpcError | None) -> None:
+            del self._calls[stream]
+            on_end(error)
+
+        if not stream.has_ended:
+            self._calls[stream] = address
+            stream.on_end = end
+
+    @contextmanager
+    def using(self, address: str, call: Call) -> Iterator[None]:
+        """The block in which a tracked call is awaited; the call ends with it."""
+        self.track(address, call.stream)
         try:
             yield
-        except asyncio.CancelledError:
-            if task.cancelling() > cancellations:
-                raise
-            raise PdUnavailable(f"PD at {address} did not answer in time") from None
         finally:
-            del self._calls[call]
             call.cancel()
 
     def drop(self, address: str) -> None:
         """End a connection and its calls. The next call connects again, and resolves the host name again."""
-        for call in [call for call, to in self._calls.items() if to == address]:
-            call.cancel()
         if address in self._channels:
             self._close(address)
+        for stream in [stream for stream, to in self._calls.items() if to == address]:
+            stream.cancel(RpcError(Status.UNAVAILABLE, "it did not answer in time"))
 
     def keep_only(self, address: str) -> None:
         """Drop the connections to all other members."""

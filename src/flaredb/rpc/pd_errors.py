@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import grpc
+import socket
+import ssl
 
 from flaredb.model.outcomes import Cause, NotSent
 from flaredb.model.pd_errors import (
@@ -15,17 +16,20 @@ from flaredb.model.pd_errors import (
     PdRefused,
     PdUnavailable,
 )
+from flaredb.rpc.errors import RpcError
+from flaredb.rpc.sockets import HandshakeFailed
+from flaredb.wire.http2 import Status
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 
 _BY_TYPE: dict[int, type[PdError]] = {pdpb.ErrorType.Value(name): kind for name, kind in REFUSALS.items()}
 
 _TRANSIENT_CODES = frozenset(
     {
-        grpc.StatusCode.UNAVAILABLE,
-        grpc.StatusCode.DEADLINE_EXCEEDED,
-        grpc.StatusCode.CANCELLED,
-        grpc.StatusCode.ABORTED,
-        grpc.StatusCode.RESOURCE_EXHAUSTED,
+        Status.UNAVAILABLE,
+        Status.DEADLINE_EXCEEDED,
+        Status.CANCELLED,
+        Status.ABORTED,
+        Status.RESOURCE_EXHAUSTED,
     }
 )
 
@@ -38,27 +42,27 @@ def error_of_header(what: str, header: pdpb.ResponseHeader) -> PdError | None:
     return kind(f"PD refuses {what}: {header.error.message or pdpb.ErrorType.Name(header.error.type)}")
 
 
-def error_of_status(what: str, address: str, error: grpc.aio.AioRpcError) -> PdError:
+def error_of_status(what: str, address: str, error: RpcError) -> PdError:
     """The error for a gRPC status."""
-    details = error.details() or error.code().name
-    if "Connection refused" in details:
+    details = error.details or error.code.name
+    if isinstance(error.dial, ConnectionRefusedError | FileNotFoundError):
         return PdAbsent(f"PD at {address} refuses connections")
-    if "Domain name not found" in details:
+    if isinstance(error.dial, socket.gaierror):
         return PdAbsent(f"PD at {address}: the host name is unknown")
-    if "CERTIFICATE_VERIFY_FAILED" in details:
-        reason = details.rpartition("CERTIFICATE_VERIFY_FAILED: ")[2].removesuffix(": OK")
+    if isinstance(error.dial, ssl.SSLCertVerificationError):
+        reason = error.dial.verify_message.rstrip(".")
         return PdUnavailable(f"the certificate of PD at {address} cannot be verified: {reason}; ca names another CA")
-    if "failed to connect" in details and ("reset by peer" in details or "Socket closed" in details):
+    if isinstance(error.dial, HandshakeFailed):
         return PdUnavailable(
             f"PD at {address} closes new connections; a cluster with TLS wants ca, cert and key, others want none"
         )
     text = f"{what} at PD {address}: {details}"
-    if error.code() in _TRANSIENT_CODES:
+    if error.code in _TRANSIENT_CODES:
         return PdUnavailable(text)
-    if error.code() is grpc.StatusCode.FAILED_PRECONDITION and "mismatch cluster id" in (error.details() or ""):
+    if error.code is Status.FAILED_PRECONDITION and "mismatch cluster id" in details:
         return PdClusterMismatch(f"{text}; check the PD endpoints and the data directory")
-    kind = PdDenied if error.code() is grpc.StatusCode.PERMISSION_DENIED else PdRefused
-    return kind(f"{text} ({error.code().name})")
+    kind = PdDenied if error.code is Status.PERMISSION_DENIED else PdRefused
+    return kind(f"{text} ({error.code.name})")
 
 
 _CAUSES: dict[type[Exception], Cause] = {

@@ -12,13 +12,12 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-import grpc
-
 from flaredb.model.cluster import RegionHeartbeat
 from flaredb.model.ids import RegionId
 from flaredb.model.orders import RegionOrder
 from flaredb.model.pd_errors import PdError, PdUnavailable
 from flaredb.rpc.background import Background
+from flaredb.rpc.errors import RpcError
 from flaredb.rpc.log_event import log_event
 from flaredb.rpc.order_refusals import OrderRefusals
 from flaredb.rpc.outage import Outage
@@ -169,8 +168,8 @@ def _reason_of_end(address: str, halves: list[asyncio.Task[None]]) -> PdError:
     for half in reversed(halves):
         if half.done() and not half.cancelled():
             error = half.exception()
-            if isinstance(error, grpc.aio.AioRpcError):
+            if isinstance(error, RpcError):
                 return error_of_status("the region heartbeat stream", address, error)
-            if error is not None and not isinstance(error, (asyncio.InvalidStateError, grpc.aio.UsageError)):
+            if error is not None:
                 raise error
     return PdUnavailable(f"PD {address} closed the region heartbeat stream")

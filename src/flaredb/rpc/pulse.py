@@ -9,9 +9,8 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-import grpc
-
-from flaredb.rpc.channels import open_channel
+from flaredb.rpc.channels import Channel, open_channel
+from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import Tls
 
 HEALTH_CHECK = "/grpc.health.v1.Health/Check"
@@ -29,7 +28,7 @@ class Pulse:
         self._quiet_ms_max = quiet_ms
         self._on_revived = on_revived
         self._quiet_ms = 0
-        self._connection: tuple[grpc.aio.Channel, str, Tls] | None = None
+        self._connection: tuple[Channel, str, Tls] | None = None
         self._check: asyncio.Task[None] | None = None
         self._bypass: asyncio.Task[None] | None = None
 
@@ -38,7 +37,7 @@ class Pulse:
         """True while a health check waits for its response."""
         return self._check is not None
 
-    def connected(self, channel: grpc.aio.Channel, address: str, tls: Tls) -> None:
+    def connected(self, channel: Channel, address: str, tls: Tls) -> None:
         """Note that the store has accepted the connection."""
         self._connection = channel, address, tls
         self.heard()
@@ -78,8 +77,8 @@ class Pulse:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _check_on(self, channel: grpc.aio.Channel) -> None:
-        with suppress(grpc.aio.AioRpcError):
+    async def _check_on(self, channel: Channel) -> None:
+        with suppress(RpcError):
             await channel.unary_unary(HEALTH_CHECK)(b"")
         self._check = None
         self.heard()
@@ -88,5 +87,5 @@ class Pulse:
 async def _reach(address: str, tls: Tls) -> None:
     """Return once the store has responded on a new connection."""
     async with open_channel(address, tls) as channel:
-        with suppress(grpc.aio.AioRpcError):
+        with suppress(RpcError):
             await channel.unary_unary(HEALTH_CHECK)(b"", wait_for_ready=True)

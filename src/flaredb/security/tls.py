@@ -51,6 +51,7 @@ class _Loaded:
     cert: bytes
     key: bytes
     client: ssl.SSLContext
+    grpc: ssl.SSLContext
     server: ssl.SSLContext | None
 
 
@@ -73,6 +74,10 @@ class Tls:
     def client_context(self) -> ssl.SSLContext | None:
         """The context for connecting to other processes; None without TLS. Errors: ConfigError."""
         return self._current().client if self.files else None
+
+    def grpc_context(self) -> ssl.SSLContext | None:
+        """Like client_context, and asks for HTTP/2. It is another object once the files have changed."""
+        return self._current().grpc if self.files else None
 
     def server_context(self) -> ssl.SSLContext:
         """The context for accepting connections, which must show a certificate. Errors: ConfigError."""
@@ -131,6 +136,8 @@ def _load(files: TlsFiles, times: tuple[Any, ...]) -> _Loaded:
     if bool(files.cert) != bool(files.key):
         raise ConfigError("a certificate and its key belong together: give both, or neither")
     client = _context(files, ssl.PROTOCOL_TLS_CLIENT)
+    grpc = _context(files, ssl.PROTOCOL_TLS_CLIENT)
+    grpc.set_alpn_protocols(["h2"])
     server = None
     if files.cert:
         server = _context(files, ssl.PROTOCOL_TLS_SERVER)
@@ -139,7 +146,7 @@ def _load(files: TlsFiles, times: tuple[Any, ...]) -> _Loaded:
         # Without session tickets every connection shows its certificate, also after the CA was changed.
         server.num_tickets = 0
         server.options |= ssl.OP_NO_TICKET
-    return _Loaded(times, _read(files.ca), _read(files.cert), _read(files.key), client, server)
+    return _Loaded(times, _read(files.ca), _read(files.cert), _read(files.key), client, grpc, server)
 
 
 def _context(files: TlsFiles, protocol: int) -> ssl.SSLContext:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from google.protobuf import descriptor_pool
@@ -14,6 +14,7 @@ from flaredb.wire.replies import member_tag, varint
 
 _ENTRY_TAG = member_tag(tikvpb_pb2.BatchCommandsRequest.DESCRIPTOR.fields_by_name["requests"].number)
 _IDS_TAG = member_tag(tikvpb_pb2.BatchCommandsRequest.DESCRIPTOR.fields_by_name["request_ids"].number)
+_BYTES = [bytes((number,)) for number in range(128)]
 
 
 def _build() -> Any:
@@ -46,13 +47,23 @@ def frame(entries: list[bytes], request_ids: Sequence[int]) -> bytes:
     return b"".join((*entries, _IDS_TAG, varint(len(ids)), ids))
 
 
-def read_frame(data: bytes) -> tuple[Sequence[bytes], Sequence[int]]:
-    """The encoded responses of a frame and the ids of their requests, parallel.
+def frame_of_one(head: bytes, request: bytes, request_id: int) -> bytes:
+    """The same as ``frame`` of one ``entry``, in half the time."""
+    size_bytes, number = len(request), varint(request_id)
+    if size_bytes > 120:
+        return b"".join((entry(head, request), _IDS_TAG, _BYTES[len(number)], number))
+    outer = _BYTES[len(head) + 1 + size_bytes]
+    return b"".join((_ENTRY_TAG, outer, head, _BYTES[size_bytes], request, _IDS_TAG, _BYTES[len(number)], number))
+
+
+def read_frame(data: bytes) -> Iterable[tuple[bytes, int]]:
+    """The encoded responses of a frame, each with the id of its request.
 
     Errors: protobuf's DecodeError; ValueError if their numbers differ.
     """
     message = _Response.FromString(data)
     responses, ids = message.responses, message.request_ids
-    if len(responses) != len(ids):
-        raise ValueError(f"the store sent {len(responses)} answers for {len(ids)} requests")
-    return responses, ids
+    count = len(ids)
+    if len(responses) != count:
+        raise ValueError(f"the store sent {len(responses)} answers for {count} requests")
+    return ((responses[0], ids[0]),) if count == 1 else zip(responses, ids, strict=True)

@@ -74,7 +74,7 @@ def test_looking_at_the_disk_leaves_nothing(tmp_path: Path) -> None:
 
 def test_packages_are_compared_with_what_the_project_needs() -> None:
     required, installed = observe.packages()
-    assert required["grpcio"]
+    assert required["protobuf"]
     assert set(installed) == set(required)
 
 

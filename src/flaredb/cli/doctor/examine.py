@@ -170,13 +170,12 @@ def _look(name: str, address: str, dial: bool) -> Advertised:
 
 
 def _clock(pd: Pd) -> Iterator[Finding]:
-    import grpc
-
     from flaredb.cli.doctor.pd_clock import clock_samples
+    from flaredb.rpc.errors import RpcError
 
     try:
         yield machine.judge_clock(clock_samples(pd.addresses, pd.tls), pd.clocks().time_s - time.time())
-    except (FlareDBError, TimeoutError, grpc.RpcError):
+    except (FlareDBError, TimeoutError, RpcError):
         yield machine.judge_clock(())
 
 

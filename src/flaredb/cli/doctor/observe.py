@@ -22,7 +22,7 @@ SYNC_BYTES = 4_096
 SYNC_PATIENCE_S = 5.0
 """Stop measuring syncs after this long, so that a slow disk does not delay the command."""
 
-PACKAGES = ("grpcio", "protobuf", "rocksdict", "uvloop", "aiohttp", "msgspec")
+PACKAGES = ("protobuf", "rocksdict", "uvloop", "aiohttp", "msgspec")
 
 
 def try_port(address: str) -> Port:

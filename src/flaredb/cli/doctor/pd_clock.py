@@ -17,7 +17,7 @@ TIMEOUT_S = 3.0
 
 
 def clock_samples(addresses: Sequence[str], tls: Tls) -> list[ClockSample]:
-    """Ask PD for several timestamps. Errors: PdError, TimeoutError, grpc.RpcError."""
+    """Ask PD for several timestamps. Errors: PdError, TimeoutError, RpcError."""
     return asyncio.run(asyncio.wait_for(_samples(addresses, tls), TIMEOUT_S))
 
 

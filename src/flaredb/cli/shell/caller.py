@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from flaredb.cli.kv import calls
 from flaredb.cli.kv.caller import Work
-from flaredb.client.loop_thread import end_other_tasks
+from flaredb.rpc.background import end_other_tasks
 
 if TYPE_CHECKING:
     from flaredb.cli.grammar import Session

@@ -162,11 +162,11 @@ class ClosedError(ClientError):
 
 
 class ForkError(ClientError):
-    """The process was forked after its first call to a cluster; gRPC does not survive a fork."""
+    """A transaction, snapshot or call that began before a fork was used in the child; it belongs to the parent."""
 
 
 class GreenThreadsError(ClientError):
-    """gevent or eventlet has replaced Python's threads, and gRPC cannot work with that."""
+    """Not raised any more: the client works with gevent and eventlet."""
 
 
 class WrongLoopError(ClientError):

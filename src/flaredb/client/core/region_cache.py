@@ -125,9 +125,8 @@ class RegionCache:
         """Forget a route. Does nothing if it was replaced meanwhile."""
         if self._by_id.get(route.region.id) is not route:
             return
-        del self._by_id[route.region.id]
         at = bisect_left(self._starts, route.start_key)
-        del self._starts[at], self._routes[at]
+        del self._by_id[route.region.id], self._starts[at], self._routes[at]  # no signal handler runs in between
 
     def clear(self) -> None:
         """Forget everything."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from flaredb.client import forks
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -23,6 +24,7 @@ def timestamp_at(at: datetime | int | None) -> int | None:
 
 def txn_core(core: Core) -> TxnCore:
     """The TxnCore of the client whose core is ``core``. Safe in any thread."""
+    forks.notice()
     if core.txn is None:
         vars(core).setdefault("txn", TxnCore(core))  # atomic
     found = core.txn

@@ -8,6 +8,7 @@ from typing import Any
 
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions, Plan
+from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.lookups import Lookups
 from flaredb.client.runs import Answer, Run
 from flaredb.client.txn.cores import txn_core
@@ -63,6 +64,12 @@ class TxnPerformer:
             task = asyncio.create_task(self._keep_versions(step, run))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
+
+    def resume_keeping(self) -> None:
+        """Look after the open transactions from here. The driver that did so has ended."""
+        self._core.is_keeping = False
+        for txn in list(self._core.kept.values())[:1]:
+            self._begin(keep_alive(self._core, txn), _Ignored(set()))
 
     async def close(self) -> None:
         """Wait a moment for commits, then end everything."""

@@ -8,28 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from enum import IntEnum
 from typing import Any, Literal, Protocol
 
 from flaredb.model.commands import Client
 from flaredb.security.rights import Right
-
-
-class Status(IntEnum):
-    """gRPC status codes used by this server, as numbered on the wire."""
-
-    OK = 0
-    CANCELLED = 1
-    UNKNOWN = 2
-    INVALID_ARGUMENT = 3
-    DEADLINE_EXCEEDED = 4
-    NOT_FOUND = 5
-    PERMISSION_DENIED = 7
-    RESOURCE_EXHAUSTED = 8
-    FAILED_PRECONDITION = 9
-    UNIMPLEMENTED = 12
-    INTERNAL = 13
-    UNAVAILABLE = 14
+from flaredb.wire.http2 import Status as Status
 
 
 class Reply(Protocol):

@@ -15,10 +15,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-import grpc
-
 from flaredb.rpc.background import Background
-from flaredb.rpc.channels import address_of_url, open_channel
+from flaredb.rpc.channels import Channel, address_of_url, open_channel
+from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryHandler
@@ -55,7 +54,7 @@ class Forwarding:
         self._tls = tls
         self._background = Background(log)
         self._coroutines = Coroutines()
-        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._channels: dict[str, Channel] = {}
 
     def routes(self, routes: Mapping[str, Route]) -> dict[str, Route]:
         """The routes by path, for a member that may not lead."""
@@ -65,6 +64,7 @@ class Forwarding:
         """End all forwarded calls."""
         await asyncio.gather(self._background.stop(), self._coroutines.stop())
         await asyncio.gather(*(channel.close() for channel in self._channels.values()))
+        self._channels.clear()
 
     def _route(self, path: str, route: Route) -> Route:
         if route.serve is None:
@@ -102,9 +102,9 @@ class Forwarding:
                     return
                 except Deposed:
                     deadline_s = now_s() + LEADER_WAIT_SECONDS
-                except grpc.aio.AioRpcError as error:
-                    if error.code() is not grpc.StatusCode.UNAVAILABLE:
-                        stream.fail(_status_of(error), error.details() or "")
+                except RpcError as error:
+                    if error.code is not Status.UNAVAILABLE:
+                        stream.fail(error.code, error.details)
                         return
                 await asyncio.sleep(RETRY_SECONDS)
         stream.fail(Status.UNAVAILABLE, refusal)
@@ -142,12 +142,12 @@ class Forwarding:
         call = channel.stream_stream(path)(metadata=(*self._metadata(stream), *self._bounds.metadata(stream)))
         writer = asyncio.get_running_loop().create_task(self._write_all(path, requests, stream, call))
         try:
-            while (data := await unless_deposed(self._loop, leader, call.read())) is not grpc.aio.EOF:
+            while (data := await unless_deposed(self._loop, leader, call.read())) is not None:
                 yield data
         except Deposed:
             raise CallFailed(Status.UNAVAILABLE, NOT_LEADER) from None
-        except grpc.aio.AioRpcError as error:
-            raise CallFailed(_status_of(error), error.details() or NOT_LEADER) from error
+        except RpcError as error:
+            raise CallFailed(error.code, error.details or NOT_LEADER) from error
         finally:
             writer.cancel()
             call.cancel()
@@ -162,16 +162,12 @@ class Forwarding:
 
     # ------------------------------------------------ the leader
 
-    def _retire(self, address: str, channel: grpc.aio.Channel) -> None:
-        """Use a connection for no further call. gRPC closes it when the last reference to it is gone."""
+    def _retire(self, address: str, channel: Channel) -> None:
+        """Use a connection for no further call."""
         if self._channels.get(address) is channel:
             del self._channels[address]
+            self._background.run("closing a connection", channel.close(CALL_SECONDS_MAX))
 
     @staticmethod
     def _metadata(stream: Stream) -> tuple[tuple[str, str], ...]:
         return (*(pair for pair in stream.head.metadata if pair[0] != FORWARDED_HOST), (FORWARDED, "1"))
-
-
-def _status_of(error: grpc.aio.AioRpcError) -> Status:
-    number = error.code().value[0]
-    return Status(number) if number in Status._value2member_map_ else Status.UNKNOWN

@@ -6,12 +6,12 @@ import asyncio
 import logging
 from collections.abc import Sequence
 
-import grpc
-
 from flaredb.model.errors import ConfigError
-from flaredb.rpc.channels import open_channel
+from flaredb.rpc.channels import Channel, open_channel
+from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.observe.logs import log_event
+from flaredb.wire.http2 import Status
 from flaredb.wire.pb import etcdserverpb_pb2 as etcd
 from flaredb.wire.pd_members import LocalMember
 from flaredb.wire.services import ETCD_CLUSTER_METHODS
@@ -32,15 +32,15 @@ async def join(addresses: Sequence[str], name: str, peer_url: str, tls: Tls = NO
             try:
                 async with open_channel(address, tls) as channel:
                     return await _join_at(channel, name, peer_url)
-            except grpc.aio.AioRpcError as error:
-                text = error.details() or error.code().name
-                if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
+            except RpcError as error:
+                text = error.details or error.code.name
+                if error.code is Status.FAILED_PRECONDITION:
                     raise ConfigError(f"join: PD at {address} does not take this member: {text}") from error
                 log_event(log, logging.WARNING, "PD cannot be joined yet", address=address, error=text)
         await asyncio.sleep(RETRY_SECONDS)
 
 
-async def _join_at(channel: grpc.aio.Channel, name: str, peer_url: str) -> LocalMember:
+async def _join_at(channel: Channel, name: str, peer_url: str) -> LocalMember:
     listed = await _call(channel, "MemberList", etcd.MemberListRequest())
     if any(member.name == name for member in listed.members):
         raise ConfigError(
@@ -51,7 +51,7 @@ async def _join_at(channel: grpc.aio.Channel, name: str, peer_url: str) -> Local
     return LocalMember(added.header.cluster_id, added.member.ID)
 
 
-async def _call(channel: grpc.aio.Channel, name: str, request: object) -> etcd.MemberAddResponse:
+async def _call(channel: Channel, name: str, request: object) -> etcd.MemberAddResponse:
     call = ETCD_CLUSTER_METHODS[name].on(channel)
     response: etcd.MemberAddResponse = await call(request, timeout=CALL_SECONDS_MAX)
     return response

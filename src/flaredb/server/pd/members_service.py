@@ -6,7 +6,6 @@ import asyncio
 import logging
 from contextlib import suppress
 
-import grpc
 from msgspec.structs import replace
 
 from flaredb.pd.cluster.messages import PdError
@@ -14,6 +13,7 @@ from flaredb.pd_member.messages import PutMember
 from flaredb.pd_member.start import REGION_ID
 from flaredb.rpc.background import Background
 from flaredb.rpc.channels import address_of_url, open_channel
+from flaredb.rpc.errors import RpcError
 from flaredb.security.rights import Right
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.grpc.call import Route, Status
@@ -77,7 +77,7 @@ class MembersService:
             if record.id == own_id or not record.client_urls:
                 continue
             async with open_channel(address_of_url(record.client_urls[0]), self._tls) as channel:
-                with suppress(grpc.aio.AioRpcError):
+                with suppress(RpcError):
                     region = decode_region(await channel.unary_unary(GET_REGION)(b"", timeout=CALL_SECONDS_MAX))
                     self._loop.submit(RegionChecked(REGION_ID, region))
                     return
@@ -110,5 +110,5 @@ class MembersService:
             async with open_channel(address_of_url(leader.client_urls[0]), self._tls) as channel:
                 try:
                     await channel.unary_unary(PUT_MEMBER)(dump_record(me), timeout=CALL_SECONDS_MAX)
-                except grpc.aio.AioRpcError as error:
-                    log.warning("PD's leader does not take this member's record: %s", error.details())
+                except RpcError as error:
+                    log.warning("PD's leader does not take this member's record: %s", error.details)

@@ -9,12 +9,11 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-import grpc
-
 from flaredb.model.cluster import StoreMeta, StoreState
 from flaredb.model.store_versions import knows_all_bounds
 from flaredb.rpc.background import Background
-from flaredb.rpc.channels import open_channel
+from flaredb.rpc.channels import Channel, open_channel
+from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import Tls
 from flaredb.wire.data_kinds import DATA_KINDS, DataKinds
 from flaredb.wire.records import load_record
@@ -47,7 +46,7 @@ class StoreSurvey:
         self._turn = asyncio.Lock()
         self._began_s = 0.0
         """Start of the last complete round."""
-        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._channels: dict[str, Channel] = {}
         self._calling: set[str] = set()
         self._heard: dict[str, tuple[float, DataKinds]] = {}
 
@@ -92,7 +91,7 @@ class StoreSurvey:
             self._channels[address] = open_channel(address, self._tls)
         self._calling.add(address)
         try:
-            with suppress(grpc.aio.AioRpcError):  # its last response counts, and other stores have its regions too
+            with suppress(RpcError):  # its last response counts, and other stores have its regions too
                 data = await self._channels[address].unary_unary(DATA_KINDS)(b"", timeout=CALL_SECONDS)
                 self._heard[address] = (time.monotonic(), load_record(data, DataKinds))
         finally:

@@ -1,0 +1,19 @@
+"""How a gRPC call fails."""
+
+from __future__ import annotations
+
+from flaredb.wire.http2 import Status
+
+
+class RpcError(Exception):
+    """A call has ended with another status than OK."""
+
+    def __init__(self, code: Status, details: str, *, is_unsent: bool = False, dial: OSError | None = None) -> None:
+        super().__init__(details or code.name)
+        self.code = code
+        self.details = details
+        self.is_unsent = is_unsent
+        """The server has certainly not begun the call."""
+
+        self.dial = dial
+        """Why there was no connection; None if there was one."""
