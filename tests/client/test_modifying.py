@@ -42,12 +42,9 @@ def test_the_client_swaps_until_nobody_comes_between() -> None:
         assert db.increment(b"n") == 4
         assert db.increment(b"n", 10) == 14
         assert store.refused == 1, "the client asks a cluster once"
-        assert [db.append(b"n", b"0"), db.get_and_set(b"n", b"x"), db.get_and_delete(b"n")] == [3, b"140", b"x"]
-        assert [db.get_and_delete(b"n"), db.put_if_absent(b"n", b"y"), db.put_if_absent(b"n", b"z")] == [
-            None,
-            True,
-            False,
-        ]
+        assert [db.append(b"n", b"0"), db.get_and_set(b"n", b"x")] == [3, b"140"]
+        db.delete(b"n")
+        assert [db.put_if_absent(b"n", b"y"), db.put_if_absent(b"n", b"z")] == [True, False]
         assert [db.expire(b"n", 100), db.expire(b"none", 100), db.ttl(b"n") is not None] == [True, False, True]
         with pytest.raises(RequestRefusedError, match="no integer"):
             db.increment(b"n")

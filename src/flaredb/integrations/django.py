@@ -21,6 +21,7 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.utils.module_loading import import_string
 
 import flaredb
+from flaredb.errors import NotSupportedError
 from flaredb.integrations import typed_json
 
 PREFIX = "django-cache/"
@@ -111,8 +112,15 @@ class FlareDBCache(BaseCache):
         data = self._db.get(made)
         found = self._decode(data, _MISSING)
         if found is _MISSING and data is not None:
-            self._db.compare_and_swap(made, data, None)
+            self._discard(made, data)
         return found
+
+    def _discard(self, key: bytes, data: bytes) -> None:
+        """Delete a value unless it was replaced. On TiKV a newer one may go with it, which a cache can afford."""
+        try:
+            self._db.compare_and_swap(key, data, None)
+        except NotSupportedError:
+            self._db.delete(key)
 
     def set(self, key: str, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         """Write a value."""
@@ -128,7 +136,13 @@ class FlareDBCache(BaseCache):
 
     def delete(self, key: str, version: int | None = None) -> bool:
         """Remove a value. False if there was none."""
-        return self._db.get_and_delete(self._key(key, version)) is not None
+        made = self._key(key, version)
+        try:
+            return self._db.get_and_delete(made) is not None
+        except NotSupportedError:  # TiKV
+            had_value = self._db.get(made) is not None
+            self._db.delete(made)
+            return had_value
 
     def get_many(self, keys: Iterable[str], version: int | None = None) -> dict[str, Any]:
         """The values of those keys that have one."""
@@ -172,7 +186,7 @@ class FlareDBCache(BaseCache):
             began_anew = number == delta and before != b"0" and (self._db.ttl(made) or 0) <= STRAY_TTL_S
             if not began_anew:
                 return number
-            self._db.compare_and_swap(made, b"%d" % number, None)
+            self._discard(made, b"%d" % number)
         raise ValueError(f"Key {key!r} not found")
 
     def _without_type(self, key: bytes, data: bytes) -> bytes:

@@ -75,12 +75,12 @@ class RequestRefusedError(ClientError):
     """The server refused the request for good; the text is the server's. Nothing was applied."""
 
 
-class TtlNotEnabledError(RequestRefusedError):
-    """The server does not support values that expire. Nothing was applied."""
-
-
 class NotSupportedError(RequestRefusedError):
     """The server does not have this call. Nothing was applied."""
+
+
+class TtlNotEnabledError(NotSupportedError):
+    """The server does not support values that expire. Nothing was applied."""
 
 
 class WatchLostError(ClientError):

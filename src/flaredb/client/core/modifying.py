@@ -7,10 +7,14 @@ from functools import partial
 
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.retry import Core, refused
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, Wait
+from flaredb.client.core.tikv import has_expiry, note_refusal, require_conditional_delete
 from flaredb.model.commands import MODIFY, SWAP_EXPIRING, Get, GetTtl, Operation, Write
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 from flaredb.model.region import Region
+
+REMEMBERED_MAX = 4_096
+SECOND_MS = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,11 +37,13 @@ def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -
             result = yield from core.call_with_retry(
                 change.key, lambda _region: command, deadline_ms, idempotent=idempotent
             )
-        except RequestRefusedError:
+        except RequestRefusedError as error:
             # The cluster is TiKV's, or the request is wrong: then the swap is refused, too.
+            note_refusal(core, error)
             answer = yield from _by_swaps(core, change, deadline_ms, idempotent)
             core.lacks_modify = True
             return answer
+        core.is_tikv = False
         if result.error:
             raise refused(result.error, change.key, 0)
         return result.answer
@@ -45,33 +51,61 @@ def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -
 
 
 def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan:
-    """Read the value and write the changed one, until no other client has written the key in between.
-
-    A swap sets the ttl anew, so a value that keeps its expiry is written with the whole seconds that it has left.
-    """
+    """Read the value and write the changed one, until no other client has written the key in between."""
     key, get = change.key, Get(change.cf, change.key)
+    if change.action == Action.REMOVE:
+        yield from require_conditional_delete(core, key, deadline_ms)
     while True:
         value = yield from core.call_with_retry(key, lambda _region: get, deadline_ms)
         result = modify(change.action, value, change.operand)
         if result.error:
             raise refused(result.error, key, 0)
-        if result.value == value and (value is None or change.action != Action.EXPIRE):
+        if result.value == value and (value is None or change.action not in (Action.EXPIRE, Action.REPLACE)):
             return result.answer
-        ttl_ms = change.ttl_ms
+        ttl_ms, expires_ms = change.ttl_ms, change.ttl_ms and core.now_ms() + change.ttl_ms
         if value is not None and change.action in KEEPING_EXPIRY and not change.cf:
-            try:
-                left = yield from core.call_with_retry(key, lambda _region: GetTtl(key), deadline_ms)
-            except RequestRefusedError:  # nothing expires in this cluster
-                ttl_ms = 0
-            else:
-                if not left.exists:
-                    continue
-                ttl_ms = left.left_ms
+            kept = yield from _kept_expiry(core, key, value, deadline_ms)
+            if kept is None:
+                continue
+            ttl_ms, expires_ms = kept
         operation: Operation = (SWAP_EXPIRING, change.cf, key, value, result.value, ttl_ms)
         swap = Write([operation], len(key) + len(value or b"") + len(result.value or b""))
         outcome = yield from core.call_with_retry(key, partial(_given, swap), deadline_ms, idempotent=idempotent)
         if outcome.succeeded:
+            _remember(core, key, result.value, expires_ms)
             return result.answer
+
+
+def _kept_expiry(core: Core, key: bytes, value: bytes, deadline_ms: int) -> Plan:
+    """Result: the ttl of a swap that keeps the value's expiry, and that expiry, both 0 for never; None: read again.
+
+    A swap sets the ttl anew, in whole seconds, so each one can delay the expiry by up to a second. The client goes by
+    the time that it first learned, so that these delays do not add up.
+    """
+    if not (yield from has_expiry(core, key, deadline_ms)):
+        return 0, 0
+    left = yield from core.call_with_retry(key, lambda _region: GetTtl(key), deadline_ms)
+    if not left.left_ms:
+        return (0, 0) if left.exists else None
+    now_ms = core.now_ms()
+    known_ms, written = core.swapped.get(key, (0, 0))
+    known_left_ms = -((now_ms - known_ms) // SECOND_MS) * SECOND_MS
+    if known_ms and 0 <= left.left_ms - known_left_ms <= SECOND_MS:  # otherwise somebody has set another ttl
+        if known_left_ms > 0:
+            return known_left_ms, known_ms
+        if written == hash(value) and now_ms + left.left_ms < deadline_ms:
+            del core.swapped[key]
+            yield Wait(left.left_ms)  # it is overdue, and another swap would give it another second
+            return None
+    return left.left_ms, now_ms + left.left_ms
+
+
+def _remember(core: Core, key: bytes, value: bytes | None, expires_ms: int) -> None:
+    core.swapped.pop(key, None)
+    if expires_ms:
+        core.swapped[key] = expires_ms, hash(value)
+        if len(core.swapped) > REMEMBERED_MAX:
+            del core.swapped[next(iter(core.swapped))]
 
 
 def _given(command: Write, _region: Region) -> Write:

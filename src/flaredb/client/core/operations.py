@@ -28,6 +28,7 @@ from flaredb.client.core.results import RangeChecksum, SwapResult
 from flaredb.client.core.retry import Core
 from flaredb.client.core.scans import Cursor, next_page
 from flaredb.client.core.steps import Plan
+from flaredb.client.core.tikv import has_expiry, require_conditional_delete
 from flaredb.model.commands import (
     COMPARE_AND_SWAP,
     DELETE,
@@ -110,9 +111,11 @@ class Operations:
             *((ttl_ms,) if ttl_ms else ()),
         )
         command = Write([operation], len(key) + len(expected) + len(wanted))
-        return self._swap(key, command, self._deadline(timeout))
+        return self._swap(key, command, new is None, self._deadline(timeout))
 
-    def _swap(self, key: bytes, command: Write, deadline_ms: int) -> Plan:
+    def _swap(self, key: bytes, command: Write, deletes: bool, deadline_ms: int) -> Plan:
+        if deletes:
+            yield from require_conditional_delete(self._core, key, deadline_ms)
         result = yield from self._core.call_with_retry(key, lambda _region: command, deadline_ms)
         return SwapResult(result.succeeded, result.previous)
 
@@ -122,6 +125,10 @@ class Operations:
         return self._ttl(command, self._deadline(timeout))
 
     def _ttl(self, command: GetTtl, deadline_ms: int) -> Plan:
+        if not (yield from has_expiry(self._core, command.key, deadline_ms)):
+            get = Get(0, command.key)
+            value = yield from self._core.call_with_retry(command.key, lambda _region: get, deadline_ms)
+            return None if value is None else inf
         found = yield from self._core.call_with_retry(command.key, lambda _region: command, deadline_ms)
         if not found.exists:
             return None

@@ -44,6 +44,14 @@ STARTING_MS_MAX = 60_000
 """For so long a cluster that was never reached may just be starting, as after a boot of its machines."""
 
 TTL_CURE = "set storage.enable-ttl = true before the first start of the TiKV cluster, or leave ttl out"
+API_CURE = "TiKV runs no transactions with storage.enable-ttl, and none of this client's calls with api-version = 2"
+_OTHER_API = (
+    "ApiVersionNotMatched",
+    "Api version in request",
+    "InvalidKeyMode",
+    "InvalidKeyRangeMode",
+    "mode mismatched",
+)
 
 
 class AnswerTooLarge(Exception):
@@ -96,6 +104,11 @@ class Core:
         self._has_met_pd = False
         self.lacks_modify = False
         """True for a cluster of TiKV: values are changed by compare-and-swap (modifying.py)."""
+        self.is_tikv: bool | None = None
+        self.has_expiry: bool | None = None
+        """What tikv.py has found out; None: not yet."""
+        self.swapped: dict[bytes, tuple[int, int]] = {}
+        """Of values that modifying.py has swapped: when they are to expire, and their hash."""
 
     def learn(self, found: list[RegionRoute]) -> None:
         """Put PD's answer into the cache."""
@@ -350,7 +363,9 @@ def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientEr
 def refused(message: str, key: bytes, region_id: int, has_ttl: bool = False) -> RequestRefusedError:
     """The error for a request that the server refused for good, with the server's message."""
     kind: type[RequestRefusedError] = RequestRefusedError
-    if has_ttl and message != TTL_FAMILY and "ttl" in message.lower():
+    if any(words in message for words in _OTHER_API):
+        kind, message = NotSupportedError, f"{message} ({API_CURE})"
+    elif has_ttl and message != TTL_FAMILY and "ttl" in message.lower():
         kind, message = TtlNotEnabledError, f"{message} ({TTL_CURE})"
     elif message.startswith("UNIMPLEMENTED"):
         kind = NotSupportedError

@@ -8,10 +8,10 @@ from flaredb.client.core.errors import (
     DeadlockError,
     KeyExistsError,
     NotSupportedError,
-    RequestRefusedError,
     SnapshotTooOldError,
     shown,
 )
+from flaredb.client.core.retry import refused
 from flaredb.txn.answers import AlreadyExist, ConflictReason, Deadlock, LockNotFound, TxnKeyError, WriteConflict
 from flaredb.txn.commands import CANNOT_EXPIRE
 
@@ -42,7 +42,7 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
         return cannot_expire(key)
     if "GC safe point" in text:
         return SnapshotTooOldError(text, key=key)
-    return RequestRefusedError(f"the server refuses: {text}", key=key)
+    return refused(text, key, 0)
 
 
 def key_exists(key: bytes) -> KeyExistsError:
