@@ -15,8 +15,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 
+from flaredb.backup.contents import has_expiring_versions, is_key
 from flaredb.backup.gaps import gaps_in, gaps_of_backup
 from flaredb.backup.manifest import (
+    FORMAT,
+    FORMAT_EXPIRING,
     MANIFESTS,
     Chunk,
     Manifest,
@@ -32,7 +35,7 @@ from flaredb.backup.sections import Spool, stored_sections
 from flaredb.backup.selection import Selection
 from flaredb.backup.storage import Storage, StorageError
 from flaredb.model.cluster import StoreMeta
-from flaredb.model.commands import DATA_CFS, EXPIRY, TXN_LATEST
+from flaredb.model.commands import DATA_CFS, TXN_CFS, TXN_LATEST
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_range, rows_range
 from flaredb.model.region import Region
@@ -156,6 +159,7 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
         moment.held_ms,
         [*DATA_CFS],
         regions,
+        FORMAT_EXPIRING if any(chunk.expires for region in regions for chunk in region.chunks) else FORMAT,
         versions_since=versions_since,
         versions_until=moment.versions_until,
         outcomes=outcomes,
@@ -292,6 +296,7 @@ class _Copy:
     async def run(self, moment: _Moment, cluster_id: int) -> tuple[list[RegionBackup], list[tuple[int, str, int]]]:
         """Returns the regions in key order, and Manifest.outcomes."""
         self._told = Told(regions_total=len(moment.parts))
+        self._timestamp = moment.timestamp
         self._read_bytes = 0
         self._began_s = time.monotonic()
         self._spooled: list[Region] = []
@@ -341,7 +346,11 @@ class _Copy:
         for part in parts:
             new = part.empty_backup()
             old = regions.get(new.state)
-            if old is not None and await self._has_all(earlier, old.chunks):
+            if (
+                old is not None
+                and all(chunk.keeps_count for chunk in old.chunks)
+                and await self._has_all(earlier, old.chunks)
+            ):
                 new = old
                 self._count(
                     sum(chunk.shown_rows for chunk in old.chunks), sum(chunk.size_bytes for chunk in old.chunks)
@@ -363,14 +372,19 @@ class _Copy:
     async def _copy(self, part: _Part, new: RegionBackup, earlier: EarlierBackups) -> None:
         loop = asyncio.get_running_loop()
         writes: list[Awaitable[Chunk]] = []
+
+        async def take_written() -> None:
+            written = await writes.pop(0)
+            new.chunks.append(written)
+            self._count(written.shown_rows, written.size_bytes)
+            self._options.on_progress(self._told)
+
         async for chunk in self._chunks(part):
             writes.append(loop.run_in_executor(self._files, self._keep, chunk, earlier))
             if len(writes) >= FILES_AT_ONCE or not self._options.bytes_per_second:
-                new.chunks.append(await writes.pop(0))
-            self._count(chunk.rows if chunk.cf != EXPIRY else 0, chunk.size_bytes)
-            self._options.on_progress(self._told)
-        for write in writes:
-            new.chunks.append(await write)
+                await take_written()
+        while writes:
+            await take_written()
 
     async def _chunks(self, part: _Part) -> AsyncIterator[RowsChunk]:
         """The rows of a part. A region at the range's edge is read whole: its other keys may decide transactions."""
@@ -402,7 +416,13 @@ class _Copy:
         """Write a chunk unless it is there already. Runs in a thread."""
         digest, data = earlier.spell(chunk.data)
         self._told.new_bytes += earlier.keep(digest, data)
-        return Chunk(digest, DATA_CFS[chunk.cf], chunk.rows, chunk.size_bytes)
+        if chunk.cf not in TXN_CFS:
+            return Chunk(digest, DATA_CFS[chunk.cf], chunk.rows, chunk.size_bytes)
+        rows = decode_chunk(chunk.data)[1]
+        keys = sum(is_key(chunk.cf, value, self._timestamp) for _, value in rows) if chunk.cf == TXN_LATEST else None
+        return Chunk(
+            digest, DATA_CFS[chunk.cf], chunk.rows, chunk.size_bytes, keys, has_expiring_versions(chunk.cf, rows)
+        )
 
     def _count(self, rows: int, size_bytes: int) -> None:
         self._told.rows += rows

@@ -25,6 +25,9 @@ from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import Rows, decode_chunk
 
 FORMAT = 1
+FORMAT_EXPIRING = 2
+"""Of a backup with transactional values that expire. Others keep the first format, which FlareDB 0.2 reads."""
+
 MANIFESTS = "backups/"
 CHUNKS = "chunks/"
 RUNNING = "running/"
@@ -51,10 +54,23 @@ class Chunk(msgspec.Struct, frozen=True):
     size_bytes: int
     """Uncompressed."""
 
+    keys: int | None = None
+    """Of txn-latest: the rows that had a value at the backup's moment. None: FlareDB 0.2 did not count them."""
+
+    expires: bool = False
+    """It has transactional values that expire."""
+
     @property
     def shown_rows(self) -> int:
-        """Rows as users count them. The time at which a row expires is none of its own."""
-        return 0 if self.family == CF_EXPIRY else self.rows
+        """Keys, as users count them: without old versions, locks and expiry times."""
+        if self.family in (CF_EXPIRY, "txn-lock", "txn-history"):
+            return 0
+        return self.rows if self.keys is None else self.keys
+
+    @property
+    def keeps_count(self) -> bool:
+        """Whether a later backup of the same rows has the same ``keys``."""
+        return self.family != "txn-latest" or (self.keys is not None and not self.expires)
 
 
 class RegionBackup(msgspec.Struct, frozen=True):
@@ -127,8 +143,13 @@ class Manifest(msgspec.Struct, frozen=True):
 
     @property
     def rows(self) -> int:
-        """Number of rows in all column families, as users count them."""
+        """Number of keys in all column families."""
         return sum(chunk.shown_rows for region in self.regions for chunk in region.chunks)
+
+    @property
+    def is_empty(self) -> bool:
+        """True if it has no rows at all. One without keys may still have old versions."""
+        return not any(region.chunks for region in self.regions)
 
     @property
     def size_bytes(self) -> int:
@@ -161,8 +182,8 @@ def read_manifest(storage: Storage, backup_id: str) -> Manifest:
         manifest = msgspec.json.decode(body, type=Manifest)
     except msgspec.MsgspecError as error:
         raise BackupDamaged(f"{name} cannot be read by this version: {error}") from error
-    if manifest.format != FORMAT:
-        raise BackupDamaged(f"{name} has format {manifest.format}, this version reads format {FORMAT}")
+    if manifest.format not in (FORMAT, FORMAT_EXPIRING):
+        raise BackupDamaged(f"{name} has format {manifest.format}, this version reads formats up to {FORMAT_EXPIRING}")
     return manifest
 
 

@@ -14,6 +14,7 @@ from typing import Literal
 from flaredb.backup.as_of import shown_time
 from flaredb.backup.clearing import delete_txn_rows, family_with_rows, has_txn_values
 from flaredb.backup.cluster_rows import ClusterRows
+from flaredb.backup.contents import is_key
 from flaredb.backup.gaps import gaps_after_restore, gaps_in, shown_gap
 from flaredb.backup.manifest import Chunk, Manifest, RegionBackup, backup_ids, read_chunk
 from flaredb.backup.markers import BackupMarker
@@ -21,9 +22,10 @@ from flaredb.backup.outcomes import Inquiry, Outcomes, Row, WrittenKeys
 from flaredb.backup.sections import stored_sections
 from flaredb.backup.selection import Selection, Write, batches
 from flaredb.backup.storage import Storage, StorageError
-from flaredb.model.commands import CLIENT_CFS, DATA_CFS, EXPIRY, PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
+from flaredb.model.commands import CLIENT_CFS, DATA_CFS, PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_key, format_range, rows_range
+from flaredb.model.store_versions import knows_expiring_versions
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.pd import PdClient
@@ -51,7 +53,7 @@ class Told:
     rows: int = 0
     size_bytes: int = 0
     expired: int = 0
-    """Rows that were left out because their time is over."""
+    """Keys that no reader sees because their time is over."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +100,8 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
     _check_gaps(manifest, start, end, options.as_of)
     regions = _regions_of(manifest, start, end)
     chunks = [chunk for region in regions for chunk in region.chunks]
+    if any(chunk.expires for chunk in chunks):
+        await _check_stores(pd)
     selection = Selection(stored_sections(storage, regions, bytes.fromhex(manifest.start_key)), start, end)
     marker = BackupMarker(storage)
     try:
@@ -110,8 +114,9 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
             versions = await _prepare(rows, storage, manifest, chunks, start, end, options)
             await _split_like(pd, manifest, start, end)
             raw_keys = () if options.as_of else selection.raw_keys(now_ms)
-            keys = chain(raw_keys, selection.txn_keys(outcomes, options.as_of, await pd.min_ts()))
-            told = await _write_all(rows, batches(keys), options.on_progress)
+            now_ts = await pd.min_ts()
+            keys = chain(raw_keys, selection.txn_keys(outcomes, options.as_of, now_ts))
+            told = await _write_all(rows, batches(keys), now_ts, options.on_progress)
             if versions != "untouched":
                 is_foreign = versions == "replaced" and manifest.cluster_id != pd.cluster_id
                 await _note_gaps(pd, None if is_foreign else manifest, start, end, options)
@@ -129,6 +134,16 @@ def _regions_of(manifest: Manifest, start: bytes, end: bytes) -> list[RegionBack
         if (not last or bytes.fromhex(region.start_key) < last)
         and (not region.end_key or start < bytes.fromhex(region.end_key))
     ]
+
+
+async def _check_stores(pd: PdClient) -> None:
+    """Errors: CannotRestore if a store would not see transactional values that expire."""
+    for store in await pd.get_all_stores(exclude_tombstones=True):
+        if not knows_expiring_versions(store.version):
+            raise CannotRestore(
+                f"the backup has transactional values that expire, which store {store.id} does not know: upgrade all "
+                "stores to FlareDB 0.3 or newer first"
+            )
 
 
 def _check_kept(storage: Storage, manifest: Manifest) -> None:
@@ -291,7 +306,9 @@ async def _split_like(pd: PdClient, manifest: Manifest, start: bytes, end: bytes
         await pd.split_regions(keys[at : at + SPLIT_KEYS_AT_ONCE])
 
 
-async def _write_all(rows: ClusterRows, waiting: Iterator[list[Write]], on_progress: Callable[[Told], None]) -> Told:
+async def _write_all(
+    rows: ClusterRows, waiting: Iterator[list[Write]], now_ts: int, on_progress: Callable[[Told], None]
+) -> Told:
     told = Told()
     room = asyncio.Semaphore(WRITES_AT_ONCE)
 
@@ -299,7 +316,7 @@ async def _write_all(rows: ClusterRows, waiting: Iterator[list[Write]], on_progr
         try:
             for write in batch:
                 await rows.write(write)
-                told.rows += sum(row[0] != EXPIRY for row in write)
+                told.rows += sum(is_key(cf, value, now_ts) for cf, _, value in write)
                 told.size_bytes += sum(len(key) + len(value) for _, key, value in write)
         finally:
             room.release()

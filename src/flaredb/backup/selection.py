@@ -18,7 +18,7 @@ from flaredb.model.commands import CLIENT_CFS, DATA_CFS, EXPIRY, PUT, TXN_CFS, T
 from flaredb.model.keys import rows_range
 from flaredb.model.limits import MIB
 from flaredb.txn.fate import ended, settle
-from flaredb.txn.rows import HEAD_BYTES, decode_lock, decode_version, encode_version, split_key
+from flaredb.txn.rows import HEAD_BYTES, decode_lock, decode_version, encode_version, expiry_of, has_value, split_key
 from flaredb.txn.view import MemoryRows
 
 Write = list[tuple[int, bytes, bytes]]
@@ -39,7 +39,7 @@ class Selection:
     start: bytes
     end: bytes
     expired: int = 0
-    """Rows that were left out so far."""
+    """Keys so far whose time is over. Raw ones are left out; others are versions, which garbage collection removes."""
 
     def locks(self) -> Iterator[Row]:
         """All rows of txn-lock."""
@@ -79,6 +79,7 @@ class Selection:
                     rows = _taken_back(rows, as_of)
                 if rows and rows[-1][0] == TXN_LATEST:
                     _, key, value = rows[-1]
+                    self.expired += expiry_of(value) > 0 and not has_value(value, now_ts)
                     head = decode_version(value)
                     rows[-1] = (
                         TXN_LATEST,

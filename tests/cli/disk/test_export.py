@@ -152,3 +152,11 @@ def test_all_that_a_killed_store_acknowledged_is_imported_again(rig, tmp_path):
     with rig.db.snapshot() as snapshot:
         assert dict(snapshot.scan()) == orders
     assert (rig.db[b"a"], rig.db.ttl(b"a"), 8_000 < rig.db.ttl(b"s") <= 9_001) == (b"plain", math.inf, True)
+
+
+def test_transactional_values_keep_their_times(export, tmp_path):
+    stored = [version(b"a", (1_000).to_bytes(8) + b"old", kind=rows.PUT_EXPIRING), COMMITTED]
+    export([*stored, lock(b"k", b"p", expires_ms=2_000)])
+    lines = map(json.loads, run("disk", "export", str(tmp_path / "store"), "-").out.splitlines())
+    found = [(line["key"], line["value"], line.get("flaredb_expires", "")[:19]) for line in lines]
+    assert found == [("a", "old", "1970-01-01T00:00:01"), ("k", "new", "1970-01-01T00:00:02"), ("p", "old", "")]

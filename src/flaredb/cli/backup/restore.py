@@ -72,7 +72,7 @@ def restore(
     low, high = bounds_of(bounds)
     storage = open_storage(place)
     manifest = find_backup(storage, backup_id)
-    if replace and not manifest.rows:
+    if replace and manifest.is_empty:
         raise CannotRestore(
             f'backup {manifest.id} is empty: --replace would only delete. Choose another from "flaredb backup list"'
         )
@@ -110,7 +110,7 @@ def _raise_timestamps(session: Session, timestamp: int) -> None:
 
 def _lack(manifest: Manifest, start: bytes, end: bytes) -> str:
     """What the backup lacks of the wanted range; "" if it covers it."""
-    if not manifest.rows:
+    if manifest.is_empty:
         return "is empty"
     first, last = range_of(manifest)
     covers = first <= start and (not last or b"" < end <= last)

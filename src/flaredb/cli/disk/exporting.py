@@ -60,7 +60,7 @@ def export(
 ) -> int:
     """Write the pairs of a range in DIR to a csv or jsonl file, which flaredb kv import reads.
 
-    It has plain data with its expiry times, and what transactions have committed. Standard error names what this
+    It has plain data and what transactions have committed, with their expiry times. Standard error names what this
     directory lacks or cannot decide.
     """
     if is_txn:
@@ -77,8 +77,9 @@ def export(
         has_txn = any(found.value is not None or found.doubt for found in data.transactional())
         family = None if is_txn else cf or CF_DEFAULT
         has_expiry = family == CF_DEFAULT and data.has_rows(CF_EXPIRY)
-        writer = writer_of(name, has_txn and not cf, has_expiry and not cf)
-        second = writer_of(undecided, True, False) if undecided else None
+        txn_expires = has_txn and any(found.expires_ms or found.undecided_expires_ms for found in data.transactional())
+        writer = writer_of(name, has_txn and not cf, (has_expiry or txn_expires) and not cf)
+        second = writer_of(undecided, True, txn_expires) if undecided else None
         pairs = data.write_plain(writer, family, has_expiry and not cf) if family else 0
         if not cf:
             pairs += data.write_transactional(writer, second)
@@ -150,14 +151,14 @@ class _Data:
         pairs = doubts = 0
         for found in self.transactional():
             if found.value is not None:
-                writer.write(found.key, found.value, TXN)
+                writer.write(found.key, found.value, TXN, found.expires_ms)
                 pairs += 1
             if found.doubt:
                 doubts += 1
                 if doubts <= NAMED_MAX or second is not None:
                     _tell(f"cannot decide {format_key(found.key)}: {found.doubt}")
             if second is not None and found.undecided is not None:
-                second.write(found.key, found.undecided, TXN)
+                second.write(found.key, found.undecided, TXN, found.undecided_expires_ms)
         self.doubts += doubts
         if doubts:
             advice = "" if second else "; --undecided FILE names all, and saves the new values"

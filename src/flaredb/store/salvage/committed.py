@@ -17,7 +17,7 @@ from flaredb.model.keys import format_key
 from flaredb.model.region import Region
 from flaredb.txn.commands import Op
 from flaredb.txn.fate import Fate, State, fate_of
-from flaredb.txn.rows import PUT_LONG, Lock, decode_key, decode_lock, decode_version, encode_key, value_key
+from flaredb.txn.rows import LONG_KINDS, Lock, decode_key, decode_lock, decode_version, encode_key, expiry_of, value_key
 from flaredb.txn.versions import value_of
 from flaredb.txn.view import View
 
@@ -34,6 +34,10 @@ class Found(NamedTuple):
 
     undecided: bytes | None = None
     """The value that an undecided transaction would write."""
+
+    expires_ms: int | None = None
+    undecided_expires_ms: int | None = None
+    """Unix times at which the two values expire."""
 
 
 _LOST = "its value is missing from this directory"
@@ -61,10 +65,10 @@ def committed_values(rows: View, whole: Iterable[Region], start: bytes, end: byt
 
 
 def _latest(rows: View, encoded: bytes, row: bytes | None) -> Found:
-    if row is None or row[0] != PUT_LONG:
-        return Found(decode_key(encoded), value_of(rows, encoded, row))
+    if row is None or row[0] not in LONG_KINDS:
+        return Found(decode_key(encoded), value_of(rows, encoded, row), expires_ms=expiry_of(row) or None)
     value = _long_value(rows, encoded, decode_version(row).start_ts)
-    return Found(decode_key(encoded), value, _LOST if value is None else "")
+    return Found(decode_key(encoded), value, _LOST if value is None else "", expires_ms=expiry_of(row) or None)
 
 
 def _long_value(rows: View, encoded: bytes, start_ts: int) -> bytes | None:
@@ -79,9 +83,11 @@ def _with_lock(rows: View, before: Found, lock: Lock, fate: Fate) -> Found:
     if not is_delete:
         value = _long_value(rows, encode_key(before.key), lock.start_ts) if lock.value is None else lock.value
     if fate.state is State.COMMITTED:
-        return Found(before.key, value, _LOST if value is None and not is_delete else "")
+        return Found(
+            before.key, value, _LOST if value is None and not is_delete else "", expires_ms=lock.expires_ms or None
+        )
     why = "had not committed as far as this store knew"
     if fate.missing:
         why = f"is decided by {format_key(fate.missing[0])}, which is not in this directory"
     doubt = f"transaction {lock.start_ts}, which would {'delete' if is_delete else 'write'} it, {why}"
-    return before._replace(doubt=doubt, undecided=value)
+    return before._replace(doubt=doubt, undecided=value, undecided_expires_ms=lock.expires_ms or None)
