@@ -26,6 +26,9 @@ class Slice:
     next_start: bytes | None
     """Where the next slice begins, to be passed as ``start``; None: the region is done."""
 
+    expiry_ts: int = 0
+    """Of garbage collection: the earliest timestamp above the safe point at which a value here expires; 0: none."""
+
 
 def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> Slice:
     """Find the next keys that ``command`` concerns, reading and returning a bounded number.
@@ -63,14 +66,19 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> S
 def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> Slice:
     """Find the keys with versions, rollback records or an expiry up to the safe point, garbage or not."""
     found: dict[bytes, int] = {}
+    expiry_ts = 0
     rows = list(view.scan("txn-history", start, end or None, limit=READ_ROWS_MAX, keys_only=True))
     for row_key, _ in rows:
         place = parse_history_key(row_key)
-        if place.ts <= command.safe_point and (not place.is_value or is_expiry_key(row_key)):
+        if place.is_value and not is_expiry_key(row_key):
+            continue
+        if place.ts <= command.safe_point:
             found[place.encoded] = found.get(place.encoded, 0) + 1
+        elif place.is_value:
+            expiry_ts = min(expiry_ts or place.ts, place.ts)
     next_start = rows[-1][0] + b"\x00" if len(rows) == READ_ROWS_MAX else None
     if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == READ_ROWS_MAX:
         next_start = start  # one key fills the slice, and has more: all but one of these rows will be gone
     if not found:
-        return Slice(None, next_start)
-    return Slice(CollectGarbage(command.safe_point, [decode_key(encoded) for encoded in found]), next_start)
+        return Slice(None, next_start, expiry_ts)
+    return Slice(CollectGarbage(command.safe_point, [decode_key(encoded) for encoded in found]), next_start, expiry_ts)

@@ -9,8 +9,10 @@ from flaredb.model.errors import ServerIsBusy
 from flaredb.store.messages import ClusterVersionHeard
 from flaredb.txn.answers import Abort, GetAnswer, PairsAnswer
 from flaredb.txn.commands import CANNOT_EXPIRE, MAX_TS, KvBatchGet, KvGet, KvScan
+from tests.store.harness import CONFIG
 
 from .rig import KEY, Rig, prewrite
+from .test_garbage import raise_safe_point
 
 
 def hear(rig: Rig, version: str = "6.5.1") -> Rig:
@@ -69,3 +71,14 @@ def test_what_has_expired_stays_so_under_a_new_leader():
     rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
     rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
     assert rig.read(ts=MAX_TS) is None
+
+
+def test_an_idle_store_takes_a_timestamp_so_that_pd_collects_what_has_expired():
+    rig = hear(Rig(CONFIG.changed(sweep_interval_ms=100)))
+    end_ts = rig.now_ms + 500 << 18
+    put(rig, 500)
+    raise_safe_point(rig, rig.take_ts())
+    rig.run_until(lambda: rig.leader.store.read_times.max_ts > end_ts)
+    assert rig.rows(rig.leader.id, "txn-latest")
+    raise_safe_point(rig, rig.take_ts())
+    rig.run_until(lambda: not any(rig.rows(store, cf) for store in (1, 2, 3) for cf in ("txn-latest", "txn-history")))

@@ -15,12 +15,13 @@ from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import is_behind
 from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.messages import PurgeRange
+from flaredb.store.messages import AskTimestamp, PurgeRange
 from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.txn.commands import CollectGarbage
 from flaredb.txn.ranges import next_slice
+from flaredb.txn.times import physical_ms
 
 WAIT_MS_MAX = 10_000
 """A deletion that was not decided within this time is given up."""
@@ -32,6 +33,7 @@ class GarbageCollection:
     __slots__ = (
         "_command",
         "_cursor",
+        "_expiry_ts",
         "_is_held",
         "_next_look_ms",
         "_queue",
@@ -46,6 +48,8 @@ class GarbageCollection:
         self._queued: set[tuple[RegionId, int]] = set()
         """Regions, with their versions, that were read for this safe point or are about to be."""
         self._next_look_ms = 0
+        self._expiry_ts = 0
+        """When the next of the values that were read expires; 0: none does."""
         self._cursor: bytes | None = None
         """Where to go on in the first region of the queue; None: at its start."""
         self._command: TxnWrite | None = None
@@ -85,6 +89,15 @@ class GarbageCollection:
             led = {(at, peer.region.epoch.version) for at, peer in store.peers.items() if peer.is_leader}
             self._queue += sorted(at for at, _ in led - self._queued)
             self._queued = led
+        if self._expiry_ts:
+            self._announce_expiry(store)
+
+    def _announce_expiry(self, store: StoreState) -> None:
+        """Take a timestamp once a value has expired: PD raises the safe point only up to the last one that it gave."""
+        if store.read_times.max_ts > self._expiry_ts:
+            self._expiry_ts = 0
+        elif store.wall_ms > physical_ms(self._expiry_ts):
+            store.emit(AskTimestamp(RegionId(0), 0))
 
     def _finish(self) -> None:
         self._queue.popleft()
@@ -106,6 +119,8 @@ class GarbageCollection:
             self._waits_until_ms = store.now_ms + WAIT_MS_MAX
             version = region.epoch.version
             take_request(store, Request(None, command, region.id, version, peer.meta.id, store.store_id))
+        if part.expiry_ts:
+            self._expiry_ts = min(self._expiry_ts or part.expiry_ts, part.expiry_ts)
         self._cursor = part.next_start
         if part.next_start is None:
             self._finish()
