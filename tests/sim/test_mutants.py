@@ -17,9 +17,10 @@ from .merge_mutants import MERGE_MUTANTS
 from .mutants import MUTANTS, Mutant
 from .shapes import Shape
 from .txn_mutants import TXN_MUTANTS
+from .watch_mutants import WATCH_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
-ALL += DATABASE_MUTANTS
+ALL += DATABASE_MUTANTS + WATCH_MUTANTS
 CONTROL_SECONDS = 10
 """Length of a run without the bug. The fresh seeds, which are longer, also run without it."""
 

@@ -110,8 +110,11 @@ class Driver:
             self._advance(plan, None, group.end)
         if group.ended:
             done(None)
-        else:
-            group.waiter = done
+            return
+        group.waiter = done
+        if step.due_ms is not None:
+            left_ms = max(step.due_ms - self._core.now_ms(), 0)
+            self._cluster.world.after(left_ms * MS, lambda: group.wake() if group.waiter is done else None)
 
     def _take_other(self, step: Any, _done: Finish) -> None:
         """Carry out a step that only some plans yield."""

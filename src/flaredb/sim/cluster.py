@@ -12,6 +12,7 @@ from flaredb.model.ids import StoreId
 from flaredb.sim.admin import Admin
 from flaredb.sim.client import NO_ANSWER, NOT_TAKEN
 from flaredb.sim.database_clients import DatabaseClients
+from flaredb.sim.database_watchers import DatabaseWatchers
 from flaredb.sim.drift import Drift
 from flaredb.sim.expiring import ExpiringClient, ExpiryHistory
 from flaredb.sim.gc_worker import SimGcWorker
@@ -67,6 +68,7 @@ class SimCluster:
         self.transactions: list[Transaction] = []
         """Everything that clients with transactions have done and seen."""
         self.database_clients = DatabaseClients(self)
+        self.database_watchers = DatabaseWatchers(self)
         self.watchers: list[SimWatcher] = []
         workload = options.workload
         self.keys = sorted(
@@ -130,6 +132,7 @@ class SimCluster:
         for client in self.clients:
             client.start()
         self.database_clients.start()
+        self.database_watchers.start()
         for number in range(workload.meetings):
             Meetings(self, f"m{number}").start()
         if workload.collects_garbage:

@@ -175,6 +175,9 @@ class Workload:
     serializable: int = 0
     """Clients of a database, with serializable transactions and single calls (database_clients.py)."""
 
+    database_watchers: int = 0
+    """Clients that keep a copy of a range of the database by a watch (database_watchers.py)."""
+
 
 @dataclass(slots=True)
 class SimOptions:
@@ -353,6 +356,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.client_deaths = rng.choice((0.0, 0.02, 0.1))
         workload.meetings = 1
         workload.serializable = rng.choice((3, 6))
+        workload.database_watchers = rng.choice((0, 1, 2))
 
 
 def _collect_garbage(rng: Random, options: SimOptions) -> None:
@@ -374,12 +378,11 @@ def _let_values_expire(rng: Random, options: SimOptions) -> None:
 
 
 def _merge(rng: Random, options: SimOptions) -> None:
-    """Let regions merge in a quarter of the seeds, in some of these also by PD itself. Watched regions do not merge.
+    """Let regions merge in a quarter of the seeds, in some of these also by PD itself.
 
     PD counts in MiB, so it would merge for ever what stores split at some bytes.
     """
     if rng.random() < 1 / 4:
-        options.workload.watchers = 0
         options.faults.merge_ms = rng.choice((300, 1_000, 3_000))
         if not options.store.coprocessor.region_split_size_bytes:
             schedule = structs.replace(options.pd.schedule, max_merge_region_size=1, split_merge_interval_ms=1_000)

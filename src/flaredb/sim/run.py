@@ -143,6 +143,7 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     convergence = Convergence(cluster)
     convergence.run()
     cluster.database_clients.check()
+    cluster.database_watchers.check()
     check_transactions(cluster)
     backups.check()
     cluster.history.check()

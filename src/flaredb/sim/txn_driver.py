@@ -23,7 +23,7 @@ from flaredb.pd.cluster.messages import (
 from flaredb.sim.client import PD_TIMEOUT_MS, Driver, Finish
 from flaredb.wire.raw_calls import RawCall
 from flaredb.wire.raw_client import RawMethod, context_of
-from flaredb.wire.txn_calls import TXN_CALLS
+from flaredb.wire.txn_calls import DATA_CALLS
 from flaredb.wire.txn_client import encode_txn_request
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class TxnDriver(Driver):
 
     def _encode(self, step: AskStore) -> tuple[RawMethod, bytes, RawCall]:
         method, data = encode_txn_request(step.command, context_of(step.route), self.follows_rule)
-        return method, data, TXN_CALLS[method.name]
+        return method, data, DATA_CALLS[method.name]
 
     def _ask_pd(self, step: AskPd, done: Finish) -> None:
         """Look up regions by the encoded key, as PD knows it."""
