@@ -11,6 +11,7 @@ MEASUREMENTS = {
     "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
     "transactions": "transactions from Python, against compare-and-swap and etcd",
     "database": "a database's single calls against raw ones and etcd; serializable transactions",
+    "watch": "how long events take to reach a watch of a database, and what it costs writers",
     "deleted": "takes from a transactional queue, before and after many jobs",
     "split": "splits and many regions",
     "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",

@@ -191,7 +191,8 @@ class Driver:
             self._advance(plan, None, finish)
 
         for _ in range(min(step.at_once, len(step.plans))):
-            begin()
+            if waiting:  # a plan that ends at once has begun the next
+                begin()
 
 
 # ---------------------------------------------------------------- simple clients

@@ -37,7 +37,7 @@ WAIT_MS = 1_500
 FOLLOW_MS_MAX = 2_500
 PAUSE_MS_MAX = 2_000
 WRITE_MS_MAX = 600
-RESTARTS = 0.01
+RESTARTS = 0.06
 SETTLE_SECONDS = 60
 _BEHIND_ALL_KEYS = b"\xff" * 64
 
@@ -205,5 +205,5 @@ class _Watcher:
             self.events += 1
         if events and self._is_whole:
             self._position = (*self._position[:2], _BEHIND_ALL_KEYS)
-        if events and self._rng.random() < RESTARTS:
+        if events and not self._is_whole and self._rng.random() < RESTARTS:
             yield from self._begin(events[-1].revision)

@@ -40,8 +40,10 @@ SEEK_ROWS = 16
 READ_ENTRIES = 512
 """Changes that one read looks up."""
 
-LOCK_PATIENCE_MS = 20
-"""Most locks go by themselves. Only those that hold a watch up for this long are reported to it."""
+LOCK_PATIENCE_MS = 40
+ASYNC_PATIENCE_MS = 300
+"""Most locks go by themselves. Only those that hold a watch up for this long are reported to it. Those of an async
+commit cannot be pushed, so asking helps only if their client is gone."""
 
 REPORTED_LOCKS_MAX = 256
 _FEW_LOCKS = 8
@@ -217,7 +219,8 @@ class Feed:
             resolved_ts = min(resolved_ts, above_ts)
             if txn.met_ms is None:
                 txn.met_ms = now_ms
-            if now_ms - txn.met_ms >= LOCK_PATIENCE_MS and len(reported) < REPORTED_LOCKS_MAX:
+            patience_ms = ASYNC_PATIENCE_MS if lock.use_async_commit else LOCK_PATIENCE_MS
+            if now_ms - txn.met_ms >= patience_ms and len(reported) < REPORTED_LOCKS_MAX:
                 keys = islice(txn.keys, _FEW_LOCKS if lock.txn_size > 2 * _FEW_LOCKS else REPORTED_LOCKS_MAX)
                 reported += [LockInfo(key, lock.primary, start_ts, lock.ttl, lock.txn_size, Op.PUT) for key in keys]
         return resolved_ts
