@@ -555,6 +555,8 @@ def _family_options(tuning: RocksOptions) -> dict[str, Any]:
         options.set_block_based_table_factory(_table_options(tuning, cache, bloom=cf not in _NO_BLOOM_CFS))
         if cf in _DATA_CFS:
             options.add_compact_on_deletion_collector_factory(*_DENSE_DELETIONS)
+            options.set_memtable_prefix_bloom_ratio(tuning.memtable_filter_share)
+            options.set_memtable_whole_key_filtering(True)
         families[cf] = options
     return families
 
@@ -578,7 +580,7 @@ def _table_options(tuning: RocksOptions, cache: Any, *, bloom: bool) -> Any:
     table.set_block_cache(cache)
     table.set_cache_index_and_filter_blocks(True)
     table.set_pin_l0_filter_and_index_blocks_in_cache(True)
-    table.set_block_size(8 * 1024)
+    table.set_block_size(tuning.block_size_bytes)
     table.set_format_version(5)
     if bloom:
         table.set_bloom_filter(tuning.bloom_bits_per_key, False)

@@ -46,6 +46,12 @@ class RocksOptions:
     write_buffers_unflushed_max: int = 16
     """Memtables of one column family, filling or waiting for their flush, before RocksDB stops writes."""
 
+    block_size_bytes: int = 16 * 1024
+    """What a get reads and decompresses if it misses the cache. Smaller blocks need larger indexes in the cache."""
+
+    memtable_filter_share: float = 0.0
+    """Size of a memtable's Bloom filter, as a share of its own. It saves most gets the search of a large memtable."""
+
     bloom_bits_per_key: int = 10
     compression: str = "lz4"
     """`lz4`, `zstd`, `snappy` or `none`."""
@@ -63,6 +69,8 @@ class RocksOptions:
             block_cache_size_bytes=cache_bytes or small.block_cache_size_bytes,
             write_buffers_size_bytes=buffers_bytes,
             write_buffer_size_bytes=buffers_bytes if grows else min(buffers_bytes, small.write_buffer_size_bytes),
+            block_size_bytes=4 * 1024 if cache_bytes >= 256 * _MIB else small.block_size_bytes,
+            memtable_filter_share=0.004 if grows else 0.0,
             wal_size_bytes_max=max(buffers_bytes, small.wal_size_bytes_max),
             level1_size_bytes=max(buffers_bytes, small.level1_size_bytes),
         )
