@@ -92,7 +92,7 @@ def run_processes(counts: list[int], rounds: int, config: dict[str, dict[str, st
             open_.enter_context(FlareCluster(directory / str(count), KEYS, regions=count, config=config))
             for count in counts
         ]
-        targets = [flare_target(cluster.routes(), cluster.pids) for cluster in clusters]
+        targets = [flare_target(cluster.routes(), cluster.pids, cluster.pd_address) for cluster in clusters]
         for target in targets:
             generator.run(target, work, 2, 0, fill=True)
         # The warm-up wakes the regions, which fell asleep while the other cluster was loaded.

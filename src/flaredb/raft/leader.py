@@ -64,6 +64,21 @@ def tick_heartbeat(r: Raft) -> bool:
     return busy
 
 
+def postpone_heartbeat(r: Raft) -> None:
+    """Let the append that has just been sent stand for two heartbeats, as far as the election timeout allows.
+
+    Only if nobody lacks anything else and no read waits, since heartbeats also repair what was lost. Appends keep
+    followers from campaigning, and their responses count for the quorum check. They do not renew the lease.
+    """
+    tail_index, me = r.raft_log.tail_index, r.id
+    if r.state is not _LEADER or r.read_only.pending_read_index:
+        return
+    for to, pr in r.prs.progress.items():
+        if to != me and (pr.matched + 1 != tail_index or pr.next_idx <= tail_index or pr.state is not _REPLICATE):
+            return
+    r.heartbeat_elapsed = -r.heartbeat_timeout if 5 * r.heartbeat_timeout <= r.election_timeout else 0
+
+
 def _check_quorum(r: Raft) -> None:
     """Step down when no quorum was heard for an election timeout (dissertation section 6.2)."""
     if not r.prs.quorum_recently_active(r.id):

@@ -201,6 +201,10 @@ class RawNode(NodeView):
         if self.raft.state is _LEADER:
             self.raft.step(Message(MessageType.MsgBeat))
 
+    def postpone_heartbeat(self) -> None:
+        """Let the entry that has just been proposed stand for the next heartbeats, if it can. The lease may run out."""
+        leader.postpone_heartbeat(self.raft)
+
     def propose(self, context: bytes, data: bytes) -> None:
         """Propose an entry. It may still be lost with its leader: wait for it among the committed entries.
 

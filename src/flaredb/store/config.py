@@ -40,6 +40,13 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     coalesce_ms: int = 5
     """How long writes are delayed at most while the region's last entry is not committed; 0: not at all."""
 
+    beatless_regions_min: int = 32
+    """With at least this many awake regions, appends replace the heartbeats of those that are not read
+    (proposing.py)."""
+
+    lease_kept_ms: int = 2_000
+    """For this long after a read, a region sends all heartbeats, which renew its lease."""
+
     apply_size_bytes_max: int = 4 * MIB
     """Committed entries that one region applies in one step at most, so that a batch stays small."""
 

@@ -44,7 +44,7 @@ class RoundNames:
 class ReadQueue:
     """Invariant: a request is in exactly one of waiting, round and confirmed."""
 
-    __slots__ = ("confirmed", "counts", "round", "waiting")
+    __slots__ = ("confirmed", "counts", "lease_wanted_until_ms", "round", "waiting")
 
     def __init__(self, counts: ReadCounts) -> None:
         self.counts = counts
@@ -52,6 +52,8 @@ class ReadQueue:
         self.round: Round | None = None
         self.confirmed: deque[tuple[int, list[Request]]] = deque()
         """(index, reads) that wait until the index is applied; indexes ascend."""
+        self.lease_wanted_until_ms = 0
+        """Until then more reads are expected."""
 
     def add(self, request: Request) -> None:
         """Queue a read that is not confirmed yet."""

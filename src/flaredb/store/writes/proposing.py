@@ -8,6 +8,9 @@ and an entry of the region is not committed yet, fewer than ``coalesce_writes_ma
 
 By the time a delayed write is proposed, the region or its leader may have changed since the write was checked. In that
 case it is checked again (checks.py); it has had no effect so far.
+
+In a store with many awake regions, heartbeats cost as much as the entries. So there an entry replaces the next
+heartbeats of its region, unless the region is being read and needs them for its lease (docs/adr/0061).
 """
 
 from __future__ import annotations
@@ -34,10 +37,13 @@ def propose(store: StoreState) -> None:
     if delays.delayed or delays.held_txns:
         delays.mark_due(store.now_ms, touched)
     is_held = store.now_ms < delays.held_until_ms
+    saves_beats = len(store.awake) >= store.config.beatless_regions_min
     for region_id in touched:
         peer = store.awake.get(region_id)
         if peer is None:
             continue
+        log = peer.node.raft.raft_log
+        last_index = log.tail_index
         if peer.writes.requests and not _is_delayed(store, peer):
             _propose_writes(store, peer)
         if peer.txns is not None and peer.txns.has_work():
@@ -46,8 +52,11 @@ def propose(store: StoreState) -> None:
             else:
                 decide_txns(store, peer)
         if peer.reads.waiting:
+            peer.reads.lease_wanted_until_ms = store.now_ms + store.config.lease_kept_ms
             rounds.confirm_by_lease(peer)
             rounds.start_round(peer, store.now_ms)
+        elif saves_beats and log.tail_index > last_index and store.now_ms >= peer.reads.lease_wanted_until_ms:
+            peer.node.postpone_heartbeat()
 
 
 def release_delayed_writes(store: StoreState) -> None:
