@@ -94,7 +94,7 @@ class Machine:
         self._started = [
             self._start("pd", "--client-urls", f"http://{self.pd}", "--initial-stores", "3"),
             self._start(
-                *("server", "--pd-endpoints", self.pd, "--processes", "3"),
+                *("server", "--pd-endpoints", self.pd, "--processes", "3", "--memory-usage-limit", "3GiB"),
                 *("--addr", f"127.0.0.1:{base}", "--status-addr", f"127.0.0.1:{base + 20}"),
                 *("--ready-file", "store.json"),
             ),
@@ -135,6 +135,9 @@ def test_several_stores_run_are_started_again_and_end_together(machine: Machine)
         stores = [item["store"] for item in json.load(answer)["stores"]]
     assert {store["address"] for store in stores} == {f"127.0.0.1:{machine.first_port + number}" for number in range(3)}
     assert all(store["labels"] == [{"key": "host", "value": socket.gethostname()}] for store in stores)
+    with urllib.request.urlopen(f"http://127.0.0.1:{machine.first_port + 21}/config") as answer:
+        config = json.load(answer)
+    assert (config["memory-usage-limit"], config["rocksdb"]["write-buffer-size"]) == ("1GiB", "112MiB")
 
     pids = [machine.ready(number)["pid"] for number in (1, 2, 3)]
     os.kill(pids[1], signal.SIGKILL)

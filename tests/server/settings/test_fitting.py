@@ -60,7 +60,7 @@ def test_what_is_set_stays(tmp_path: Path) -> None:
     assert settings.rocksdb.block_cache_size_bytes == 2 * GIB
     assert settings.raftstore.max_waiting_writes_size_bytes == 256 * MIB
     assert settings.server.max_answers_size_bytes == GIB
-    assert settings.rocksdb.write_buffer_size_bytes == 20 * MIB
+    assert settings.rocksdb.write_buffer_size_bytes == 16 * MIB
 
 
 def test_stores_of_a_machine_share_the_budget() -> None:

@@ -12,8 +12,8 @@ from flaredb.server.settings.profiles import profile_tables
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
 from flaredb.server.settings.toml_file import merge, read_toml
 
-_PROCESS_BYTES = 96 * MIB
-"""The interpreter, its modules and threads, and the records of some thousand regions."""
+_PROCESS_BYTES = 128 * MIB
+"""The interpreter, its modules and threads, buffers of files and sockets, and the records of some thousand regions."""
 
 _MEMTABLES_BYTES_MAX = 640 * MIB
 """Larger ones gain little, and a start after a crash has to rebuild them."""
