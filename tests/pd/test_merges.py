@@ -7,17 +7,25 @@ from typing import Any
 
 import pytest
 
-from flaredb.model.cluster import StoreProcess
+from flaredb.engine.memory import MemoryEngine
+from flaredb.model.bounds import bound_hash
+from flaredb.model.cluster import StoreHealth, StoreProcess
 from flaredb.model.ids import RegionId, StoreId
-from flaredb.model.orders import MergeInto, TransferLeader
-from flaredb.pd.cluster.messages import PdError
+from flaredb.model.orders import MergeInto, SplitPolicy, TransferLeader
+from flaredb.pd.cluster.live_settings import LiveSettings
+from flaredb.pd.cluster.messages import AskBatchSplit, PdError
 from flaredb.pd.cluster.schedule_messages import MergeRegionOp, OperatorStatus
+from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
+from flaredb.pd.cluster.state import CLUSTER_KEY, SCHEDULE_KEY, PdState
 from flaredb.pd.schedule import admin
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers import check_region
 from flaredb.pd.schedule.merges import merge_operator
 from flaredb.pd.schedule.operator import Operator, Priority
-from tests.pd.rig import NOW_MS, Rig
+from flaredb.pd.schedule.splitter import split_operator
+from flaredb.wire.pd_states import ClusterRecord, ScheduleRecord
+from tests.pd.helpers import cluster_of
+from tests.pd.rig import MIB, NOW_MS, Rig
 
 HOUR_MS = 3_600_000
 ON = {"max_merge_region_size": 54}
@@ -27,6 +35,7 @@ def rig(**settings: Any) -> Rig:
     made = Rig(**{**ON, **settings})
     for store in made.stores:
         store.meta = replace(store.meta, process=StoreProcess(1, 1, "0.1.0"))
+        store.stats = replace(store.stats, split_size_bytes=256 * MIB, split_keys=2_560_000)
     return made
 
 
@@ -79,8 +88,92 @@ def test_a_region_is_not_merged(settings: dict[str, Any], says: dict[str, Any]) 
     assert planned(made, 1) is None
 
 
-def test_merges_are_off_unless_they_are_switched_on() -> None:
-    assert Rig().settings.schedule.max_merge_region_size == 0
+def two_small(size_mib=10, **says):
+    made = rig()
+    report(made, 1, size_mib=size_mib, **says)
+    report(made, 2, size_mib=size_mib, **says)
+    hear(made, NOW_MS + HOUR_MS)
+    assert planned(made, 1) is not None
+    return made
+
+
+def merges(made):
+    hear(made, made.view.now_ms)
+    return [planned(made, region_id) is not None for region_id in (1, 2)]
+
+
+@pytest.mark.parametrize(
+    "says",
+    [{"split_size_bytes": 39 * MIB}, {"split_keys": 399}, {"split_size_bytes": 0, "split_keys": 0}],
+    ids=["by size", "by keys", "a store of 0.2"],
+)
+def test_nothing_is_merged_that_one_of_the_stores_might_split_again(says):
+    made = two_small(keys=100)
+    store = made.stores.get(StoreId(4))
+    store.stats = replace(store.stats, **says)
+    assert merges(made) == [False, False]
+
+
+def test_a_bound_at_which_a_person_asks_for_a_split_is_spared_until_a_person_merges_there():
+    made = two_small()
+    made.scheduling.splitter.submit((b"000002",), 0, None, may_merge=True)
+    assert merges(made) == [True, True]
+    made.scheduling.splitter.submit((b"000002",), 0, None)
+    assert merges(made) == [False, False]
+    admin.start(made.view, made.scheduling.scatterer, MergeRegionOp(RegionId(1), RegionId(2)))
+    assert b"000002" not in made.settings.kept_bounds
+
+
+@pytest.mark.parametrize(("priority", "for_good"), [(None, True), (Priority.ADMIN, True), (Priority.BALANCE, False)])
+def test_the_bound_of_a_split_that_is_not_by_size_is_spared(priority, for_good):
+    made = two_small()
+    if priority is not None:
+        record = made.regions.by_id(RegionId(2))
+        assert made.controller.add(split_operator(record, SplitPolicy.APPROXIMATE, priority=priority)) == ""
+    made.scheduling.splitter.on_split_begun(RegionId(2), (bound_hash(b"000002"),))
+    made.controller.cancel(RegionId(2), "it is done")
+    assert merges(made) == [False, False]
+    made.at(made.view.now_ms + HOUR_MS)
+    assert merges(made) == [not for_good] * 2
+
+
+def test_bounds_of_people_survive_a_power_cut():
+    driver = cluster_of(3, split_keys=(b"m",))
+    driver.now_ms += 60_000
+    driver.ask(AskBatchSplit(driver.core.regions.by_key(b"a").region, 1, (bound_hash(b"c"),)))
+    kept = driver.restart(power_cut=True).core.scheduling.view.settings.kept_bounds
+    assert [key in kept for key in (b"c", b"d", b"m")] == [True, False, True]
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        {SCHEDULE_KEY: ScheduleRecord(is_complete=True)},
+        {SCHEDULE_KEY: ScheduleRecord(), CLUSTER_KEY: ClusterRecord(1, 3, "")},
+        {CLUSTER_KEY: ClusterRecord(1, 3, "")},
+    ],
+    ids=["of 0.2", "of 0.1", "rebuilt"],
+)
+def test_merges_stay_off_in_a_cluster_that_exists(rows):
+    state = PdState(MemoryEngine())
+    for key, record in rows.items():
+        state.put(key, record)
+    for _start in range(2):
+        state.write_staged()
+        assert LiveSettings(state, ScheduleConfig(), ReplicationConfig()).schedule.max_merge_region_size == 0
+
+
+@pytest.mark.parametrize("size", [0, 54])
+def test_a_new_cluster_keeps_the_setting_with_which_it_began(size):
+    driver = cluster_of(3, schedule=ScheduleConfig(max_merge_region_size=size))
+    assert driver.restart().core.scheduling.view.config.max_merge_region_size == size
+
+
+def test_no_merge_begins_while_the_leaders_store_does_not_hear_a_replica():
+    made = two_small()
+    store = made.stores.get(StoreId(1))
+    store.stats = replace(store.stats, health=StoreHealth(unheard_stores=(StoreId(3),)))
+    assert merges(made) == [False, False]
 
 
 def test_no_region_is_merged_while_a_store_may_not_know_merges() -> None:

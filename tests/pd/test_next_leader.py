@@ -40,7 +40,7 @@ def test_settings_of_the_first_leader_stay_in_force() -> None:
 
 def test_a_changed_setting_stays_though_it_is_the_default() -> None:
     driver = cluster_of(3, schedule=ScheduleConfig(store_limit=5.0, low_space_ratio=0.7))
-    driver.ask(SetScheduleConfig((("store-limit", 15.0),)))
+    driver.ask(SetScheduleConfig((("store-limit", 240.0),)))
     settings = driver.restart(PdConfig(schedule=ScheduleConfig(store_limit=5.0))).core.scheduling.view.config
     assert settings == ScheduleConfig(low_space_ratio=0.7)
 

@@ -91,7 +91,7 @@ def test_settings_are_shown_changed_and_kept_over_a_power_cut() -> None:
     shown = driver.ask(GetScheduleConfig())
     assert shown["replication"] == {"max-replicas": 3, "location-labels": "host"}
     assert shown["schedule"]["max-store-down-time"] == "30m"
-    assert shown["schedule"]["store-limit"] == 15.0
+    assert shown["schedule"]["store-limit"] == 240.0
     changes = (
         ("max-store-down-time", "10s"),
         ("schedule.store-limit", "600"),
@@ -192,7 +192,7 @@ def test_limits_weights_and_labels_of_stores_are_kept() -> None:
     driver = driver.restart(power_cut=True)
     (status,) = driver.ask(GetStoreStatus(StoreId(2)))
     assert status.meta.labels == (("host", "h2"),)
-    assert (status.add_peer_limit, status.remove_peer_limit) == (30.0, 15.0)
+    assert (status.add_peer_limit, status.remove_peer_limit) == (30.0, 240.0)
     assert (status.leader_weight, status.region_weight) == (2.0, 0.5)
     assert driver.ask(SetStoreLimit(None, 60.0)) is None
     assert {status.add_peer_limit for status in driver.ask(GetStoreStatus())} == {60.0}

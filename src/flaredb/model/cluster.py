@@ -105,6 +105,9 @@ class StoreHealth:
     """Stores that share a region with it and send nothing."""
 
 
+NO_SPLITS = 1 << 62
+
+
 @dataclass(slots=True)
 class StoreStats:
     """What a store reports every heartbeat (pdpb.StoreStats). Sizes in bytes, times in unix seconds."""
@@ -129,6 +132,9 @@ class StoreStats:
     interval_start_s: int = 0
     interval_end_s: int = 0
     health: StoreHealth = StoreHealth()
+    split_size_bytes: int = 0
+    split_keys: int = 0
+    """The size of the pieces into which the store splits regions: NO_SPLITS if it does not, 0 if it does not say."""
 
 
 @dataclass(frozen=True, slots=True)

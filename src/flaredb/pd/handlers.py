@@ -320,6 +320,7 @@ class Handlers:
         stores = [record.meta for record in self.stores if record.is_up]
         places = layout.spread(stores, self.settings.replication.location_labels)
         regions = layout.initial_regions(self._layout.split_keys, places, self.max_replicas, self.ids.take)
+        self.settings.kept_bounds.keep(self._layout.split_keys)
         self._start_cluster(regions)
 
     def _start_cluster(self, regions: list[Region]) -> None:
@@ -468,6 +469,7 @@ class Handlers:
             raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {region.id} is not known")
         if region.epoch.is_older_than(known.region.epoch):
             raise PdError(PdErrorKind.UNKNOWN, f"region {region.id} is stale: its epoch is {known.region.epoch}")
+        self.scheduling.splitter.on_split_begun(region.id, request.bounds[: request.count])
         return self._ids_unknown(SPLIT_PATIENCE_MS) or tuple(
             SplitIds(RegionId(self.ids.take()), tuple(PeerId(self.ids.take()) for _ in region.peers))
             for _ in range(request.count)

@@ -89,8 +89,8 @@ class SimPd:
     async def get_region_by_id(self, region_id: RegionId) -> RegionRoute | None:
         return cast("RegionRoute | None", await self._call(m.GetRegionById(region_id)))
 
-    async def ask_batch_split(self, region: Region, count: int) -> Sequence[SplitIds]:
-        return tuple(await self._call(m.AskBatchSplit(region, count)))
+    async def ask_batch_split(self, region: Region, count: int, bounds: Sequence[int] = ()) -> Sequence[SplitIds]:
+        return tuple(await self._call(m.AskBatchSplit(region, count, tuple(bounds))))
 
     async def report_batch_split(self, regions: Sequence[Region]) -> None:
         await self._call(m.ReportBatchSplit(tuple(regions)))

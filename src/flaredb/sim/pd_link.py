@@ -14,6 +14,7 @@ from flaredb.store.health.report import health_of
 from flaredb.store.pd_link.generation import Generation
 from flaredb.store.pd_link.link import LinkSettings, PdEffect, PdLink
 from flaredb.store.pd_link.registration import claim_store_id
+from flaredb.store.placement.split_sizes import with_split_sizes
 from flaredb.store.replicas.bootstrap import read_store_ident
 
 if TYPE_CHECKING:
@@ -84,10 +85,11 @@ class SimLink:
         node = self._node
         assert node.store is not None
         self._generation.advance(self.syncs)
-        return StoreStats(
+        stats = StoreStats(
             node.store_id,
             capacity_bytes=1 << 30,
             available_bytes=(1 << 30) - sum(p.stats.size_bytes for p in node.store.peers.values()),
             region_count=len(node.store.peers),
             health=health_of(node.store),
         )
+        return with_split_sizes(stats, node.store)

@@ -33,7 +33,7 @@ def call_over_wire(call: Call) -> Call:
     if isinstance(call, Bootstrap):
         return Bootstrap(convert.store_from_pb(_copied(convert.store_to_pb(call.store))), _region(call.region))
     if isinstance(call, AskBatchSplit):
-        return AskBatchSplit(_region(call.region), call.count)
+        return AskBatchSplit(_region(call.region), call.count, call.bounds)
     if isinstance(call, ReportBatchSplit):
         return ReportBatchSplit(tuple(_region(region) for region in call.regions))
     return call

@@ -349,6 +349,8 @@ class AskSplit:
 
     region: Region
     count: int
+    bounds: tuple[int, ...] = ()
+    """Hashes of the split keys (model/bounds.py), unless the split is by size: merges may have to spare them."""
 
 
 @dataclass(frozen=True, slots=True)

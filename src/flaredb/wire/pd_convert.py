@@ -34,6 +34,8 @@ def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
         receiving_snap_count=stats.receiving_snap_count,
         applying_snap_count=stats.applying_snap_count,
         is_stopping=stats.is_stopping,
+        region_split_size=stats.split_size_bytes,
+        region_split_keys=stats.split_keys,
         bytes_written=stats.bytes_written,
         keys_written=stats.keys_written,
         bytes_read=stats.bytes_read,
@@ -61,6 +63,8 @@ def stats_from_pb(stats: pdpb_pb2.StoreStats) -> StoreStats:
         keys_read=stats.keys_read,
         interval_start_s=stats.interval.start_timestamp,
         interval_end_s=stats.interval.end_timestamp,
+        split_size_bytes=stats.region_split_size,
+        split_keys=stats.region_split_keys,
         health=StoreHealth(
             stats.slow_score >= SLOW_SCORE_MIN,
             tuple(map(RegionId, stats.stuck_regions)),

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from flaredb.model.bounds import bound_hash
 from flaredb.model.cluster import SplitIds
 from flaredb.model.commands import DELETE_RANGE, Get, Request, Scan, Split, Write
 from flaredb.model.errors import (
@@ -142,7 +143,8 @@ def test_effects_of_asking_and_proposing(cluster: Cluster) -> None:
     leader = cluster.await_leader(1)
     cluster.grants_ids = False
     request = split_request(cluster, leader, WHOLE, b"g", b"m")
-    assert cluster.step_node(leader, [RequestsReceived([request])]) == [AskSplit(WHOLE, 2)]
+    bounds = (bound_hash(b"g"), bound_hash(b"m"))
+    assert cluster.step_node(leader, [RequestsReceived([request])]) == [AskSplit(WHOLE, 2, bounds)]
     before = leader.store.peers[WHOLE.id].node.raft.raft_log.last_index()
     ids = tuple(SplitIds(RegionId(n), tuple(PeerId(n * 10 + s) for s in (1, 2, 3))) for n in (7, 8))
     effects = cluster.step_node(leader, [SplitIdsGranted(WHOLE.id, VERSION, ids)])

@@ -14,11 +14,15 @@ from msgspec.structs import replace
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import PeerId, StoreId
 from flaredb.model.units import format_duration
+from flaredb.pd.cluster.kept_bounds import KeptBounds
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig, parsed, shown
-from flaredb.pd.cluster.state import SCHEDULE_KEY, PdState
-from flaredb.wire.pd_states import ScheduleRecord
+from flaredb.pd.cluster.state import CLUSTER_KEY, SCHEDULE_KEY, PdState
+from flaredb.wire.pd_states import ClusterRecord, ScheduleRecord
 
 KEPT_LEARNERS_MAX = 10_000
+
+_UNSAVED = ScheduleConfig(max_merge_region_size=0, split_merge_interval_ms=60 * 60_000)
+"""What a saved record means by the settings that it does not name. New clusters have other defaults, and save them."""
 
 
 class LiveSettings:
@@ -31,8 +35,12 @@ class LiveSettings:
         """``schedule`` and ``replication`` are used if none were saved yet. Errors: StateCorrupted."""
         self._state = state
         record = state.read(SCHEDULE_KEY, ScheduleRecord) or ScheduleRecord()
-        self.schedule = ScheduleConfig() if record.is_complete else schedule
+        self.schedule = _UNSAVED if record.is_complete else schedule
         self.replication = ReplicationConfig() if record.is_complete else replication
+        if not record.is_complete and state.read(CLUSTER_KEY, ClusterRecord) is not None:
+            # The cluster is older than these rows, so the bounds that people have set in it are not known.
+            self.schedule = _UNSAVED
+            self._set(parsed(name, value) for name, value in _chosen(schedule, replication, ScheduleConfig()).items())
         for name, value in record.settings.items():
             with suppress(ConfigError):  # written by another version of this program
                 self._set([parsed(name, value)])
@@ -43,13 +51,15 @@ class LiveSettings:
         self._weights = dict(record.store_weights)
         self._kept_learners = dict.fromkeys(record.kept_learners)
         self._forgotten = dict.fromkeys(record.buried_stores)
+        self.kept_bounds = KeptBounds(state)
         if not record.is_complete:
             self._save()
 
     def overridden(self, schedule: ScheduleConfig, replication: ReplicationConfig) -> list[str]:
         """Names of the settings in a member's configuration file that are not in force."""
         in_force = shown(self.schedule) | shown(self.replication)
-        return [name for name, value in _chosen(schedule, replication).items() if in_force[name] != value]
+        chosen = _chosen(schedule, replication, ScheduleConfig())
+        return [name for name, value in chosen.items() if in_force[name] != value]
 
     def change(self, changes: Iterable[tuple[str, Any]], down_time_ms_min: int = 0) -> None:
         """Change all the given settings, or none. Errors: ConfigError with the nearest name or the valid values.
@@ -140,7 +150,7 @@ class LiveSettings:
 
     def _save(self) -> None:
         record = ScheduleRecord(
-            _chosen(self.schedule, self.replication),
+            _chosen(self.schedule, self.replication, _UNSAVED),
             None if self.schedulers is None else dict(self.schedulers),
             dict(self._limits),
             dict(self._weights),
@@ -151,9 +161,9 @@ class LiveSettings:
         self._state.put(SCHEDULE_KEY, record)
 
 
-def _chosen(schedule: ScheduleConfig, replication: ReplicationConfig) -> dict[str, Any]:
-    """The settings that differ from the defaults, as :func:`parsed` takes them."""
-    defaults = shown(ScheduleConfig()) | shown(ReplicationConfig())
+def _chosen(schedule: ScheduleConfig, replication: ReplicationConfig, usual: ScheduleConfig) -> dict[str, Any]:
+    """The settings that differ from the usual ones, as :func:`parsed` takes them."""
+    defaults = shown(usual) | shown(ReplicationConfig())
     given = shown(schedule) | shown(replication)
     return {name: value for name, value in given.items() if value != defaults[name]}
 

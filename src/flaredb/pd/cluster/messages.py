@@ -321,6 +321,8 @@ class AskBatchSplit:
 
     region: Region
     count: int
+    bounds: tuple[int, ...] = ()
+    """Hashes of the split keys (model/bounds.py), unless the split is by size."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,6 +40,9 @@ class SplitRegions:
     wait_ms: int = 2_500
     """Remaining time of the caller, less a margin for the response; at most 180 s."""
 
+    may_merge: bool = False
+    """Merges need not spare these bounds."""
+
 
 @dataclass(frozen=True, slots=True)
 class SplitAndScatterRegions:

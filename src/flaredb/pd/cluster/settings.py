@@ -75,12 +75,12 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     max_pending_peer_count: Count = 64
     """A store with more lagging replicas than this gets no new ones meanwhile."""
 
-    store_limit: Number = 15.0
-    """Peers per minute that may be added to a store; the same number may be removed from it."""
+    store_limit: Number = 240.0
+    """Peers per minute that may be added to a store; the same number may be removed from it. PD: 15."""
 
-    max_merge_region_size: Count = 0
-    """Regions of at most this many MiB are merged into a neighbour, also those that --split-keys has made; 0: none are.
-    Set at most a quarter of the stores' region-split-size, or they are split again: 8 by default. PD: 54."""
+    max_merge_region_size: Count = 54
+    """Regions of at most this many MiB, and at most a quarter of the size at which stores split, are merged into a
+    neighbour; 0: none are. Bounds that a person has set stay. Clusters made before 0.3: 0."""
 
     max_merge_region_keys: Count = 540_000
     """Regions with more keys than this are not merged."""
@@ -88,8 +88,9 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     merge_schedule_limit: Count = 8
     """Maximum number of concurrent merges; 0: none."""
 
-    split_merge_interval_ms: DurationMs = 60 * 60_000
-    """A region is not merged for this long after it was split, or after PD's start."""
+    split_merge_interval_ms: DurationMs = 2 * 60_000
+    """A region is not merged for this long after it was split, or after PD's start. PD, and clusters made before 0.3:
+    1h."""
 
     low_space_ratio: Share = 0.8
     """A store whose disk is fuller than this gets no new replicas."""

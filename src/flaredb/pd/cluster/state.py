@@ -4,6 +4,7 @@
     10 01                  initial layout; present from the first store's registration to the first regions
     10 02                  how the newest backup ended that PD has begun by itself
     10 03                  versions that restores have removed
+    10 04 hash:u64be       a bound that merges spare
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
     13                     upper bound of the issued timestamps, unix milliseconds
@@ -34,6 +35,7 @@ IDENT_KEY = b"\x10"
 LAYOUT_KEY = b"\x10\x01"
 BACKUP_KEY = b"\x10\x02"
 VERSION_GAPS_KEY = b"\x10\x03"
+_BOUND_PREFIX, _BOUNDS_END = b"\x10\x04", b"\x10\x05"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"
 TSO_BOUND_KEY = b"\x13"
@@ -119,6 +121,20 @@ class PdState:
     def delete_layout(self) -> None:
         """Delete the initial layout: the cluster has its regions."""
         self._batch.delete(CF_META, LAYOUT_KEY)
+
+    def kept_bounds(self) -> Iterator[int]:
+        """The hashes of all saved bounds."""
+        for key, _ in self._rows.scan(CF_META, _BOUND_PREFIX, _BOUNDS_END):
+            yield int.from_bytes(key[len(_BOUND_PREFIX) :], "big")
+
+    def put_kept_bound(self, bound: int) -> None:
+        """Save the hash of a bound."""
+        self.put(_BOUND_PREFIX + _pack_id(bound), True)
+
+    def delete_kept_bound(self, bound: int) -> None:
+        """Delete the hash of a bound."""
+        self._batch.delete(CF_META, _BOUND_PREFIX + _pack_id(bound))
+        self._must_sync = True
 
     def stores(self) -> Iterator[StoreMeta]:
         """All saved stores, by id. Errors: StateCorrupted."""

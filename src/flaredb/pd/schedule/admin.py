@@ -21,7 +21,7 @@ from flaredb.pd.cluster.schedule_messages import (
     TransferPeerOp,
 )
 from flaredb.pd.schedule.builder import BuildError
-from flaredb.pd.schedule.merges import merge_operator
+from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.scatter import Scatterer
@@ -43,6 +43,11 @@ def start(view: View, scatterer: Scatterer, spec: OperatorSpec) -> Operator:
     reason = view.controller.add(operator, obey_limits=False)
     if reason:
         raise _refused(spec.region_id, reason)
+    if isinstance(spec, SplitRegionOp):
+        view.settings.kept_bounds.keep(view.split_points(spec.keys))
+    elif operator.merges_into is not None:
+        target = known_region(view, operator.merges_into)
+        view.settings.kept_bounds.give_up(bound_between(record, target))
     if _stays_learner(view, record, spec):
         for step in operator.steps:
             if isinstance(step, AddLearner):

@@ -74,7 +74,7 @@ class ScheduleCalls:
         PdError."""
         return {
             ScatterRegion: self._scatter,
-            SplitRegions: lambda request: self._split(request.split_keys, request.wait_ms, None),
+            SplitRegions: lambda request: self._split(request.split_keys, request.wait_ms, None, request.may_merge),
             SplitAndScatterRegions: lambda request: self._split(request.split_keys, request.wait_ms, request.group),
             GetOperator: self._get_operator,
             ListOperators: self._list_operators,
@@ -108,8 +108,10 @@ class ScheduleCalls:
         total = len(request.region_ids)
         return ScatterResult((total - len(failed)) * 100 // total if total else 100, failed)
 
-    def _split(self, keys: tuple[bytes, ...], wait_ms: int, group: str | None) -> SplitResult | Job:
-        return self._scheduling.splitter.submit(keys, wait_ms, group)
+    def _split(
+        self, keys: tuple[bytes, ...], wait_ms: int, group: str | None, may_merge: bool = False
+    ) -> SplitResult | Job:
+        return self._scheduling.splitter.submit(keys, wait_ms, group, may_merge)
 
     def _get_operator(self, request: GetOperator) -> OperatorView:
         region_id = request.region_id

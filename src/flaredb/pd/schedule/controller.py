@@ -8,7 +8,7 @@ order, because it names an old epoch.
 from __future__ import annotations
 
 import heapq
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -54,6 +54,8 @@ class OperatorController:
         """Regions into which a running operator merges another one, which is the value."""
         self._ended: deque[Operator] = deque(maxlen=HISTORY_MAX)
         self._counts = dict.fromkeys(Kind, 0)
+        self._adding: Counter[tuple[StoreId, Direction]] = Counter()
+        """Running operators by the stores that they give a replica, or take one from."""
         self._timers: list[tuple[int, int, RegionId]] = []
         self._serial = 0
         self._now_ms = 0
@@ -104,6 +106,10 @@ class OperatorController:
         """Number of running operators that count for the limit of that kind."""
         return self._counts[kind]
 
+    def adding_to(self, store_id: StoreId) -> int:
+        """Number of running operators that give the store a replica."""
+        return self._adding[store_id, Direction.ADD]
+
     def influences(self) -> dict[StoreId, Influence]:
         """What the remaining steps of all running operators will add to each store."""
         totals: dict[StoreId, Influence] = {}
@@ -135,7 +141,9 @@ class OperatorController:
         source_id = self._merge_targets.get(operator.region_id)
         if source_id is not None and self._running[source_id].priority >= operator.priority:
             return f"region {source_id} is being merged into it"
-        if operator.merges_into is not None and operator.merges_into in (*self._running, *self._merge_targets):
+        if operator.merges_into is not None and (
+            operator.merges_into in self._running or operator.merges_into in self._merge_targets
+        ):
             return f"an operator runs for region {operator.merges_into}"
         if len(self._running) >= RUNNING_MAX:
             return f"{RUNNING_MAX} operators run already"
@@ -157,6 +165,7 @@ class OperatorController:
         if operator.merges_into is not None:
             self._merge_targets[operator.merges_into] = operator.region_id
         self._counts[operator.kind.counts_as()] += 1
+        self._adding.update(_moves(operator))
         self._take_tokens(operator)
         self._wake_at(operator, self._now_ms)
         self._count(operator, "create")
@@ -285,6 +294,7 @@ class OperatorController:
         if operator.merges_into is not None:
             del self._merge_targets[operator.merges_into]
         self._counts[operator.kind.counts_as()] -= 1
+        self._adding.subtract(_moves(operator))
         operator.status, operator.reason = status, reason
         operator.ended_at_ms = max(self._wall_ms, 1)
         self._ended.append(operator)

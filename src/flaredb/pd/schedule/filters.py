@@ -21,6 +21,8 @@ Filter = Callable[[View, StoreRecord], str]
 LOW_SPACE_EXEMPT_REGIONS = 100
 LOW_SPACE_EXEMPT_BYTES = 8 * 1024**3
 REJECT_LEADER_LABEL = "reject-leader"
+LAGGING_SHARE = 0.02
+"""A store catches up while more than this share of its replicas lag."""
 
 
 def is_tombstone(_view: View, store: StoreRecord) -> str:
@@ -90,6 +92,16 @@ def too_many_pending(view: View, store: StoreRecord) -> str:
     return f"{pending} of its replicas lag, max-pending-peer-count is {limit}" if pending > limit else ""
 
 
+def is_catching_up(view: View, store: StoreRecord) -> str:
+    """The store is being filled, or makes up for what it missed. Leaders there would share its loop with that."""
+    tally = view.tally(store.meta.id)
+    if view.controller.adding_to(store.meta.id) or (store.stats is not None and store.stats.applying_snap_count):
+        return "it is getting replicas"
+    if len(tally.pending) > LAGGING_SHARE * tally.peer_count:
+        return f"it is catching up: {len(tally.pending)} of its replicas lag"
+    return ""
+
+
 def low_space(view: View, store: StoreRecord) -> str:
     """The disk is fuller than low-space-ratio. A store with few regions and enough free bytes passes anyway."""
     stats = store.stats
@@ -137,6 +149,9 @@ LEADER_TARGET: tuple[Filter, ...] = (
     is_special,
     rejects_leaders,
 )
+BALANCE_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, is_catching_up)
+"""Reasons against a leader that need not move."""
+
 LEADER_SOURCE: tuple[Filter, ...] = (is_tombstone, is_down, is_disconnected)
 
 
@@ -149,10 +164,10 @@ def refusal(filters: Iterable[Filter], view: View, store: StoreRecord) -> str:
     return ""
 
 
-def leader_target_refusal(view: View, store_id: StoreId) -> str:
+def leader_target_refusal(view: View, store_id: StoreId, filters: Iterable[Filter] = LEADER_TARGET) -> str:
     """Why the store must not get leaders; "" if it may."""
     store = view.store(store_id)
-    return refusal(LEADER_TARGET, view, store) if store is not None else "it is not known"
+    return refusal(filters, view, store) if store is not None else "it is not known"
 
 
 def limit_refusal(view: View, store: StoreRecord, direction: Direction, size_mib: int) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from flaredb.model.cluster import StoreState
+from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.version import Version, parse_version
 from flaredb.pd.schedule.builder import BuildError, Plan, build
@@ -33,18 +34,31 @@ def merge_operator(
     return operator_of(source, DESC, Plan((*moves.steps, *steps), Kind.MERGE | moves.kind, brief), priority, kind)
 
 
+def bound_between(one: RegionRecord, other: RegionRecord) -> bytes:
+    """The key at which two neighbours meet."""
+    return max(one.region.start_key, other.region.start_key)
+
+
 def _refusal(view: View, source: RegionRecord, target: RegionRecord) -> str:
     if source is target or not adjoin(source.region, target.region):
         return f"region {target.region.id} does not adjoin it"
     for record in (source, target):
         if not record.is_healthy():
             return f"region {record.region.id} has replicas that are down, lag or do not vote, or no leader"
-        if silent := [peer.store_id for peer in record.region.peers if not view.is_live(peer.store_id)]:
+        if silent := _silent_stores(view, record):
             return f"region {record.region.id} has a replica on store {silent[0]}, which does not answer"
     for store in view.stores:
         if store.meta.state != StoreState.TOMBSTONE and not _knows_merges(store.meta.process.release):
             return f"store {store.meta.id} does not say that it runs FlareDB {MERGES_SINCE} or later"
     return ""
+
+
+def _silent_stores(view: View, record: RegionRecord) -> list[StoreId]:
+    """The region's stores that PD does not hear, or its leader's store, which notices that much sooner."""
+    leading = view.store(record.leader.store_id) if record.leader is not None else None
+    unheard = leading.stats.health.unheard_stores if leading is not None and leading.stats is not None else ()
+    stores = (peer.store_id for peer in record.region.peers)
+    return [store_id for store_id in stores if store_id in unheard or not view.is_live(store_id)]
 
 
 def _knows_merges(release: str) -> bool:

@@ -17,6 +17,8 @@ BATCH = 128
 SUSPECTS_MAX = 4_096
 ROUND_PAUSE_MS = 1_000
 ROUND_PAUSE_MAX_MS = 10_000
+REGIONS_PER_PAUSE_MS = 2
+"""With very many regions the longest pause grows with them, so that rounds take a few per cent of the time."""
 
 
 class Patrol:
@@ -35,9 +37,9 @@ class Patrol:
         """When ``run`` must be called."""
         return self._view.now_ms if self._suspects else self._next_ms
 
-    def suspect(self, record: RegionRecord) -> None:
-        """Check this region before the others, unless its last report shows nothing wrong."""
-        if record.is_healthy() and len(record.region.peers) == self._view.replication.max_replicas:
+    def suspect(self, record: RegionRecord, *, has_merged: bool = False) -> None:
+        """Check this region before the others, if its last report shows something wrong, or it may merge once more."""
+        if not has_merged and record.is_healthy() and len(record.region.peers) == self._view.replication.max_replicas:
             return
         if len(self._suspects) < SUSPECTS_MAX:
             self._suspects[record.region.id] = None
@@ -66,7 +68,8 @@ class Patrol:
             self._next_key = batch[-1].region.end_key
             self._next_ms = view.now_ms + view.config.patrol_region_interval_ms
             return
-        self._pause_ms = ROUND_PAUSE_MS if self._found_in_round else min(ROUND_PAUSE_MAX_MS, self._pause_ms * 2)
+        longest_ms = max(ROUND_PAUSE_MAX_MS, len(view.regions) // REGIONS_PER_PAUSE_MS)
+        self._pause_ms = ROUND_PAUSE_MS if self._found_in_round else min(longest_ms, self._pause_ms * 2)
         self._found_in_round = False
         self._next_key = b""
         self._next_ms = view.now_ms + self._pause_ms

@@ -84,6 +84,8 @@ def better_place(view: View, record: RegionRecord) -> tuple[StoreId, StoreId] | 
     Pre: location labels are set.
     """
     labels = view.replication.location_labels
+    if not _may_spread(view, record):
+        return None
     worst = peer_to_remove(view, record, record.region.peers)
     store = view.store(worst.store_id)
     target, _ = store_to_add(view, record, worst.store_id)
@@ -94,6 +96,15 @@ def better_place(view: View, record: RegionRecord) -> tuple[StoreId, StoreId] | 
     if there is None or distinct_score(labels, others, there.meta) <= distinct_score(labels, others, store.meta):
         return None
     return worst.store_id, target
+
+
+def _may_spread(view: View, record: RegionRecord) -> bool:
+    """False where it is plain, without a look at all stores, that no move spreads the replicas better."""
+    places = view.places()
+    if not places:
+        return False
+    widest = {places[peer.store_id][0] for peer in record.region.peers if peer.store_id in places} - {""}
+    return len(widest) < len(record.region.peers)
 
 
 def _metas(view: View, peers: Iterable[Peer]) -> list[StoreMeta]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildContext, Plan, Wanted, build
-from flaredb.pd.schedule.filters import leader_target_refusal
+from flaredb.pd.schedule.filters import is_catching_up, leader_target_refusal
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.view import View
 
@@ -43,12 +43,19 @@ def operator_of(record: RegionRecord, desc: str, plan: Plan, priority: Priority,
     )
 
 
+def _leader_load(view: View, store_id: StoreId) -> float:
+    """A store that catches up is the last choice."""
+    if leader_target_refusal(view, store_id, (is_catching_up,)):
+        return float("inf")
+    return len(view.tally(store_id).leaders) / view.settings.weights(store_id)[0]
+
+
 def build_context(view: View) -> BuildContext:
     """The facts that the builder needs, taken from the view."""
     return BuildContext(
         is_live=view.is_live,
         leader_refusal=lambda store_id: leader_target_refusal(view, store_id),
-        leader_load=lambda store_id: len(view.tally(store_id).leaders) / view.settings.weights(store_id)[0],
+        leader_load=lambda store_id: _leader_load(view, store_id),
         take_id=view.take_id,
         joint=view.config.enable_joint_consensus,
     )

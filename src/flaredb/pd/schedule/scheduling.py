@@ -77,7 +77,7 @@ class Scheduling:
 
     def start_step(self, now_ms: int, wall_ms: int) -> None:
         """Set the time for everything that happens in this step."""
-        self.view.now_ms = now_ms
+        self.view.start_step(now_ms)
         self._wall_ms = wall_ms
         self.controller.start_step(now_ms, wall_ms)
 
@@ -90,7 +90,7 @@ class Scheduling:
         self.controller.on_report(region_id)
         record = self.view.regions.by_id(region_id)
         if record is not None:
-            self.patrol.suspect(record)
+            self.patrol.suspect(record, has_merged=bool(removed))
             self.splitter.on_region(record)
             self.view.hot.report(record)
             if self.view.config.max_merge_region_size:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from flaredb.model.bounds import bound_hash
 from flaredb.model.ids import RegionId
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.orders import SplitPolicy
@@ -80,8 +81,12 @@ class Splitter:
         held = [job.answer_at_ms for job in self._jobs if job.is_held]
         return min([self._retry_at_ms, *held])
 
-    def submit(self, keys: tuple[bytes, ...], wait_ms: int, group: str | None) -> SplitResult | Job:
+    def submit(
+        self, keys: tuple[bytes, ...], wait_ms: int, group: str | None, may_merge: bool = False
+    ) -> SplitResult | Job:
         """Start to split, each time at the next lower key where a region may begin.
+
+        Merges spare these bounds, also those that exist already, unless ``may_merge``.
 
         Returns the result if nothing is to be done, or the job that answers later.
         Errors: PdError INVALID_VALUE for invalid keys, UNKNOWN if too many jobs run.
@@ -100,14 +105,28 @@ class Splitter:
                     before = self._view.regions.before(key)
                     job.old_ids.update([before.region.id] if before else [])
         self._settle(job)
+        if job.open_keys and len(self._jobs) >= JOBS_MAX:
+            raise PdError(PdErrorKind.UNKNOWN, f"{JOBS_MAX} splits are under way; wait for some to end")
+        if not may_merge:
+            self._view.settings.kept_bounds.keep(wanted)
         if not job.open_keys:
             return self._result(job)
-        if len(self._jobs) >= JOBS_MAX:
-            raise PdError(PdErrorKind.UNKNOWN, f"{JOBS_MAX} splits are under way; wait for some to end")
         self._jobs.append(job)
         self._order_all(job)
         self._retry_at_ms = min(self._retry_at_ms, now_ms + RETRY_MS) if len(self._jobs) > 1 else now_ms + RETRY_MS
         return job
+
+    def on_split_begun(self, region_id: RegionId, bounds: tuple[int, ...]) -> None:
+        """Take the hashes of the keys at which a store is about to split for another reason than size."""
+        view = self._view
+        operator = view.controller.running(region_id)
+        if operator is not None and isinstance(operator.step, SplitRegion):
+            if operator.priority < Priority.ADMIN:
+                view.splits.hold(bounds, view.now_ms)
+                return
+            ordered = set(map(bound_hash, operator.step.keys))  # whoever named them has decided about them
+            bounds = tuple(bound for bound in bounds if bound not in ordered)
+        view.settings.kept_bounds.keep_hashes(bounds)
 
     def on_region(self, record: RegionRecord) -> None:
         """Handle a new or changed region: it may begin at an open key, or contain further ones to split at."""

@@ -13,7 +13,7 @@ from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.settings import UNLIMITED_PER_MINUTE
 
 SMALL_MIB = 20
-_EMPTY_MIB = 1
+EMPTY_MIB = 1
 
 
 class Direction(IntEnum):
@@ -25,7 +25,7 @@ class Direction(IntEnum):
 
 def cost(size_mib: int) -> float:
     """Number of tokens for a region of that size."""
-    if size_mib <= _EMPTY_MIB:
+    if size_mib <= EMPTY_MIB:
         return 0.0
     return 0.2 if size_mib <= SMALL_MIB else 1.0
 

@@ -18,6 +18,7 @@ from flaredb.pd.cluster.store_tally import StoreTally
 from flaredb.pd.cluster.stores import StoreRecord, Stores
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.hot_regions import HotRegions
+from flaredb.pd.schedule.labels import label
 from flaredb.pd.schedule.operator import Influence
 from flaredb.pd.schedule.recent_splits import RecentSplits
 from flaredb.pd.schedule.store_limits import StoreLimits
@@ -42,6 +43,13 @@ class View:
     hot: HotRegions = field(default_factory=HotRegions)
     splits: RecentSplits = field(default_factory=RecentSplits)
     now_ms: int = 0
+    _split_sizes: tuple[int, int] | None = None
+    _places: dict[StoreId, tuple[str, ...]] | None = None
+
+    def start_step(self, now_ms: int) -> None:
+        """Set the time, and forget what was worked out about the stores."""
+        self.now_ms = now_ms
+        self._split_sizes = self._places = None
 
     @property
     def config(self) -> ScheduleConfig:
@@ -71,6 +79,25 @@ class View:
     def tally(self, store_id: StoreId) -> StoreTally:
         """Number and size of the store's replicas."""
         return self.regions.tallies.of(store_id)
+
+    def split_sizes(self) -> tuple[int, int]:
+        """The least bytes and keys at which stores split. Zeros while a store that is heard does not say, as those of
+        0.2 do not. These do not report the bounds that people set, either."""
+        if self._split_sizes is None:
+            said = [store.stats for store in self.stores if store.stats is not None and self.is_live(store.meta.id)]
+            self._split_sizes = (
+                min((stats.split_size_bytes for stats in said), default=0),
+                min((stats.split_keys for stats in said), default=0),
+            )
+        return self._split_sizes
+
+    def places(self) -> dict[StoreId, tuple[str, ...]]:
+        """The values of the location labels of each store; empty if all stores are in one place."""
+        if self._places is None:
+            names = self.replication.location_labels
+            places = {store.meta.id: tuple(label(store.meta, name) for name in names) for store in self.stores}
+            self._places = places if len(set(places.values())) > 1 else {}
+        return self._places
 
     def is_live(self, store_id: StoreId) -> bool:
         """True if the store's last heartbeat is recent, so that its replicas count for a quorum."""

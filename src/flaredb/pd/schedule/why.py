@@ -11,7 +11,7 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.checkers import check_region
-from flaredb.pd.schedule.filters import LEADER_TARGET, REGION_TARGET, refusal
+from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_TARGET, REGION_TARGET, refusal
 from flaredb.pd.schedule.operator import Kind, Operator
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
@@ -67,14 +67,14 @@ class Explainer:
         has = f"{name} is up, with {tally.peer_count} replicas and {len(tally.leaders)} leaders"
         if not self._startup_wait.is_over():
             return f"{has}. {self._startup_wait.in_words()}"
-        reason = refusal(LEADER_TARGET, view, store)
-        if reason:
-            return f"{has}. It gets no further leaders: {reason}."
         coming = sum(
             isinstance(step, AddLearner) and step.at.store_id == store_id
             for operator in view.controller
             for step in operator.steps[operator.current :]
         )
+        reason = refusal(LEADER_TARGET if coming else BALANCE_TARGET, view, store)
+        if reason:
+            return f"{has}. It gets no further leaders: {reason}."
         if coming:
             return f"{has}; {coming} more {'is' if coming == 1 else 'are'} on the way to it."
         return f"{has}. {self._balance()}"

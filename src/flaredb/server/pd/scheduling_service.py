@@ -33,7 +33,8 @@ class SchedulingCalls:
         }
 
     async def _split_regions(self, request: pdpb_pb2.SplitRegionsRequest, stream: Stream) -> Any:
-        result = await self._loop.call(m.SplitRegions(tuple(request.split_keys), wait_ms_of(stream.remaining_s)))
+        call = m.SplitRegions(tuple(request.split_keys), wait_ms_of(stream.remaining_s), request.may_merge)
+        result = await self._loop.call(call)
         return pdpb_pb2.SplitRegionsResponse(
             finished_percentage=result.finished_percentage, regions_id=result.region_ids
         )

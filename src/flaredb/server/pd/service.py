@@ -242,7 +242,8 @@ class PdService:
     # ------------------------------------------------ regions
 
     async def _ask_batch_split(self, request: pdpb_pb2.AskBatchSplitRequest, _stream: Stream) -> Any:
-        ids = await self._loop.call(m.AskBatchSplit(region_from_pb(request.region), request.split_count))
+        call = m.AskBatchSplit(region_from_pb(request.region), request.split_count, tuple(request.bounds))
+        ids = await self._loop.call(call)
         return pdpb_pb2.AskBatchSplitResponse(
             ids=[pdpb_pb2.SplitID(new_region_id=split.region_id, new_peer_ids=split.peer_ids) for split in ids]
         )

@@ -84,6 +84,7 @@ from flaredb.store.messages import (
 from flaredb.store.pd_link.generation import Generation
 from flaredb.store.pd_link.link import LinkSettings, PdEffect, PdLink
 from flaredb.store.pd_link.registration import claim_store_id
+from flaredb.store.placement.split_sizes import with_split_sizes
 from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.store import Store
@@ -426,7 +427,7 @@ class StoreNode:
     def _report_stats(self) -> StoreStats:
         """Make the statistics for a store heartbeat, and advance the generation."""
         self._generation.advance(self.counters.append_log.count)
-        return self._stats()
+        return with_split_sizes(self._stats(), self.loop.store)
 
     def _stats(self) -> StoreStats:
         disk = self._disk_usage()

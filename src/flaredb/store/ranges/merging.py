@@ -78,6 +78,9 @@ def _refusal(store: StoreState, source: Peer, target: Peer | Hibernated | None, 
         return WATCHED
     if store.now_ms < store.delays.held_until_ms:
         return "a backup is being made"
+    others = (meta.store_id for meta in source.region.peers if meta.store_id != store.store_id)
+    if silent := next(filter(store.liveness.is_silent, others), None):
+        return f"store {silent}, which has replicas of them, does not answer"
     return merge_refusal(target.region, source.region)
 
 

@@ -21,6 +21,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from flaredb.engine.base import WriteBatch
+from flaredb.model.bounds import bound_hash
 from flaredb.model.cluster import SplitIds
 from flaredb.model.commands import Request, Split
 from flaredb.model.errors import RaftEntryTooLarge, RegionError, ServerIsBusy, StaleCommand
@@ -100,7 +101,8 @@ def ask_split(config: StoreConfig, peer: Peer, request: Request, now_ms: int) ->
     command = request.command
     assert isinstance(command, Split)
     peer.split = SplitUnderWay(request, now_ms)
-    return AskSplit(peer.region, len(command.keys))
+    bounds = () if command.reason == "size" else tuple(map(bound_hash, command.keys))
+    return AskSplit(peer.region, len(command.keys), bounds)
 
 
 def on_split_ids(store: StoreState, granted: SplitIdsGranted) -> None:

@@ -1,38 +1,58 @@
-"""Merges small regions into a neighbour, if that is switched on (schedule.max-merge-region-size)."""
+"""Merges small regions into a neighbour, unless that is switched off (schedule.max-merge-region-size)."""
 
 from __future__ import annotations
 
+from flaredb.model.limits import MIB
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
-from flaredb.pd.schedule.merges import merge_operator
+from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Priority
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.view import View, roles
 
 SIZE_FACTOR = 4
-"""Both regions together may be this many times as large as a region that is merged. So nothing is split again if the
-setting is a quarter of the stores' region-split-size, which PD does not know."""
+"""Both regions together may be this many times as large as a region that is merged, and no larger than the pieces into
+which stores split. Those split a region only when it is half as large again, so no merge is undone."""
 
 
 def check(view: View, record: RegionRecord) -> Finding | None:
-    """Merge the region into the smaller of its neighbours. None: it is not small, or cannot be merged now."""
-    config = view.config
-    if not config.max_merge_region_size or view.controller.count(Kind.MERGE) >= config.merge_schedule_limit:
+    """Merge the region into a neighbour: one on the same stores, or else the smaller. None: not small, or not now."""
+    if view.controller.count(Kind.MERGE) >= view.config.merge_schedule_limit:
         return None
-    if (
-        record.size_mib > config.max_merge_region_size
-        or record.approximate_keys > config.max_merge_region_keys
-        or not _is_quiet(view, record)
-    ):
+    targets = merge_targets(view, record)
+    if not targets or not _is_quiet(view, record):
         return None
-    for target in sorted(_neighbours(view, record), key=lambda each: each.approximate_size_bytes):
-        if target.size_mib + record.size_mib <= SIZE_FACTOR * config.max_merge_region_size and _is_quiet(view, target):
+    for target in sorted(targets, key=lambda each: (roles(each) != roles(record), each.approximate_size_bytes)):
+        if _is_quiet(view, target):
             try:
                 operator = merge_operator(view, record, target, Priority.BALANCE)
             except BuildError:
                 continue
             return Finding(operator, f"it has {record.size_mib} MiB, and region {target.region.id} can take its range")
     return None
+
+
+def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
+    """The neighbours into which the region may be merged, sooner or later, by their sizes and bounds."""
+    config = view.config
+    if not config.max_merge_region_size or not config.merge_schedule_limit:
+        return []
+    split_bytes, split_keys = view.split_sizes()
+    bytes_max = min(config.max_merge_region_size * MIB, split_bytes // SIZE_FACTOR)
+    keys_max = min(config.max_merge_region_keys, split_keys // SIZE_FACTOR)
+    if not bytes_max or record.approximate_size_bytes > bytes_max or record.approximate_keys > keys_max:
+        return []
+    return [
+        target
+        for target in _neighbours(view, record)
+        if record.approximate_size_bytes + target.approximate_size_bytes <= SIZE_FACTOR * bytes_max
+        and record.approximate_keys + target.approximate_keys <= split_keys
+        and not _is_spared(view, bound_between(record, target))
+    ]
+
+
+def _is_spared(view: View, bound: bytes) -> bool:
+    return bound in view.settings.kept_bounds or view.splits.is_held(bound, view.now_ms)
 
 
 def _is_quiet(view: View, record: RegionRecord) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from flaredb.model.ids import StoreId
 from flaredb.model.orders import SplitPolicy
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.filters import LEADER_SOURCE, LEADER_TARGET, refusal
+from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_SOURCE, LEADER_TARGET, leader_target_refusal, refusal
 from flaredb.pd.schedule.hot_regions import Load
 from flaredb.pd.schedule.operator import Operator, Priority
 from flaredb.pd.schedule.schedulers.base import Outcome, best_leader_target, transfer_operator
@@ -65,7 +65,7 @@ def _transfer(view: View, keys_per_s: float, record: RegionRecord, loads: dict[S
     source = view.store(record.leader.store_id)
     if source is None or refusal(LEADER_SOURCE, view, source):
         return None
-    target = best_leader_target(view, record, loads)
+    target = best_leader_target(record, loads, lambda store: not leader_target_refusal(view, store, BALANCE_TARGET))
     if target is None or loads[source.meta.id] - loads[target] < GAIN_MIN * keys_per_s:
         return None
     return transfer_operator(view, record, target, DESC, Priority.BALANCE)

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
+from itertools import takewhile
+
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.builder import BuildError
+from flaredb.pd.schedule.checkers.merge import merge_targets
 from flaredb.pd.schedule.filters import REGION_SOURCE, lasting_refusal, limit_refusal, passing_refusal, refusal
-from flaredb.pd.schedule.operator import Kind, Operator, Priority
+from flaredb.pd.schedule.operator import Influence, Kind, Operator, Priority
 from flaredb.pd.schedule.placement import region_score
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.schedulers.base import TOLERANCE, TRIES, Outcome
-from flaredb.pd.schedule.store_limits import Direction
+from flaredb.pd.schedule.store_limits import EMPTY_MIB, Direction, cost
 from flaredb.pd.schedule.view import NO_INFLUENCE, View, roles
 
 DESC = "balance-region"
+MOVES_PER_STORE = 4
+"""Replicas on their way to one store: those whose snapshots it receives at once, and one that waits."""
 
 
 class BalanceRegion:
@@ -35,10 +40,10 @@ class BalanceRegion:
         }
         if len(stores) <= 1:
             return Outcome([], "there is no other store")
-        run = _Run(view, scores)
+        run = _Run(view, scores, coming)
         stores.sort(key=lambda store: (-scores[store.meta.id], store.meta.id))
         for store in stores:
-            if scores[store.meta.id] <= min(scores.values()) or refusal(REGION_SOURCE, view, store):
+            if refusal(REGION_SOURCE, view, store):
                 continue
             operator = run.move_from(store)
             if operator is not None:
@@ -47,20 +52,26 @@ class BalanceRegion:
 
 
 class _Run:
-    def __init__(self, view: View, scores: dict[StoreId, float]) -> None:
+    def __init__(self, view: View, scores: dict[StoreId, float], coming: dict[StoreId, Influence]) -> None:
         self._view = view
         self._scores = scores
-        self._average_mib = sum(view.tally(store_id).peer_mib for store_id in scores) / len(scores)
+        self._coming = coming
+        total_mib = sum(view.tally(store_id).peer_mib for store_id in scores)
         peers = sum(view.tally(store_id).peer_count for store_id in scores)
-        self._average_region_mib = self._average_mib * len(scores) / max(1, peers)
+        tolerated_mib = view.config.tolerant_size_ratio * total_mib / max(1, peers)
+        self._margin_mib = max(1.0, TOLERANCE * total_mib / len(scores) / 2, tolerated_mib / 2)
+        """The least by which a move must even out each of its two stores."""
         self._targets = sorted(scores, key=lambda store_id: (scores[store_id], store_id))
+        self._obstacles: dict[tuple[StoreId, float], str] = {}
+        """Why a store takes no replica of a certain cost just now. Many sources ask about the same few stores."""
         self.why_not = ""
-        """Why the last useful move was not possible."""
+        """Why a useful move was not possible."""
 
     def move_from(self, source: StoreRecord) -> Operator | None:
         view = self._view
         tally = view.tally(source.meta.id)
-        for attempt in range(TRIES):
+        targets = self._targets_of(source.meta.id)
+        for attempt in range(TRIES if targets else 0):
             kinds = (tally.followers, tally.leaders) if attempt < TRIES - 2 else (tally.leaders, tally.followers)
             region_id: RegionId | None = kinds[0].pick(view.rng) or kinds[1].pick(view.rng)
             record = view.regions.by_id(region_id) if region_id is not None else None
@@ -68,22 +79,32 @@ class _Run:
                 return None
             if len(record.region.peers) != view.replication.max_replicas or not record.is_healthy():
                 continue
-            if view.is_busy(record.region.id):
+            if view.is_busy(record.region.id) or (_is_empty(record) and merge_targets(view, record)):
                 continue
-            operator = self._move(source, record)
+            operator = self._move(source, record, targets)
             if operator is not None:
                 return operator
         return None
 
-    def _move(self, source: StoreRecord, record: RegionRecord) -> Operator | None:
+    def _targets_of(self, source: StoreId) -> list[StoreId]:
+        """The stores that could take the smallest replica from ``source``, the emptiest first."""
+        left = self._scores[source] - self._margin_mib / self._view.settings.weights(source)[1]
+        lower = takewhile(lambda target: self._scores[target] < left, self._targets)
+        free = (target for target in lower if not (self.why_not and self._is_crowded(target)))
+        return [target for target in free if self._evens_sizes(source, target, self._margin_mib)]
+
+    def _is_crowded(self, store_id: StoreId) -> bool:
+        return self._view.controller.adding_to(store_id) >= MOVES_PER_STORE
+
+    def _move(self, source: StoreRecord, record: RegionRecord, targets: list[StoreId]) -> Operator | None:
         view = self._view
-        for target_id in self._targets:
+        for target_id in targets:
             if not self._is_better(source.meta.id, target_id, record):
                 continue
-            target = view.store(target_id)
-            if target is None or lasting_refusal(view, record, target, source.meta.id):
+            target = view.stores.get(target_id)
+            reason = self._obstacle(target, record)
+            if (reason and self.why_not) or lasting_refusal(view, record, target, source.meta.id):
                 continue
-            reason = passing_refusal(view, record, target)
             if reason:
                 self.why_not = f"store {target_id} could take a replica, but {reason}"
                 continue
@@ -94,13 +115,24 @@ class _Run:
             return self._planned(source.meta.id, target_id, record)
         return None
 
+    def _obstacle(self, target: StoreRecord, record: RegionRecord) -> str:
+        view, key = self._view, (target.meta.id, cost(record.size_mib))
+        if key not in self._obstacles:
+            crowd = f"{MOVES_PER_STORE} are on their way to it" if self._is_crowded(target.meta.id) else ""
+            self._obstacles[key] = passing_refusal(view, record, target) or crowd
+        return self._obstacles[key]
+
     def _is_better(self, source: StoreId, target: StoreId, record: RegionRecord) -> bool:
+        if _is_empty(record) and self._count(source, -1) < self._count(target, 1):
+            return False  # empty replicas cannot make up for large ones, whose sizes may be out of date, too
+        return self._evens_sizes(source, target, max(record.size_mib, self._margin_mib))
+
+    def _count(self, store_id: StoreId, change: int) -> float:
+        peers = self._view.tally(store_id).peer_count + self._coming.get(store_id, NO_INFLUENCE).peers
+        return (peers + change) / self._view.settings.weights(store_id)[1]
+
+    def _evens_sizes(self, source: StoreId, target: StoreId, margin_mib: float) -> bool:
         weights = self._view.settings.weights
-        margin_mib = max(
-            float(record.size_mib),
-            TOLERANCE * self._average_mib / 2,
-            self._view.config.tolerant_size_ratio * self._average_region_mib / 2,
-        )
         after_source = self._scores[source] - margin_mib / weights(source)[1]
         after_target = self._scores[target] + margin_mib / weights(target)[1]
         return after_source >= after_target
@@ -113,6 +145,10 @@ class _Run:
         except BuildError as error:
             self.why_not = f"region {record.region.id} cannot move: {error}"
             return None
+
+
+def _is_empty(record: RegionRecord) -> bool:
+    return record.size_mib <= EMPTY_MIB
 
 
 def _is_counted(view: View, store: StoreRecord) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -10,7 +10,6 @@ from flaredb.model.ids import StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError
-from flaredb.pd.schedule.filters import leader_target_refusal
 from flaredb.pd.schedule.operator import Operator, Priority
 from flaredb.pd.schedule.placement import leader_score
 from flaredb.pd.schedule.planning import planned
@@ -51,8 +50,10 @@ def transfer_operator(
         return None
 
 
-def best_leader_target(view: View, record: RegionRecord, scores: dict[StoreId, float]) -> StoreId | None:
-    """The follower with the lowest score on a store that takes leaders."""
+def best_leader_target(
+    record: RegionRecord, scores: dict[StoreId, float], takes: Callable[[StoreId], bool]
+) -> StoreId | None:
+    """The follower with the lowest score on a store that ``takes`` leaders."""
     assert record.leader is not None
     able = [
         peer.store_id
@@ -61,7 +62,7 @@ def best_leader_target(view: View, record: RegionRecord, scores: dict[StoreId, f
         and peer.id != record.leader.id
         and not record.is_down(peer.id)
         and not record.is_pending(peer.id)
-        and not leader_target_refusal(view, peer.store_id)
+        and takes(peer.store_id)
     ]
     return min(able, key=lambda store_id: (scores.get(store_id, 0.0), store_id), default=None)
 

@@ -1,0 +1,61 @@
+"""Balance does not burden a store that catches up, and does not shuffle empty replicas."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from flaredb.model.ids import StoreId
+from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
+from flaredb.pd.schedule.schedulers.balance_region import MOVES_PER_STORE, BalanceRegion
+from flaredb.pd.schedule.schedulers.evict_leader import EvictLeader
+from tests.pd.fake_cluster import cluster_with
+from tests.pd.rig import MIB, Rig
+
+
+@pytest.mark.parametrize("lags", [True, False], ids=["replicas lag", "it installs a snapshot"])
+def test_a_store_that_catches_up_gets_only_leaders_that_must_move(lags):
+    rig = Rig((1, 2), max_replicas=2)
+    for region_id in range(1, 11):
+        rig.region(region_id, (1, 2))
+    assert BalanceLeader().schedule(rig.view).operators
+    if lags:
+        rig.region(1, (1, 2), pending=[2])
+    else:
+        rig.store(2, applying_snap_count=1)
+    assert not BalanceLeader().schedule(rig.view).operators
+    assert EvictLeader({StoreId(1)}).schedule(rig.view).operators
+
+
+def test_a_new_store_is_filled_a_few_replicas_at_a_time_and_gets_its_leaders_then():
+    cluster = cluster_with(3, [256] * 24)
+    cluster.copy_ms = 3_000
+    cluster.run(2_000)
+    cluster.add_store(4)
+    controller = cluster.core.scheduling.controller
+    while len(cluster.peers_on(4)) < 18:
+        cluster.tick()
+        assert controller.adding_to(StoreId(4)) <= MOVES_PER_STORE
+        assert cluster.leaders()[4] == 0
+        assert cluster.now_ms < 60_000
+    cluster.run_until(lambda: cluster.leaders()[4] >= 6, 30_000)
+
+
+def test_empty_replicas_do_not_move_to_make_up_for_a_large_one():
+    rig = Rig()
+    rig.region(1, (1, 2, 3), size_mib=500)
+    for region_id in range(2, 42):
+        rig.region(region_id, [1 + (region_id + at) % 4 for at in range(3)], size_mib=1)
+    assert not any(BalanceRegion().schedule(rig.view).operators for _ in range(20))
+
+
+def test_empty_replicas_that_will_be_merged_do_not_move():
+    rig = Rig(max_merge_region_size=54)
+    for store in rig.stores:
+        store.stats = replace(store.stats, split_size_bytes=32 * MIB, split_keys=320_000)
+    for region_id in range(1, 9):
+        rig.region(region_id, (1, 2, 3), size_mib=1)
+    assert not BalanceRegion().schedule(rig.view).operators
+    rig.settings.kept_bounds.keep(b"%06d" % region_id for region_id in range(1, 9))
+    assert BalanceRegion().schedule(rig.view).operators
