@@ -407,7 +407,9 @@ RECOVERED = "the disk is fast again"
 STUCK = "regions have no leader or cannot commit"
 NOT_STUCK = "all regions have a leader and commit again"
 UNHEARD = "the silent peers have changed"
-HEALTH_EVENTS = frozenset({SLOW, RECOVERED, STUCK, NOT_STUCK, UNHEARD})
+INSTALLING = "snapshot is being installed"
+INSTALLED = "snapshot is installed"
+HEALTH_EVENTS = frozenset({SLOW, RECOVERED, STUCK, NOT_STUCK, UNHEARD, INSTALLING, INSTALLED})
 """Events of Notes after which PD should get a store heartbeat at once."""
 
 

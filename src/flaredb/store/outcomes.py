@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flaredb.store.admission import admit, admit_held
 from flaredb.store.applier import CompareReached, Outcome
+from flaredb.store.messages import INSTALLED, INSTALLING
 from flaredb.store.ranges.merge import MergeApplied, MergeMarked
 from flaredb.store.ranges.merging import finish_mark, finish_merge
 from flaredb.store.ranges.split import SplitApplied, finish_split
@@ -86,7 +87,7 @@ def _finish_install(store: StoreState, begun: InstallBegun) -> None:
     peer.set_members(after)
     store.answer_undetermined(peer, peer.take_proposed(up_to_index=peer.applied_index))
     store.installer.start(peer, take_received(peer))
-    store.note("snapshot is being installed", region_id=after.id, peer_id=peer.meta.id, index=peer.applied_index)
+    store.note(INSTALLING, region_id=after.id, peer_id=peer.meta.id, index=peer.applied_index)
 
 
 # ------------------------------------------------ received snapshots
@@ -95,7 +96,7 @@ def _finish_install(store: StoreState, begun: InstallBegun) -> None:
 def continue_installs(store: StoreState) -> None:
     """Write one slice of a received snapshot. If the file is damaged, the replica asks for another."""
     try:
-        peer = store.installer.run_slice()
+        peer = store.installer.run_slice(store.now_ms)
     except StateCorrupted as error:
         peer = store.installer.give_up()
         store.syncs.want()
@@ -107,7 +108,7 @@ def continue_installs(store: StoreState) -> None:
     confirm_again(peer)
     store.syncs.want()
     store.touched.add(peer.region.id)
-    store.note("snapshot is installed", region_id=peer.region.id, keys=peer.stats.keys)
+    store.note(INSTALLED, region_id=peer.region.id, keys=peer.stats.keys)
 
 
 def resume_install(store: StoreState, peer: Peer, name: str) -> None:

@@ -122,7 +122,7 @@ class ReadyStep:
         if ready.snapshot is not None:
             for merged in peer.replaced:
                 stage_destruction(merged, self._batch)
-            self.applier.outcomes.append(begin_install(peer, ready.snapshot, self._batch))
+            self.applier.outcomes.append(begin_install(peer, ready.snapshot, self._engine, self._batch))
         if ready.entries:
             peer.storage.append(ready.entries, self._batch)
             self._appended.append(peer.storage)

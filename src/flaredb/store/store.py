@@ -256,7 +256,7 @@ class Store(StoreState):
             or self._executor.has_work()
             or self.split_checks.has_work()
             or self._upkeep.has_work()
-            or len(self.installer) > 0
+            or self.installer.has_work()
         )
 
     def ms_since_step(self, now_ms: int) -> int:

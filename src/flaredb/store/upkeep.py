@@ -8,6 +8,7 @@ from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import Sweeps
 from flaredb.store.messages import PurgeRange
 from flaredb.store.ranges.split import note_pieces, split_request, wanted_by_check
+from flaredb.store.replicas.recounts import Recounts, report_if_smaller
 from flaredb.store.state import StoreState
 from flaredb.store.txn.garbage import GarbageCollection
 from flaredb.store.watches.commits import keep_feeds
@@ -19,11 +20,12 @@ class Upkeep:
     def __init__(self, engine: Engine, next_sweep_ms: int) -> None:
         self._sweeps = Sweeps(engine, next_sweep_ms)
         self._garbage = GarbageCollection()
+        self._recounts = Recounts(next_sweep_ms)
         self._is_scanning = False
 
     def has_work(self) -> bool:
         """True if the next step could go on. Split checks report this themselves."""
-        return self._sweeps.has_work() or self._garbage.has_work() or self._is_scanning
+        return self._sweeps.has_work() or self._garbage.has_work() or self._recounts.has_work() or self._is_scanning
 
     def run(self, store: StoreState) -> None:
         """Run one slice of each. Pre: the step's batch is written."""
@@ -31,6 +33,7 @@ class Upkeep:
             _run_split_checks(store)
         self._sweeps.run(store)
         self._garbage.run(store)
+        self._recounts.run(store)
         if store.followed.regions or store.followed.undated or self._is_scanning:
             keep_feeds(store)
             self._is_scanning = bool(store.followed.scanning)
@@ -42,7 +45,10 @@ def _run_split_checks(store: StoreState) -> None:
         store.emit(done)
         return
     peer = store.peers.get(done.region.id) if done is not None else None
-    if done is None or peer is None or peer.region.epoch != done.region.epoch:
+    if done is None or peer is None:
+        return
+    if peer.region.epoch != done.region.epoch:
+        peer.stats.count_lost()
         return
     wanted = wanted_by_check(peer, done)
     if wanted is not None:
@@ -50,3 +56,5 @@ def _run_split_checks(store: StoreState) -> None:
         note_pieces(store.awake[done.region.id], done)
     elif done.reason == "order" and peer.is_leader:
         store.report(peer)  # PD ends its order when it hears that there are no two keys
+    else:
+        report_if_smaller(store, peer)

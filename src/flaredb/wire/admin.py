@@ -130,6 +130,21 @@ class AskSum(msgspec.Struct, tag="ask-sum", frozen=True):
     index: int
 
 
+class Compact(msgspec.Struct, tag="compact", frozen=True):
+    """Ask how the compaction of all files of the store is doing. Result: Compaction. Not in version 0.2."""
+
+    begin: bool
+    """Begin one, unless one runs."""
+
+
+class Compaction(msgspec.Struct, frozen=True):
+    """The state of a store's files."""
+
+    is_running: bool
+    size_bytes: int
+    """Table files and write-ahead log."""
+
+
 class RowsSum(msgspec.Struct, frozen=True):
     """The sum of a replica's rows."""
 
@@ -139,7 +154,7 @@ class RowsSum(msgspec.Struct, frozen=True):
 
 
 RowsCommand = ReadRows | WriteRows | WriteFamilies | DeleteRows
-Command = ListReplicas | ForceSoleMember | CreateRegion | RebuildReplica | AskSum | RowsCommand
+Command = ListReplicas | ForceSoleMember | CreateRegion | RebuildReplica | AskSum | Compact | RowsCommand
 
 
 class ReplicaState(msgspec.Struct, frozen=True):
@@ -168,6 +183,7 @@ RESULTS: dict[type, Any] = {
     CreateRegion: ReplicaState,
     RebuildReplica: None,
     AskSum: RowsSum | None,
+    Compact: Compaction,
     ReadRows: list[tuple[bytes, bytes]],
     WriteRows: None,
     WriteFamilies: None,

@@ -129,19 +129,29 @@ async def test_a_full_disk_is_refused_before_anything_is_sent(tmp_path: Path) ->
         assert (rig.outcomes, source.made, rig.on_disk()) == ([False], 0, [])
 
 
-async def test_a_region_is_received_once_at_a_time_and_only_so_many_regions(tmp_path: Path) -> None:
+async def test_a_region_is_received_once_at_a_time_and_further_regions_wait_for_their_turn(tmp_path: Path) -> None:
     gate = threading.Event()
     async with snapshot_rig(tmp_path, SnapshotLimits(receiving_max=2, sending_max=5)) as rig:
         slow = [rig.send(Source(CHUNKS, {0: gate.wait}), snapshot_envelope(region)) for region in (10, 11)]
         await eventually(lambda: rig.receiver.count == 2)
         for region in (10, 12):
             rig.send(Source(CHUNKS), snapshot_envelope(region))
-        await eventually(lambda: rig.outcomes == [False, False])
-        assert rig.got.refused == 2
-        gate.set()
+        try:
+            await eventually(lambda: rig.outcomes == [False] and rig.receiver._queue.locked())
+            assert (rig.got.refused, rig.receiver.count) == (1, 2)
+        finally:
+            gate.set()
         await eventually(lambda: len(rig.outcomes) == 4)
-        assert rig.outcomes == [False, False, True, True]
+        assert rig.outcomes == [False, True, True, True]
         assert all(source.closed == 1 for source in slow)
+
+
+async def test_a_snapshot_waits_for_installations_but_not_for_ever(tmp_path: Path) -> None:
+    async with snapshot_rig(tmp_path, SnapshotLimits(receiving_max=2, queue_timeout_ms=50)) as rig:
+        rig.receiver._installing = lambda: 2
+        source = rig.send(Source(CHUNKS))
+        await eventually(lambda: rig.outcomes)
+        assert (rig.outcomes, rig.got.refused, source.made) == ([False], 1, 0)
 
 
 @pytest.mark.parametrize(

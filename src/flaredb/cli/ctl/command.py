@@ -20,6 +20,7 @@ _HERE = "flaredb.cli.ctl"
         "scheduler": (f"{_HERE}.scheduler:scheduler", "who orders moves: show, add, remove, pause"),
         "config": (f"{_HERE}.config:config", "settings: show, set"),
         "why": (f"{_HERE}.why:why", "why something is or is not happening"),
+        "compact": (f"{_HERE}.compact:compact", "give back the disk space of deleted rows now"),
         "unsafe": (f"{_HERE}.unsafe:unsafe", "give up stores that are lost for good, and what only they had"),
         "cluster": (f"{_HERE}.cluster:cluster", "the cluster's id and size"),
         "member": (f"{_HERE}.member:member", "the members of PD: show, add, delete, leader"),

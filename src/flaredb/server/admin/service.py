@@ -21,6 +21,8 @@ from flaredb.txn.doubts import InDoubt
 from flaredb.wire.admin import (
     CALL_PATH,
     AskSum,
+    Compact,
+    Compaction,
     ReadRows,
     RowsCommand,
     RowsSum,
@@ -44,6 +46,7 @@ class AdminService:
         store_id: StoreId,
         sum_of: SumOf,
         referrals: Referrals | None = None,
+        compact: Callable[[bool], Compaction] | None = None,
     ) -> None:
         """``sum_of`` gives the sum of a replica's rows as of a log entry, once it is known. Errors: RegionError."""
         self._submit = submit
@@ -51,6 +54,7 @@ class AdminService:
         self._store_id = store_id
         self._sum_of = sum_of
         self._referrals = referrals
+        self._compact = compact
         self._coroutines = Coroutines()
 
     def routes(self) -> dict[str, Route]:
@@ -78,6 +82,11 @@ class AdminService:
                 reply.fail(Status.UNAVAILABLE, f"this is store {self._store_id}, not {command.target.store_id}")
                 return
             self._submit(RequestsReceived([_request_of(command, (self, reply))]))
+        elif isinstance(command, Compact):
+            if self._compact is None:
+                reply.fail(Status.FAILED_PRECONDITION, "its engine has no files")
+            else:
+                reply.answer(encode(self._compact(command.begin)))
         elif isinstance(command, AskSum):
             try:
                 reply.answer(encode(self._sum_of(command.region_id, command.index)))

@@ -16,7 +16,9 @@ import struct
 import time
 import zlib
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
+from threading import Thread
 from typing import IO
 
 from flaredb.model.ids import RegionId
@@ -74,7 +76,7 @@ class DiskSnapshotFiles:
         if self.open(name) is None:
             return
         try:
-            (self.directory / name).unlink(missing_ok=True)
+            _delete(self.directory / name)
         except OSError as error:
             log_event(log, logging.WARNING, "a snapshot file cannot be deleted now", file=name, error=str(error))
 
@@ -211,6 +213,19 @@ class SnapshotFile:
 
     def _corrupted(self, what: str) -> StateCorrupted:
         return StateCorrupted(f"snapshot file {self._path} is damaged: {what}")
+
+
+def _delete(path: Path) -> None:
+    """Remove the name at once. A large file stays open, and a thread closes it: freeing its blocks takes long."""
+    with suppress(FileNotFoundError):
+        if path.stat().st_size < SYNC_EVERY_BYTES:
+            path.unlink()
+            return
+        descriptor = os.open(path, os.O_RDONLY)
+        try:
+            path.unlink()
+        finally:
+            Thread(target=os.close, args=(descriptor,), name="flaredb-snapshot-delete").start()
 
 
 def _write_all(file: IO[bytes], data: bytes | memoryview) -> None:

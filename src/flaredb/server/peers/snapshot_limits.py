@@ -33,7 +33,10 @@ class SnapshotLimits:
 
     dial_timeout_ms: int = 3_000
     answer_timeout_ms: int = 10_000
-    """Time for the snapshot's head to arrive, and for the response to it."""
+    """Time for the snapshot's head to arrive, and for the response to it once it is the snapshot's turn."""
+
+    queue_timeout_ms: int = 30_000
+    """How long a snapshot waits at its receiver for its turn. Senders of 0.2 give up sooner, and come again."""
 
     stall_timeout_ms: int = 30_000
     """Time for one step of either end: sending a batch, receiving a frame, the last response. So a peer that hangs does

@@ -1,7 +1,8 @@
 """Receives snapshots into files, and passes each complete and durable one to the store core.
 
-A snapshot is refused as early as possible, with the reason. Checks, writes and syncs run in a thread, one per snapshot.
-A broken connection, a slow sender or a crash leaves at most a temporary file, which is deleted later.
+Snapshots wait for their turn, in order, while others are received or installed. One that is of no use is refused as
+early as possible, with the reason. Checks, writes and syncs run in a thread, one per snapshot. A broken connection, a
+slow sender or a crash leaves at most a temporary file, which is deleted later.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ from flaredb.wire.snapshots import RowsCheck
 from flaredb.wire.states import decode_region
 
 CLOSE_FLUSH_MS = 500
+TURN_LOOK_SECONDS = 0.02
 REFUSAL_BYTES_MAX = GREETING_SIZE_BYTES_MAX - 1
 
 log = logging.getLogger(__name__)
@@ -60,9 +62,11 @@ class SnapshotReceiver:
         pace: Pace,
         counters: SnapshotCounters,
         rows_check: Callable[[RaftEnvelope], ChunkCheck],
+        installing: Callable[[], int] = lambda: 0,
     ) -> None:
         """``refusal`` returns why the store core refuses a snapshot, or None. ``rows_check`` makes a function that is
-        called with each chunk of one snapshot in order, in a thread; it raises StateCorrupted.
+        called with each chunk of one snapshot in order, in a thread; it raises StateCorrupted. ``installing`` counts
+        the received snapshots that are not installed yet.
         """
         self._store_id = store_id
         self._files = files
@@ -72,6 +76,9 @@ class SnapshotReceiver:
         self._pace = pace
         self._counters = counters
         self._rows_check = rows_check
+        self._installing = installing
+        self._queue = asyncio.Lock()
+        """Held by the first of the snapshots that wait."""
         self._background = Background(log)
         self._receiving: dict[RegionId, tuple[int, FrameStream]] = {}
         """Snapshots being received, by region: the leader's term and the connection."""
@@ -94,6 +101,8 @@ class SnapshotReceiver:
         try:
             async with asyncio.timeout(self._limits.answer_timeout_ms / 1000):
                 head = await _read_head(stream)
+            if head.envelope.region_id not in self._receiving and (self._queue.locked() or self._is_full()):
+                await self._wait_for_turn(head)
             reason = self._reason_to_refuse(head)
             if reason is not None:
                 raise SnapshotRefused(reason)
@@ -112,6 +121,24 @@ class SnapshotReceiver:
         finally:
             stream.abort()
 
+    def _is_full(self) -> bool:
+        return max(len(self._receiving), self._installing()) >= self._limits.receiving_max
+
+    async def _wait_for_turn(self, head: SnapshotHead) -> None:
+        """Errors: SnapshotRefused if it is of no use, or has waited for too long."""
+        reason = self._reason_to_refuse(head)
+        if reason is not None:
+            raise SnapshotRefused(reason)
+        try:
+            async with asyncio.timeout(self._limits.queue_timeout_ms / 1000), self._queue:
+                while self._is_full():
+                    await asyncio.sleep(TURN_LOOK_SECONDS)
+        except TimeoutError:
+            raise SnapshotRefused(
+                f"store {self._store_id} is receiving {len(self._receiving)} snapshots and installing "
+                f"{self._installing()}, which is all that server.concurrent-recv-snap-limit allows"
+            ) from None
+
     def _reason_to_refuse(self, head: SnapshotHead) -> str | None:
         region_id = head.envelope.region_id
         if head.envelope.to_store != self._store_id:
@@ -119,11 +146,6 @@ class SnapshotReceiver:
         term, stream = self._receiving.get(region_id, (-1, None))
         if head.envelope.message.term <= term:
             return f"store {self._store_id} is receiving a snapshot of region {region_id} already"
-        if stream is None and len(self._receiving) >= self._limits.receiving_max:
-            return (
-                f"store {self._store_id} is receiving {len(self._receiving)} snapshots, which is all that "
-                "server.concurrent-recv-snap-limit allows"
-            )
         free_bytes = shutil.disk_usage(self._files.directory).free
         # The data is stored twice until the file is deleted: in the file and in the engine.
         wanted_bytes = 2 * head.size_bytes + self._limits.free_bytes_min

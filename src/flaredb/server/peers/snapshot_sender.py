@@ -161,7 +161,7 @@ class SnapshotSender:
             hello = Hello(self._cluster_id, self._store_id, order.to_store)
             await stream.write([hello.encode(FrameKind.SNAPSHOT_HELLO)])
             await stream.expect(FrameKind.WELCOME)
-        async with asyncio.timeout(self._limits.answer_timeout_ms / 1000):
+        async with asyncio.timeout((self._limits.queue_timeout_ms + self._limits.answer_timeout_ms) / 1000):
             await stream.write([SnapshotHead(order.envelope, order.source.size_bytes).encode()])
             await stream.expect(FrameKind.SNAPSHOT_GO_AHEAD)
 

@@ -62,6 +62,7 @@ from flaredb.server.store.metrics import store_metrics
 from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.server.store.pd_members import remember_members
 from flaredb.server.store.purger import Purger
+from flaredb.server.store.reclaimer import Reclaimer
 from flaredb.server.store.replica_checks import ReplicaChecks
 from flaredb.server.store.snapshots import StoreSnapshots, snapshot_limits
 from flaredb.server.store.status_port import CONNECTIONS_MAX as STATUS_CONNECTIONS_MAX
@@ -170,6 +171,8 @@ class StoreNode:
         self._closers.append(self._purger.close)
         self.loop = StoreLoop(store, self._syncer, self, self.counters.step, _loop_settings(settings))
         self._closers.append(self.loop.stop)
+        self._reclaimer = Reclaimer(engine, self.loop.submit)
+        self._closers.append(self._reclaimer.stop)
 
         snapshots.connect(cluster_id, known, store, self.loop.submit, self._addresses.resolve, self._security.outgoing)
         self._closers.append(snapshots.stop)
@@ -216,6 +219,7 @@ class StoreNode:
             raise
         self.loop.start()
         self._checks.start()
+        self._reclaimer.start()
         write_ready_file(
             settings.ready_file,
             address=self.address,
@@ -284,7 +288,9 @@ class StoreNode:
         connections = self._connection_limits("client", wanted, "server.max-connections")
         limits = Limits(all_unsent_bytes_max=self.settings.server.max_answers_size_bytes)
         assert self._engine is not None
-        admin = AdminService(self.loop.submit, self._engine, self.store_id, self._checks.sum_of, referrals)
+        admin = AdminService(
+            self.loop.submit, self._engine, self.store_id, self._checks.sum_of, referrals, self._reclaimer.compact
+        )
         routes = {**service.routes(), **service.routes_for_pd(self._engine), **health.routes(), **admin.routes()}
         server = Http2Server(routes, service.submit_gathered, limits, connections)
         self.loop.store.clients = server.held

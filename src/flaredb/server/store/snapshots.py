@@ -56,7 +56,15 @@ class StoreSnapshots:
         pace = Pace(self._limits.bytes_per_second)
         self.sender = SnapshotSender(cluster_id, store_id, resolve, submit, self._limits, pace, self._counters, tls)
         self.receiver = SnapshotReceiver(
-            store_id, self.files, submit, refusal, self._limits, pace, self._counters, check_rows
+            store_id,
+            self.files,
+            submit,
+            refusal,
+            self._limits,
+            pace,
+            self._counters,
+            check_rows,
+            lambda: store.applying_snapshots,
         )
         self._sweep(0.0)
         self._background.keep_up("sweeping snapshot files", self._keep_sweeping)

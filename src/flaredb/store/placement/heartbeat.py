@@ -5,21 +5,35 @@ from __future__ import annotations
 from dataclasses import replace
 
 from flaredb.model.cluster import DownPeer, RegionHeartbeat
+from flaredb.model.ids import StoreId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.replicas.peer import Peer
 
+MISSED_ENTRIES_MIN = 16
+
 
 def pending_peers(peer: Peer) -> tuple[PeerMeta, ...]:
-    """Other replicas that need a snapshot, or have not answered the leader yet."""
+    """Other replicas that need a snapshot, have not answered the leader yet, or make up for an absence."""
     progress = peer.node.progress
     truncated_index = peer.storage.apply_state.truncated_index
+    missed = peer.reports.missed_index or {}
     return tuple(
         meta
         for meta in peer.region.peers
-        if meta.id != peer.meta.id and meta.id in progress and progress[meta.id].matched < truncated_index
+        if meta.id != peer.meta.id
+        and meta.id in progress
+        and progress[meta.id].matched < max(truncated_index, missed.get(meta.id, 0))
     )
+
+
+def note_return(peer: Peer, store_id: StoreId) -> None:
+    """Let a leader tell PD if its replica on a store that is reachable again has much to make up."""
+    meta = peer.region.peer_on(store_id)
+    progress = peer.node.progress.get(meta.id) if meta is not None else None
+    if meta is not None and progress is not None and progress.matched + MISSED_ENTRIES_MIN <= peer.node.committed:
+        peer.reports.came_back(meta.id, peer.node.committed)
 
 
 def _down_peers(config: StoreConfig, peer: Peer, now_ms: int) -> list[DownPeer]:
@@ -43,7 +57,7 @@ def make_report(config: StoreConfig, peer: Peer | Hibernated, now_ms: int) -> Re
     # A leader hibernates without its node only if all members hold its log and are alive.
     down = _down_peers(config, node, now_ms) if node is not None else []
     pending = pending_peers(node) if node is not None else ()
-    peer.reports.sent(pending, now_ms + config.raftstore.pd_heartbeat_tick_interval_ms)
+    peer.reports.sent(pending, peer.stats.size_bytes, now_ms + config.raftstore.pd_heartbeat_tick_interval_ms)
     region = peer.region
     return RegionHeartbeat(
         region=region if region.merge is None else replace(region, merge=None),

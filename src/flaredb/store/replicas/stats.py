@@ -54,6 +54,12 @@ class RegionStats:
     is_miscounted: bool = False
     """True once a range was deleted. The size is unknown until the rows are counted again."""
 
+    deleted: int = 0
+    """Single rows deleted since the last count, except locks. Samples leave an error, which shows when few are left."""
+
+    is_left_to_leader: bool = False
+    """This follower has found that many rows are left, and none was deleted since."""
+
     has_expiring: bool = False
     """Whether rows may expire. If False, the family ``expiry`` has no row in the region's range."""
 
@@ -78,6 +84,7 @@ class RegionStats:
         self.keys = keys
         self.has_expiring = has_expiring
         self.is_damaged = False
+        self.deletions_counted()
 
     def shares(self, count: int, counted: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
         """(bytes, keys) of each result of a split: as a split check has ``counted``, plus an equal share of what was
@@ -93,6 +100,7 @@ class RegionStats:
         self.size_bytes, self.keys = share
         self.has_expiring = parent.has_expiring
         self.is_damaged = parent.is_damaged
+        self.is_miscounted, self.deleted = parent.is_miscounted, parent.deleted
 
     def merge(self, source: RegionStats) -> None:
         """Add the rows of a region that is merged into this one."""
@@ -100,6 +108,7 @@ class RegionStats:
         self.grown_bytes += source.size_bytes
         self.keys += source.keys
         self.is_miscounted |= source.is_miscounted
+        self.deleted += source.deleted
         self.has_expiring |= source.has_expiring
         self.is_damaged |= source.is_damaged
 
@@ -127,6 +136,12 @@ class RegionStats:
     def range_deleted(self) -> None:
         """Note that an unknown number of rows is gone."""
         self.is_miscounted = True
+        self.is_left_to_leader = False
+
+    def count_deletion(self) -> None:
+        """Note that a row was deleted."""
+        self.deleted += 1
+        self.is_left_to_leader = False
 
     # ------------------------------------------------ checks and sweeps
 
@@ -137,7 +152,23 @@ class RegionStats:
     def check_begun(self) -> None:
         """Note that a split check will see all that was written so far."""
         self.grown_bytes = 0
-        self.is_miscounted = False
+        self.deletions_counted()
+
+    def count_lost(self) -> None:
+        """Note that the region changed during a check, so that its result is of no use."""
+        self.is_miscounted = True
+
+    def deletions_counted(self) -> None:
+        """Note that a count will see all deletions so far."""
+        self.is_miscounted, self.deleted = False, 0
+
+    def wants_count(self, is_leader: bool) -> bool:
+        """True after a range or a third of the rows was deleted. So counts read at most two rows for a deletion."""
+        return (self.is_miscounted or 2 * self.deleted > self.keys) and (is_leader or not self.is_left_to_leader)
+
+    def leave_count_to_leader(self) -> None:
+        """Note that a follower has too many rows to count them."""
+        self.is_left_to_leader = True
 
     def counted(self, size_bytes: int, keys: int) -> None:
         """Take the exact sizes from a split check."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from flaredb.model.errors import NotLeader
 from flaredb.model.ids import StoreId
 from flaredb.store.admission import admit, admit_held
+from flaredb.store.placement.heartbeat import note_return
 from flaredb.store.ranges.split import give_up_split
 from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
@@ -28,8 +29,13 @@ def on_unreached(store: StoreState, store_id: StoreId) -> None:
 
 
 def on_reached(store: StoreState, store_id: StoreId) -> None:
-    """Let the intended first leader of a new region campaign again, because another replica is reachable now."""
+    """Let the intended first leader of a new region campaign again, because another replica is reachable now.
+
+    Leaders tell PD if the store has missed entries, so that it gets no leaders while it catches up.
+    """
     for peer in store.awake.values():
+        if peer.is_leader:
+            note_return(peer, store_id)
         if peer.eager and not peer.node.leader_id and store_id in peer.contacts.store_of.values():
             peer.node.campaign()
             store.touched.add(peer.region.id)

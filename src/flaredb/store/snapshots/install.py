@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from flaredb.engine.base import CF_META, CF_RAFT, BulkLoad, Engine, WriteBatch
+from flaredb.engine.base import CF_META, CF_RAFT, BulkLoad, Engine, TooManyDeleted, WriteBatch
 from flaredb.model.commands import DATA_CFS, EXPIRY
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import INSTALLS_END, INSTALLS_START, install_key
@@ -29,12 +29,16 @@ from flaredb.model.region import Region
 from flaredb.raft import RequestSnapshotDropped, Snapshot
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import ReceivedSnapshot, SnapshotFiles
+from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.rows import wipe_range
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import HISTORY_ROWS, decode_chunk, is_row_of
 from flaredb.wire.states import decode_install, decode_region, encode_install
+
+FLUSH_WAIT_MS_MAX = 10_000
+"""How long table files wait for the flush that began with the first of them. To take them in sooner would block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +73,7 @@ def await_snapshot(peer: Peer) -> None:
     peer.install = Install(None)
 
 
-def begin_install(peer: Peer, snapshot: Snapshot, batch: WriteBatch) -> InstallBegun:
+def begin_install(peer: Peer, snapshot: Snapshot, engine: Engine, batch: WriteBatch) -> InstallBegun:
     """Stage step 1.
 
     Pre: no other region of this store overlaps the snapshot's (asserted when the region map takes it), except those of
@@ -82,12 +86,25 @@ def begin_install(peer: Peer, snapshot: Snapshot, batch: WriteBatch) -> InstallB
     peer.storage.install(snapshot.metadata.index, snapshot.metadata.term, batch)
     if before.peers:
         wipe_range(before.start_key, before.end_key, batch)
-    wipe_range(after.start_key, after.end_key, batch)
+    if before.peers or replaced or _has_rows(engine, after):
+        wipe_range(after.start_key, after.end_key, batch)
     write_region(after, batch)
     batch.put(CF_META, install_key(after.id), encode_install(file.name))
     peer.set_region(after)
     peer.jump_to(snapshot.metadata.index)
     return InstallBegun(peer, before, after, replaced)
+
+
+def _has_rows(engine: Engine, region: Region) -> bool:
+    """A new replica's range is mostly empty. Deleting it anyway would make the engine put the snapshot's files on top
+    of all others, and compact them level by level."""
+    start, end = region.start_key, region.end_key or None
+    try:
+        return any(
+            list(engine.scan(cf, start, end, limit=1, keys_only=True, deleted_max=DELETED_MAX)) for cf in DATA_CFS
+        )
+    except TooManyDeleted:
+        return True
 
 
 class SnapshotInstaller:
@@ -96,7 +113,7 @@ class SnapshotInstaller:
     ``finished`` has the names of files to delete once the next sync is done.
     """
 
-    __slots__ = ("_chunks", "_config", "_engine", "_load", "_queue", "finished")
+    __slots__ = ("_chunks", "_config", "_engine", "_load", "_queue", "_read_at_ms", "finished")
 
     def __init__(self, config: StoreConfig, engine: Engine) -> None:
         self._config = config
@@ -106,10 +123,16 @@ class SnapshotInstaller:
         """The rest of the file of the first replica in the queue."""
         self._load: BulkLoad | None = None
         """Where the rows of that file go if it is large."""
+        self._read_at_ms: int | None = None
+        """When all its rows were in table files, while these wait."""
         self.finished: list[str] = []
 
     def __len__(self) -> int:
         return len(self._queue)
+
+    def has_work(self) -> bool:
+        """True if the next step could go on."""
+        return bool(self._queue) and self._read_at_ms is None
 
     def start(self, peer: Peer, file: ReceivedSnapshot) -> None:
         """Queue a replica whose rows are in ``file``. An earlier file of the same replica is dropped."""
@@ -145,7 +168,7 @@ class SnapshotInstaller:
         await_snapshot(peer)
         return peer
 
-    def run_slice(self) -> Peer | None:
+    def run_slice(self, now_ms: int) -> Peer | None:
         """Write one slice. Returns the replica if that was its last.
 
         Errors: StateCorrupted for a damaged file; call ``give_up`` then.
@@ -162,11 +185,15 @@ class SnapshotInstaller:
                 self._load = self._engine.bulk_load()
         batch = self._engine.batch()
         done = self._write_slice(peer.region, install, self._chunks, batch)
-        if done:
-            if self._load is not None:
+        if done and self._load is not None:
+            self._read_at_ms = now_ms if self._read_at_ms is None else self._read_at_ms
+            done = not self._engine.pressure().unflushed_memtables or now_ms >= self._read_at_ms + FLUSH_WAIT_MS_MAX
+            if done:
                 self._load.finish()
+        if done:
             batch.delete(CF_META, install_key(peer.region.id))
-        self._engine.write(batch)
+        if len(batch):
+            self._engine.write(batch)
         if not done:
             return None
         peer.stats.reset(install.size_bytes, install.keys, install.has_expiring)
@@ -208,7 +235,7 @@ class SnapshotInstaller:
         self._let_go()
 
     def _let_go(self) -> None:
-        self._chunks = None
+        self._chunks = self._read_at_ms = None
         if self._load is not None:
             self._load.abandon()
             self._load = None

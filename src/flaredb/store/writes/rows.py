@@ -22,6 +22,7 @@ from flaredb.model.commands import (
     PUT,
     PUT_EXPIRING,
     SWAP_EXPIRING,
+    TXN_LOCK,
     CasResult,
     Operation,
 )
@@ -187,6 +188,8 @@ class RowWriter:
 
     def _delete(self, target: Target, cf: int, key: bytes) -> None:
         stats = target.stats
+        if cf != TXN_LOCK:
+            stats.count_deletion()
         stats.unsampled += 1
         stats.unsampled_bytes += len(key)
         if stats.unsampled >= SAMPLE_OPERATIONS or stats.unsampled_bytes >= SAMPLE_BYTES:

@@ -1,0 +1,105 @@
+"""The table files of the RocksDB engine, and how much of one is still alive.
+
+RocksDB frees the space of deleted rows only when a compaction happens to meet them, and nothing says which files these
+are. So files are examined from outside, by reads. That needs no record of deletions: it finds them whatever made them,
+also after a restart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from dataclasses import dataclass
+
+from flaredb.engine.base import Reader, TooManyDeleted
+from flaredb.engine.rocks import RocksEngine
+from flaredb.engine.rocks_size import file_numbers
+
+ALIVE_SHARE_MIN = 2 / 3
+"""A file of which less is alive is worth a compaction."""
+
+_SLICE_ROWS = 256
+_SLICE_BYTES = 256 * 1024
+_SKIPPED_ROWS_MAX = 4_096
+_ROW_OVERHEAD_BYTES = 32
+"""More than a row takes in a file beside its key and value."""
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """A table file, which never changes."""
+
+    cf: str
+    name: str
+    level: int
+    first_key: bytes
+    last_key: bytes
+    size_bytes: int
+    entries: int
+    """Rows, their older versions, and deletions."""
+
+
+def tables_of(engine: RocksEngine, cf: str) -> list[Table]:
+    """The files of one column family. The library's list has those of all, and does not tell them apart."""
+    engine._check_usable()
+    family = engine._sources[cf]
+    numbers = file_numbers(family.property_value("rocksdb.sstables") or "")
+    if not numbers:
+        return []
+    fields = ("name", "level", "start_key", "end_key", "size", "num_entries")
+    return [
+        Table(cf, *(file[field] for field in fields))
+        for file in family.live_files()
+        if int(file["name"].strip("/").removesuffix(".sst")) in numbers
+    ]
+
+
+def deleted_ends(reader: Reader, table: Table) -> int:
+    """How many of the file's first and last key are deleted: a sample of its rows that costs two lookups."""
+    return reader.multi_get(table.cf, [table.first_key, table.last_key]).count(None)
+
+
+def is_wasteful(reader: Reader, table: Table) -> Generator[None, None, bool]:
+    """True if the file's range has far fewer rows, or bytes, than the file. Yields after each slice of reading."""
+    rows_left, bytes_left = table.entries * ALIVE_SHARE_MIN, table.size_bytes * ALIVE_SHARE_MIN
+    start, end = table.first_key, table.last_key + b"\0"
+    while rows_left > 0 or bytes_left > 0:
+        try:
+            last_key, rows, size_bytes = _read_slice(reader, table.cf, start, end)
+        except TooManyDeleted:
+            return True
+        if not rows:
+            return True
+        rows_left -= rows
+        bytes_left -= size_bytes + rows * _ROW_OVERHEAD_BYTES
+        start = last_key + b"\0"
+        yield
+    return False
+
+
+def _read_slice(reader: Reader, cf: str, start: bytes, end: bytes) -> tuple[bytes, int, int]:
+    key, rows, size_bytes = start, 0, 0
+    for key, value in reader.scan(cf, start, end, limit=_SLICE_ROWS, deleted_max=_SKIPPED_ROWS_MAX):
+        rows += 1
+        size_bytes += len(key) + len(value)
+        if size_bytes >= _SLICE_BYTES:
+            break
+    return key, rows, size_bytes
+
+
+def in_runs(wanted: list[Table], every: list[Table], size_bytes_max: int) -> list[list[Table]]:
+    """The wanted files as runs of neighbours on one level, the deepest first: those cover the fewest keys."""
+    names = {table.name for table in wanted}
+    runs: list[list[Table]] = []
+    before: Table | None = None
+    size_bytes = 0
+    for table in sorted(every, key=lambda each: (each.cf, -each.level, each.first_key)):
+        if table.name not in names:
+            before = None
+            continue
+        if before is None or (before.cf, before.level) != (table.cf, table.level) or size_bytes >= size_bytes_max:
+            runs.append([])
+            size_bytes = 0
+        runs[-1].append(table)
+        size_bytes += table.size_bytes
+        before = table
+    return runs

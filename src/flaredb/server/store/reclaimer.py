@@ -1,0 +1,193 @@
+"""Gives back the disk space of deleted rows: by itself where that pays, and everywhere when an administrator asks.
+
+Files are examined on the loop, in slices (engine/rocks_tables.py), and compacted in a thread, some at a time. Both
+leave most of the time to other work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+from flaredb.engine.base import ALL_CFS, EngineClosed, EngineCorrupted, EngineError
+from flaredb.engine.rocks import RocksEngine
+from flaredb.engine.rocks_tables import Table, deleted_ends, in_runs, is_wasteful, tables_of
+from flaredb.model.limits import MIB
+from flaredb.rpc.background import Background
+from flaredb.server.observe.logs import log_event
+from flaredb.store.messages import ReadFailed
+from flaredb.wire.admin import Compaction
+
+LOOK_SECONDS = 5.0
+PAUSE_SECONDS_MAX = 600.0
+PAUSE_PER_READING = 50
+"""A look that finds nothing is followed by a pause so many times as long as its reads took."""
+
+RECOUNT_SECONDS = 120.0
+"""A file that is mostly alive is not counted again sooner, unless another of its ends is deleted."""
+
+CALM_BYTES = MIB
+"""A store is calm while it writes less than this between two looks."""
+
+CALM_WASTE_BYTES_MIN = MIB
+BUSY_WASTE_BYTES_MIN = 64 * MIB
+BUSY_WASTE_SHARE_MIN = 0.1
+"""A store that is written to compacts a lot anyway. It does more only if wasteful files are this share of all."""
+
+RUN_BYTES_MAX = 128 * MIB
+"""Files in one compaction. Scans that need a purge, and the end of the process, wait for it."""
+
+LOG_BYTES_MIN = 16 * MIB
+LOG_CALM_SECONDS = 30.0
+"""A store that has been calm for this long flushes its memtables, if its write-ahead log is larger than that."""
+
+log = logging.getLogger(__name__)
+
+
+class Reclaimer:
+    """Use it on the event loop's thread only."""
+
+    def __init__(
+        self, engine: RocksEngine, submit: Callable[[ReadFailed], None], look_seconds: float = LOOK_SECONDS
+    ) -> None:
+        self._engine = engine
+        self._submit = submit
+        self._look_s = look_seconds
+        self._background = Background(log)
+        self._thread = ThreadPoolExecutor(1, "flaredb-reclaim")
+        self._alive: dict[str, tuple[int, float]] = {}
+        """Files that were counted and are mostly alive: how many of their ends were deleted then, and when that was."""
+        self._reading_s = 0.0
+        self._is_forced = False
+
+    def start(self) -> None:
+        """Begin to look for wasted space."""
+        self._background.keep_up("reclaiming space", self._keep_looking)
+
+    async def stop(self) -> None:
+        """Wait for the running compaction, and begin no other."""
+        await self._background.stop()
+        self._thread.shutdown(cancel_futures=True)
+
+    def compact(self, begin: bool) -> Compaction:
+        """Tell how an administrator's compaction of all files is doing. ``begin``: begin one, unless one runs."""
+        if begin and not self._is_forced:
+            self._is_forced = True
+            self._background.run("compacting all files", self._compact_all())
+        sizes = self._engine.stats()
+        return Compaction(self._is_forced, sizes["sst_bytes"] + sizes["wal_bytes"])
+
+    # ------------------------------------------------ by itself
+
+    async def _keep_looking(self) -> None:
+        seen_bytes, calm_s, pause_s, is_due = -1, 0.0, self._look_s, True
+        while True:
+            await asyncio.sleep(pause_s)
+            log_bytes = self._engine.stats()["wal_bytes"]
+            calm_s = calm_s + pause_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
+            is_due, seen_bytes = is_due or log_bytes != seen_bytes, log_bytes
+            if self._is_forced:
+                continue
+            if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN:
+                await self._flush()
+            if not is_due:
+                continue
+            self._reading_s = 0.0
+            worked_bytes, freed_bytes = await self._reclaim(is_calm=calm_s > 0)
+            is_due = bool(worked_bytes or self._alive) or not calm_s
+            if not worked_bytes:
+                pause_s = min(max(self._look_s, PAUSE_PER_READING * self._reading_s), PAUSE_SECONDS_MAX)
+            elif freed_bytes * 10 < worked_bytes:  # a snapshot, such as a backup's, still needs the rows
+                pause_s = min(2 * pause_s, PAUSE_SECONDS_MAX)
+            else:
+                pause_s = self._look_s
+
+    async def _reclaim(self, is_calm: bool) -> tuple[int, int]:
+        """Compact the wasteful files, if they are enough. Returns their bytes, and how many of these are gone."""
+        every = await self._tables()
+        names = {table.name for table in every}
+        self._alive = {name: verdict for name, verdict in self._alive.items() if name in names}
+        wasteful = [table for table in every if await self._is_wasteful(table)]
+        before_bytes = _size_bytes(every)
+        least = CALM_WASTE_BYTES_MIN if is_calm else max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * before_bytes)
+        if _size_bytes(wasteful) < least:
+            return 0, 0
+        freed_bytes = 0
+        for run in in_runs(wasteful, every, RUN_BYTES_MAX):
+            now = tables_of(self._engine, run[0].cf)
+            if not {table.name for table in run}.isdisjoint(table.name for table in now):
+                began_s = time.monotonic()
+                await self._purge(run[0].cf, run[0].first_key, max(table.last_key for table in run))
+                freed_bytes += max(_size_bytes(now) - _size_bytes(tables_of(self._engine, run[0].cf)), 0)
+                await asyncio.sleep(time.monotonic() - began_s)
+        log_event(log, logging.INFO, "files with deleted rows compacted", files=len(wasteful), freed_bytes=freed_bytes)
+        return _size_bytes(wasteful), freed_bytes
+
+    async def _tables(self) -> list[Table]:
+        every: list[Table] = []
+        for cf in ALL_CFS:
+            began_s = time.perf_counter()
+            every += tables_of(self._engine, cf)
+            await self._rest(began_s)
+        return every
+
+    async def _is_wasteful(self, table: Table) -> bool:
+        began_s = time.perf_counter()
+        with suppress(EngineCorrupted):  # the checks of replicas deal with damage
+            ends = deleted_ends(self._engine, table)
+            known_ends, counted_s = self._alive.get(table.name, (0, 0.0))
+            if ends and (ends != known_ends or time.monotonic() >= counted_s + RECOUNT_SECONDS):
+                counting = is_wasteful(self._engine, table)
+                try:
+                    while True:
+                        next(counting)
+                        began_s = await self._rest(began_s)
+                except StopIteration as end:
+                    if end.value:
+                        await self._rest(began_s)
+                        return True
+                self._alive[table.name] = ends, time.monotonic()
+        await self._rest(began_s)
+        return False
+
+    async def _rest(self, began_s: float) -> float:
+        """Leave the loop to others for three times as long as it was used. Returns the time afterwards."""
+        worked_s = time.perf_counter() - began_s
+        self._reading_s += worked_s
+        await asyncio.sleep(3 * worked_s)
+        return time.perf_counter()
+
+    # ------------------------------------------------ compactions
+
+    async def _compact_all(self) -> None:
+        try:
+            await self._flush()
+            for cf in ALL_CFS:
+                tables = tables_of(self._engine, cf)
+                deepest = max((table.level for table in tables), default=0)
+                runs = in_runs([table for table in tables if table.level == deepest], tables, RUN_BYTES_MAX)
+                starts = [b"", *(run[0].first_key for run in runs[1:])]
+                for start, end in zip(starts, [*starts[1:], None], strict=True):
+                    await self._purge(cf, start, end)
+        finally:
+            self._is_forced = False
+
+    async def _flush(self) -> None:
+        for cf in ALL_CFS:
+            await self._purge(cf, b"", b"")  # it flushes first
+
+    async def _purge(self, cf: str, start: bytes, end: bytes | None) -> None:
+        try:
+            await asyncio.get_running_loop().run_in_executor(self._thread, self._engine.purge, cf, start, end)
+        except EngineError as error:
+            if not isinstance(error, EngineClosed):
+                self._submit(ReadFailed(error))
+            raise
+
+
+def _size_bytes(tables: list[Table]) -> int:
+    return sum(table.size_bytes for table in tables)

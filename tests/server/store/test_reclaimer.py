@@ -1,0 +1,109 @@
+"""The space of deleted rows comes back, and files that are alive are left alone."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from random import Random
+
+import pytest
+
+from flaredb.engine.base import CF_DEFAULT
+from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks_options import RocksOptions
+from flaredb.engine.rocks_tables import tables_of
+from flaredb.model.limits import MIB
+from flaredb.server.store.reclaimer import Reclaimer
+
+KEYS = [b"%04d" % number for number in range(400)]
+OPTIONS = RocksOptions(sst_file_size_bytes=MIB)
+
+
+@pytest.fixture
+def engine(tmp_path):
+    """8 MB in files of 1 MiB."""
+    engine, rng = open_rocks(tmp_path, OPTIONS), Random(1)
+    for half in (KEYS[::2], KEYS[1::2]):
+        batch = engine.batch()
+        for key in half:
+            batch.put(CF_DEFAULT, key, rng.randbytes(20_000))
+        engine.write(batch)
+        engine.purge(CF_DEFAULT, b"", None)
+    yield engine
+    engine.close()
+
+
+def delete(engine, keys=(), span=None):
+    batch = engine.batch()
+    for key in keys:
+        batch.delete(CF_DEFAULT, key)
+    if span:
+        batch.delete_range(CF_DEFAULT, *span)
+    engine.write(batch)
+    engine.sync()
+
+
+@asynccontextmanager
+async def running(engine):
+    failures = []
+    reclaimer = Reclaimer(engine, failures.append, look_seconds=0.01)
+    reclaimer.start()
+    try:
+        async with asyncio.timeout(60):
+            yield reclaimer
+    finally:
+        await reclaimer.stop()
+    assert not failures
+
+
+async def shrunk(engine, size_bytes):
+    while engine.stats()["sst_bytes"] > size_bytes:
+        await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("restart", [False, True])
+@pytest.mark.parametrize("by_range", [False, True])
+async def test_space_comes_back(engine, tmp_path, by_range, restart):
+    if by_range:
+        delete(engine, span=(KEYS[20], KEYS[380]))
+    else:
+        delete(engine, KEYS[20:380])
+    if restart:
+        engine.close()
+        engine = open_rocks(tmp_path, OPTIONS)
+    try:
+        async with running(engine):
+            await shrunk(engine, 2 * MIB)
+        assert [key for key, _ in engine.scan(CF_DEFAULT, b"", None)] == KEYS[:20] + KEYS[380:]
+    finally:
+        engine.close()
+
+
+async def test_files_that_are_mostly_alive_are_rewritten_only_on_request(engine):
+    tables = tables_of(engine, CF_DEFAULT)
+    delete(engine, [*KEYS[::5], *(table.first_key for table in tables)])
+    async with running(engine) as reclaimer:
+        while len(reclaimer._alive) < len(tables) - 1:
+            await asyncio.sleep(0.01)
+        assert set(tables[:-1]) & set(tables_of(engine, CF_DEFAULT)) == set(tables[:-1])
+        before = reclaimer.compact(begin=True)
+        while (after := reclaimer.compact(begin=False)).is_running:
+            await asyncio.sleep(0.01)
+    assert after.size_bytes < 0.85 * before.size_bytes
+
+
+async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_after_it(engine, monkeypatch):
+    pauses, sleep = [], asyncio.sleep
+
+    async def noted(seconds):
+        pauses.append(seconds)
+        await sleep(min(seconds, 0.01))
+
+    monkeypatch.setattr(asyncio, "sleep", noted)
+    async with running(engine):
+        with engine.snapshot() as snapshot:
+            delete(engine, span=(b"", None))
+            while 0.08 not in pauses:
+                await sleep(0.01)
+            assert snapshot.get(CF_DEFAULT, KEYS[0])
+        await shrunk(engine, MIB)
