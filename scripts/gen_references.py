@@ -21,6 +21,7 @@ NOTICE = "<!-- Made by scripts/gen_references.py: change the code and run `make 
 MODULES = ["", ".aio", ".codecs", ".recipes", ".testing"]
 MODULES += [".integrations.asgi", ".integrations.django", ".integrations.opentelemetry"]
 RETURNED = ["core.watching.Event", "sync_watch.SyncWatch", "aio_watch.AsyncWatch", "aio_typed.AsyncTypedClient"]
+RETURNED += ["views.sync_watch.TypedWatch", "views.events.TypedEvent", "views.events.TypedCommitted"]
 """Classes in flaredb.client that calls return, and that no public module exports."""
 
 PROTOCOLS = re.compile(r"__(init|a?enter|a?iter|(get|set|del)item|contains|call|len)__")
@@ -61,7 +62,8 @@ def _exported(module: Member) -> Iterator[Member]:
 
 def _class(kind: Member) -> Iterator[str]:
     yield from _docstring(kind)
-    members = kind.members if kind.name.endswith("MemoryClient") else kind.all_members  # the rest is as in Client
+    is_variant = kind.name.endswith(("MemoryClient", "TypedClient", "TypedDatabase"))  # else as Client or View
+    members = kind.members if is_variant else kind.all_members
     for name, item in sorted(members.items(), key=lambda pair: (pair[0] != "__init__", pair[0][0] == "_", pair[0])):
         if PROTOCOLS.fullmatch(name) or not name.startswith("_"):
             yield from _member(item)

@@ -20,12 +20,22 @@ TWINS = {
     "txn/aio_begin.py": "txn/sync_begin.py",
     "txn/aio_runner.py": "txn/sync_runner.py",
     "txn/aio_transaction.py": "txn/sync_transaction.py",
+    **{f"views/{file.name}": f"views/{file.name.replace('aio_', 'sync_')}" for file in CLIENT.glob("views/aio_*.py")},
+    **{
+        f"../recipes/aio/{file.name}": f"../recipes/{file.name}"
+        for file in CLIENT.parent.glob("recipes/aio/*.py")
+        if file.stem not in ("__init__", "tasks")
+    },
 }
 REPLACED = (
     (r"\basync def ", "def "),
     (r"\basync for ", "for "),
+    (r"\bawait whole\(([^()]*\([^()]*\))\)", r"\1"),  # threads are not cancelled
     (r"\bawait ", ""),
-    (r"\bAsyncTypedClient\b", "TypedClient"),
+    (r"\bAsync(Typed\w+)", r"\1"),
+    (r"\bCoroutine\[Any, Any, ([^]]+)\]", r"\1"),
+    (r"\brecipes\.aio\.tasks\b", "recipes.threads"),
+    (r"\brecipes\.aio\.", "recipes."),
     (r"\basync with ", "with "),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
     (r"\bAsync(Iterator|Calls|Scan|Pending|Values|Watch|Begin|Runner|DictReads|DictWrites)\b", r"Sync\1"),
@@ -33,7 +43,7 @@ REPLACED = (
     (r"\bSyncIterator\b", "Iterator"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"__a(iter|next|enter|exit)__", r"__\1__"),
-    (r"\baio_(scan|calls|values|watch|begin|runner|transaction|client|database)\b", r"sync_\1"),
+    (r"\baio_(scan|calls|values|watch|begin|runner|transaction|client|typed|view|viewing|database)\b", r"sync_\1"),
 )
 
 
@@ -43,9 +53,10 @@ def twin_of(name: str) -> str:
     for pattern, replacement in REPLACED:
         text = re.sub(pattern, replacement, text)
     _, _, rest = text.partition('"""\n')
-    text = f'"""Generated from {name} by scripts/gen_sync_calls.py: change that file and run the script."""\n{rest}'
+    source = name.removeprefix("../recipes/")
+    text = f'"""Generated from {source} by scripts/gen_sync_calls.py: change that file and run the script."""\n{rest}'
     for command in (["check", "--fix-only", "--quiet"], ["format", "--quiet"]):
-        ruff = [sys.executable, "-m", "ruff", *command, "--stdin-filename", str(CLIENT / TWINS[name]), "-"]
+        ruff = [sys.executable, "-m", "ruff", *command, "--stdin-filename", str((CLIENT / TWINS[name]).resolve()), "-"]
         text = subprocess.run(ruff, input=text, capture_output=True, text=True, check=True).stdout
     return text
 

@@ -1,22 +1,23 @@
-"""A small web service: sessions that expire, counters, a queue with workers, and a leader.
+"""A small shop: sessions that expire, counters, orders that are queued in their transaction, workers and a leader.
 
-Beside FlareDB it needs `pip install fastapi uvicorn`. Run `flaredb demo`, and `uvicorn service:app` as often as you like.
+Beside FlareDB it needs `pip install fastapi uvicorn`. Run `uvicorn service:app` as often as you like: all instances
+share the directory ./shop, or the cluster that FLAREDB_URL names.
 """
 
+import asyncio
+import os
 import secrets
-import threading
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from fastapi import Cookie, FastAPI, HTTPException, Request, Response
 from fastapi.responses import JSONResponse
 
-import flaredb
-from flaredb import codecs
+from flaredb import aio, codecs
 from flaredb.errors import ClientError
-from flaredb.recipes import Election, Lock, Queue, RateLimiter
+from flaredb.recipes.aio import Election, Job, LeaseLostError, Lock, Queue, RateLimiter
 
 SESSION_S = 1800
 
@@ -29,88 +30,88 @@ class Order:
 
 
 def make_app(name: str) -> FastAPI:
-    """One instance of the service; all that use the same cluster work together."""
-    db = flaredb.connect()  # FLAREDB_URL, else 127.0.0.1:2379
-    sessions = flaredb.connect(codec="utf-8")
-    orders = flaredb.connect(codec=codecs.json(Order))
+    """One instance of the service; all that use the same database work together."""
+    db = aio.open(os.environ.get("FLAREDB_URL", "./shop"))
+    sessions = db.view("session/", "utf-8")
+    orders = db.view("order/", codecs.json(Order))
+    counts = db.view("count/", codecs.json(int))
+    to_pack = Queue(db, b"to-pack/", deadline=10)
     logins = RateLimiter(db, b"logins/", limit=5, per=60)
     election = Election(db, b"leader", name, ttl=3)
-    stop = threading.Event()
 
-    def forever(work) -> None:
-        while not stop.is_set():
+    async def forever(work: Callable[[], Awaitable[None]]) -> None:
+        while True:
             try:
-                work()
-            except ClientError:
-                stop.wait(0.1)  # the cluster is busy with a new leader
+                await work()
+            except (ClientError, LeaseLostError):
+                await asyncio.sleep(0.1)  # the cluster is busy with a new leader, or another instance took over
 
-    def work() -> None:
-        job = queue_of(db).claim(timeout=1)
-        if job is not None:
-            orders.update(job.data.decode(), lambda order: Order(order.customer, order.item, "packed"))
-            job.done()
+    async def pack(txn: aio.Transaction, job: Job) -> None:
+        """Counts each order once, even if two workers get its job."""
+        await job.done(txn=txn)
+        await orders.within(txn).update(job.data.decode(), lambda order: order and replace(order, state="packed"))
+        await counts.within(txn).increment("packed")
 
-    def lead(term: Lock) -> None:
-        while not (stop.is_set() or term.lost.wait(0.5)):
-            packed = sum(order.state == "packed" for _, order in orders.scan(prefix="order/"))
-            db.put(b"report", f"{packed} packed, says {name} in term {term.token}".encode())
+    async def work() -> None:
+        if job := await to_pack.claim():
+            await db.run_transaction(lambda txn: pack(txn, job))
+
+    async def lead(term: Lock) -> None:
+        while term.is_held:
+            packed = await counts.get("packed") or 0
+            async with db.transaction() as txn:
+                term.require(txn)  # a leader that was replaced writes nothing
+                await txn.put(b"report", f"{packed} packed, says {name} in term {term.token}".encode())
+            await asyncio.sleep(0.5)
 
     @asynccontextmanager
     async def lifespan(_app: FastAPI) -> AsyncIterator[None]:
-        jobs = (work, lambda: election.run(lead, stop))
-        threads = [threading.Thread(target=forever, args=(job,)) for job in jobs]
-        for thread in threads:
-            thread.start()
-        yield
-        stop.set()
-        for thread in threads:
-            thread.join()
-        for client in (db, sessions, orders):
-            client.close()
+        async with db:
+            tasks = [asyncio.create_task(forever(job)) for job in (work, lambda: election.run(lead, asyncio.Event()))]
+            yield
+            for task in tasks:
+                task.cancel()  # frees the lock and the place in its line
+            await asyncio.wait(tasks)
 
     app = FastAPI(lifespan=lifespan)
 
     @app.exception_handler(ClientError)
-    def unavailable(_request: Request, error: ClientError) -> JSONResponse:
+    async def unavailable(_request: Request, error: ClientError) -> JSONResponse:
         return JSONResponse({"detail": str(error)}, 503, {"Retry-After": "1"})
 
-    def customer_of(session: str) -> str:
-        customer = sessions.get(f"session/{session}")
+    async def customer_of(session: str) -> str:
+        customer = await sessions.get(session)
         if customer is None:
             raise HTTPException(401, "log in first")
-        sessions.expire(f"session/{session}", SESSION_S)
+        await sessions.expire(session, SESSION_S)
         return customer
 
     @app.post("/login/{customer}")
-    def login(customer: str, response: Response) -> None:
-        if not logins.allow(customer):
-            raise HTTPException(429, f"try again in {logins.wait(customer):g} s")
+    async def login(customer: str, response: Response) -> None:
+        if not await logins.allow(customer):
+            raise HTTPException(429, f"try again in {await logins.wait(customer):.0f} s")
         session = secrets.token_urlsafe()
-        sessions.put(f"session/{session}", customer, ttl=SESSION_S)
+        await sessions.put(session, customer, ttl=SESSION_S)
         response.set_cookie("session", session)
 
     @app.get("/")
-    def home(session: Annotated[str, Cookie()] = "") -> dict[str, str | int]:
-        customer = customer_of(session)
-        return {"customer": customer, "visits": db.increment(f"visits/{customer}".encode())}
+    async def home(session: Annotated[str, Cookie()] = "") -> dict[str, str | int]:
+        customer = await customer_of(session)
+        return {"customer": customer, "visits": await counts.increment(f"visits/{customer}")}
 
     @app.post("/orders/{item}")
-    def order(item: str, session: Annotated[str, Cookie()] = "") -> str:
-        key = f"order/{secrets.token_hex(8)}"
-        orders.put(key, Order(customer_of(session), item))
-        queue_of(db).put(key.encode())
-        return key
+    async def order(item: str, session: Annotated[str, Cookie()] = "") -> str:
+        number, customer = secrets.token_hex(8), await customer_of(session)
+        async with orders.transaction() as txn:  # no order without its job, and no job without its order
+            await txn.put(number, Order(customer, item))
+            await to_pack.put(number.encode(), txn=txn)
+        return number
 
     @app.get("/report")
-    def report() -> str:
-        return (db.get(b"report") or b"nothing yet").decode()
+    async def report() -> str:
+        return (await db.get(b"report") or b"nothing yet").decode()
 
     return app
-
-
-def queue_of(db: flaredb.Client) -> Queue:
-    """A Queue object belongs to one thread."""
-    return Queue(db, b"orders-to-pack/", deadline=10)
 
 
 app = make_app(secrets.token_hex(4))

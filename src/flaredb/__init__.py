@@ -29,8 +29,12 @@ if TYPE_CHECKING:
     from flaredb.client.sync_client import Client as Client
     from flaredb.client.sync_client import connect as connect
     from flaredb.client.sync_typed import TypedClient as TypedClient
+    from flaredb.client.sync_typed import TypedDatabase as TypedDatabase
     from flaredb.client.txn.sync_transaction import Snapshot as Snapshot
     from flaredb.client.txn.sync_transaction import Transaction as Transaction
+    from flaredb.client.views.sync_transaction import TypedSnapshot as TypedSnapshot
+    from flaredb.client.views.sync_transaction import TypedTransaction as TypedTransaction
+    from flaredb.client.views.sync_view import View as View
     from flaredb.errors import BusyError as BusyError
     from flaredb.errors import ClientError as ClientError
     from flaredb.errors import ClosedError as ClosedError
@@ -55,6 +59,10 @@ _HOMES = {
     "ClientOptions": "flaredb.client.core.limits",
     "RangeChecksum": "flaredb.client.core.results",
     "TypedClient": "flaredb.client.sync_typed",
+    "TypedDatabase": "flaredb.client.sync_typed",
+    "TypedSnapshot": "flaredb.client.views.sync_transaction",
+    "TypedTransaction": "flaredb.client.views.sync_transaction",
+    "View": "flaredb.client.views.sync_view",
     "SwapResult": "flaredb.client.core.results",
     "BusyError": "flaredb.errors",
     "ClientError": "flaredb.errors",

@@ -6,18 +6,35 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.aio_client import Client, connect
 
 if TYPE_CHECKING:
+    from flaredb.client.aio_typed import TypedDatabase
     from flaredb.client.database.aio_database import Database
     from flaredb.client.database.aio_opening import open as open
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+    from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
+    from flaredb.client.views.aio_view import View
 
 # Without open: "import *" would hide the built-in one from programs that do it.
-__all__ = ["Client", "Database", "Snapshot", "Transaction", "connect"]
+__all__ = [
+    "Client",
+    "Database",
+    "Snapshot",
+    "Transaction",
+    "TypedDatabase",
+    "TypedSnapshot",
+    "TypedTransaction",
+    "View",
+    "connect",
+]
 
 _HOMES = {
     "Database": "flaredb.client.database.aio_database",
     "open": "flaredb.client.database.aio_opening",
     "Snapshot": "flaredb.client.txn.aio_transaction",
     "Transaction": "flaredb.client.txn.aio_transaction",
+    "TypedDatabase": "flaredb.client.aio_typed",
+    "TypedSnapshot": "flaredb.client.views.aio_transaction",
+    "TypedTransaction": "flaredb.client.views.aio_transaction",
+    "View": "flaredb.client.views.aio_view",
 }
 
 

@@ -30,6 +30,11 @@ class Codec(Generic[K, V]):
     decode_value: Callable[[bytes], V]
 
 
+def binary() -> Codec[bytes, bytes]:
+    """Keys and values are bytes, stored as they are."""
+    return Codec(_encode_bytes, bytes, _encode_bytes, bytes)
+
+
 def text() -> Codec[str, str]:
     """Keys and values are str, as UTF-8."""
     return Codec(_encode_text, bytes.decode, _encode_text, bytes.decode)
@@ -70,3 +75,9 @@ def _encode_text(given: str) -> bytes:
     if not isinstance(given, str):
         raise TypeError(f"this codec takes str, not {type(given).__name__}")
     return given.encode()
+
+
+def _encode_bytes(given: bytes) -> bytes:
+    if not isinstance(given, bytes | bytearray | memoryview):
+        raise TypeError(f"this codec takes bytes, not {type(given).__name__}")
+    return bytes(given)

@@ -1,4 +1,4 @@
-"""The sample service in docs/examples works on while a store is killed."""
+"""The sample service in docs/examples works in a directory, and on a cluster while a store is killed."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+import flaredb
 from flaredb.local.waiting import pause
 from flaredb.testing import Cluster
 from tests.patience import HANG_S
@@ -36,25 +37,44 @@ def until_served(call: Any) -> Any:
     return response.json()
 
 
+def shop(between: Any) -> None:
+    """Order through two instances, call ``between``, order again, and wait until all is packed."""
+    from fastapi.testclient import TestClient
+
+    service = load()
+    with TestClient(service.app) as first, TestClient(service.make_app("other")) as second:
+        assert first.get("/").status_code == 401
+        until_served(lambda: first.post("/login/ada"))
+        second.cookies = first.cookies
+        assert until_served(lambda: second.get("/")) == {"customer": "ada", "visits": 1}
+        orders = [until_served(lambda: first.post("/orders/tea")) for _ in range(5)]
+        between()
+        orders += [until_served(lambda: second.post("/orders/tea")) for _ in range(5)]
+        assert until_served(lambda: first.get("/"))["customer"] == "ada"
+        deadline_s = time.monotonic() + HANG_S
+        while int(until_served(lambda: first.get("/report")).split()[0].replace("nothing", "0")) < len(orders):
+            assert time.monotonic() < deadline_s
+            pause(0.2)
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_the_service_in_a_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: Any) -> None:
+    monkeypatch.delenv("FLAREDB_URL", raising=False)
+    monkeypatch.chdir(tmp_path)
+    shop(lambda: None)
+    with flaredb.open("./shop", codec="json") as db, flaredb.open("./shop") as same, flaredb.open("./b") as other:
+        assert [order["state"] for _, order in db.scan(prefix="order/")] == ["packed"] * 10
+        assert db.within(same.snapshot()).get("count/packed") == 10
+        with pytest.raises(ValueError, match="of another database"):
+            db.within(other.snapshot())
+
+
 @pytest.mark.process
 @pytest.mark.thorough
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_the_service_through_a_killed_store(monkeypatch: pytest.MonkeyPatch) -> None:
-    from fastapi.testclient import TestClient
-
     with Cluster(stores=3) as cluster:
         monkeypatch.setenv("FLAREDB_URL", cluster.url)
-        service = load()
-        with TestClient(service.app) as first, TestClient(service.make_app("other")) as second:
-            assert first.get("/").status_code == 401
-            until_served(lambda: first.post("/login/ada"))
-            second.cookies = first.cookies
-            assert until_served(lambda: second.get("/")) == {"customer": "ada", "visits": 1}
-            orders = [until_served(lambda: first.post("/orders/tea")) for _ in range(5)]
-            cluster.kill(cluster.leader(b"order/"))
-            orders += [until_served(lambda: second.post("/orders/tea")) for _ in range(5)]
-            assert until_served(lambda: first.get("/"))["customer"] == "ada"
-            deadline_s = time.monotonic() + HANG_S
-            while int(until_served(lambda: first.get("/report")).split()[0].replace("nothing", "0")) < len(orders):
-                assert time.monotonic() < deadline_s
-                pause(0.2)
+        shop(lambda: cluster.kill(cluster.leader(b"order/")))

@@ -1,10 +1,10 @@
-"""What each recipe does as long as nothing fails: on a client in memory, whose clock the test sets."""
+"""What each recipe does as long as nothing fails: in memory, with a clock that the test sets."""
 
 from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
@@ -13,25 +13,9 @@ import pytest
 
 from flaredb.errors import ConnectionError, RequestRefusedError
 from flaredb.recipes import Cache, Counter, Election, LeaseLostError, Lock, Queue, RateLimiter, Semaphore
-from flaredb.testing import AsyncMemoryClient, MemoryClient
-from flaredb.testing.memory import MemoryStore
+from flaredb.testing import AsyncMemoryClient
 from tests.patience import HANG_S
-
-
-class Rig:
-    """Clients that share rows, and the clock by which these expire."""
-
-    def __init__(self) -> None:
-        self.now_s = 1_000.0
-        self.store = MemoryStore(lambda: self.now_s)
-        self.db = MemoryClient(self.store)
-
-
-@pytest.fixture
-def rig() -> Iterator[Rig]:
-    rig = Rig()
-    yield rig
-    rig.db.close()
+from tests.recipes.conftest import Rig
 
 
 def test_a_lock_has_one_holder_and_growing_tokens(rig: Rig) -> None:
@@ -187,7 +171,7 @@ def test_jobs_are_claimed_in_order_and_come_back(rig: Rig) -> None:
     assert revived is not None
     assert (revived.data, revived.tries, list(queue.dead_letters())) == (b"2", 1, [])
     revived.done()
-    assert list(rig.db.keys()) == [b"q/next"]
+    assert [key for key in rig.db if not key.startswith(b"q/head/")] == [b"q/next"] * rig.is_raw
 
 
 def test_numbers_that_cannot_work_are_refused_at_once(rig: Rig) -> None:

@@ -14,10 +14,11 @@ from flaredb.client.core.limits import Buffer
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.results import RangeChecksum, Row, SwapResult
 from flaredb.client.txn.aio_begin import AsyncBegin
+from flaredb.client.views.aio_viewing import Viewing
 from flaredb.model.modify import Action
 
 
-class AsyncCalls(AsyncValues, AsyncBegin):
+class AsyncCalls(AsyncValues, AsyncBegin, Viewing):
     """Raw reads and writes, and the beginning of transactions. Subclasses run the plans.
 
     Common to all calls: keys and values are bytes or another buffer, not str. ``cf`` is the column family, "default",

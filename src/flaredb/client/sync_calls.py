@@ -14,10 +14,11 @@ from flaredb.client.sync_scan import SyncScan
 from flaredb.client.sync_values import SyncValues
 from flaredb.client.sync_watch import SyncWatch
 from flaredb.client.txn.sync_begin import SyncBegin
+from flaredb.client.views.sync_viewing import Viewing
 from flaredb.model.modify import Action
 
 
-class SyncCalls(SyncValues, SyncBegin):
+class SyncCalls(SyncValues, SyncBegin, Viewing):
     """Raw reads and writes, and the beginning of transactions. Subclasses run the plans.
 
     Common to all calls: keys and values are bytes or another buffer, not str. ``cf`` is the column family, "default",

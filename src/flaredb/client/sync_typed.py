@@ -2,150 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from types import TracebackType
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar
 
-from flaredb.client.core.errors import CodecError, shown
 from flaredb.client.sync_calls import SyncCalls
+from flaredb.client.views.coding import Coding
+from flaredb.client.views.sync_view import View
 from flaredb.codecs import Codec
+
+if TYPE_CHECKING:
+    from flaredb.client.database.sync_database import Database
 
 K = TypeVar("K")
 V = TypeVar("V")
 
 
-class TypedClient(Generic[K, V]):
-    """A client whose keys are K and whose values are V, by a codec. ``raw`` is the client of bytes below it.
+class TypedClient(View[K, V]):
+    """A client whose keys are K and whose values are V, by ``connect(codec=...)``: a View of all keys."""
 
-    Calls, guarantees and errors are those of the client of bytes. Errors of reads: also CodecError, for a key or value
-    that the codec does not understand.
-    """
+    raw: SyncCalls
+    """The client of bytes below it."""
 
     def __init__(self, raw: SyncCalls, codec: Codec[K, V]) -> None:
-        self.raw = raw
-        self._codec = codec
+        super().__init__(raw, Coding(codec))
 
     def close(self) -> None:
         """Close the client below."""
         self.raw.close()
 
-    def __enter__(self) -> TypedClient[K, V]:
+
+class TypedDatabase(View[K, V]):
+    """A database whose keys are K and whose values are V, by ``open(codec=...)``: a View of all keys."""
+
+    raw: Database
+    """The database of bytes below it."""
+
+    def __init__(self, raw: Database, codec: Codec[K, V]) -> None:
+        super().__init__(raw, Coding(codec))
+
+    def __enter__(self) -> Self:
+        self.raw.__enter__()
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        self.close()
-
-    # ------------------------------------------------------------ one key
-
-    def get(self, key: K, *, timeout: float | None = None) -> V | None:
-        """The value of a key; None if it has none."""
-        name = self._codec.encode_key(key)
-        return self._value(name, self.raw.get(name, timeout=timeout))
-
-    def put(self, key: K, value: V, *, ttl: float | None = None, timeout: float | None = None) -> None:
-        """Write a pair, which expires after ``ttl`` seconds."""
-        self.raw.put(self._codec.encode_key(key), self._codec.encode_value(value), ttl=ttl, timeout=timeout)
-
-    def put_if_absent(self, key: K, value: V, *, ttl: float | None = None, timeout: float | None = None) -> bool:
-        """Write a pair unless the key has a value, atomically. True if it was written."""
-        name, data = self._codec.encode_key(key), self._codec.encode_value(value)
-        return self.raw.put_if_absent(name, data, ttl=ttl, timeout=timeout)
-
-    def update(
-        self, key: K, change: Callable[[V | None], V | None], *, ttl: float | None = None, timeout: float | None = None
-    ) -> V | None:
-        """Write ``change(value)`` in place of the value, atomically, and return it. None stands for no value.
-
-        ``change`` is called again whenever another client has written the key meanwhile, so it must do nothing else.
-        Errors: TypeError if it has changed the value that it got, and returned None, unless nothing is left in it.
-        """
-        name = self._codec.encode_key(key)
-        before = self.raw.get(name, timeout=timeout)
-        while True:
-            given = self._value(name, before)
-            value = change(given)
-            if value is None and given:
-                self._check_unchanged(name, before, given)
-            data = None if value is None else self._codec.encode_value(value)
-            swapped = self.raw.compare_and_swap(name, before, data, ttl=ttl, timeout=timeout)
-            if swapped:
-                return value
-            before = swapped.previous
-
-    def get_and_set(self, key: K, value: V, *, ttl: float | None = None, timeout: float | None = None) -> V | None:
-        """Write a pair and return the value before."""
-        name, data = self._codec.encode_key(key), self._codec.encode_value(value)
-        return self._value(name, self.raw.get_and_set(name, data, ttl=ttl, timeout=timeout))
-
-    def get_and_delete(self, key: K, *, timeout: float | None = None) -> V | None:
-        """Remove a key and return the value that it had."""
-        name = self._codec.encode_key(key)
-        return self._value(name, self.raw.get_and_delete(name, timeout=timeout))
-
-    def delete(self, key: K, *, timeout: float | None = None) -> None:
-        """Remove a key."""
-        self.raw.delete(self._codec.encode_key(key), timeout=timeout)
-
-    def ttl(self, key: K, *, timeout: float | None = None) -> float | None:
-        """Seconds until a key expires; math.inf if it never does, None if it has no value."""
-        return self.raw.ttl(self._codec.encode_key(key), timeout=timeout)
-
-    def expire(self, key: K, ttl: float, *, timeout: float | None = None) -> bool:
-        """Let a key expire ``ttl`` seconds from now. False if it has no value."""
-        return self.raw.expire(self._codec.encode_key(key), ttl, timeout=timeout)
-
-    # ------------------------------------------------------------ many keys
-
-    def get_dict(self, keys: Iterable[K], *, timeout: float | None = None) -> dict[K, V]:
-        """The pairs of those keys that have a value."""
-        found = self.raw.get_dict([self._codec.encode_key(key) for key in keys], timeout=timeout)
-        return dict(self._pair(row) for row in found.items())
-
-    def put_many(
-        self,
-        pairs: Mapping[K, V] | Iterable[tuple[K, V]],
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
-    ) -> None:
-        """Write many pairs. Not atomic."""
-        given: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else pairs
-        encoded = [(self._codec.encode_key(key), self._codec.encode_value(value)) for key, value in given]
-        self.raw.put_many(encoded, ttl=ttl, timeout=timeout)
-
-    def delete_many(self, keys: Iterable[K], *, timeout: float | None = None) -> None:
-        """Remove many keys. Not atomic."""
-        self.raw.delete_many([self._codec.encode_key(key) for key in keys], timeout=timeout)
-
-    def scan(
-        self,
-        start: K | None = None,
-        end: K | None = None,
-        *,
-        prefix: K | None = None,
-        reverse: bool = False,
-        limit: int | None = None,
-        timeout: float | None = None,
-    ) -> Iterator[tuple[K, V]]:
-        """Iterate over (key, value) in [start, end) or with a prefix, in the order of the keys' bytes."""
-        low, high, stem = (None if key is None else self._codec.encode_key(key) for key in (start, end, prefix))
-        for row in self.raw.scan(low, high, prefix=stem, reverse=reverse, limit=limit, timeout=timeout):
-            yield self._pair(row)
-
-    # ------------------------------------------------------------ decoding
-
-    def _pair(self, row: tuple[bytes, bytes]) -> tuple[K, V]:
-        name, data = row
-        try:
-            return self._codec.decode_key(name), self._codec.decode_value(data)
-        except Exception as error:
-            raise CodecError(f"the pair of key {shown(name)} does not decode: {error}", key=name) from error
-
-    def _check_unchanged(self, name: bytes, before: bytes | None, given: V) -> None:
-        """Errors: TypeError if a function that returned None has changed the value that it was given."""
-        encode, first = self._codec.encode_value, self._value(name, before)
-        if first is not None and encode(first) != encode(given):
-            raise TypeError("the function has changed the value, but returned None, which removes it: return the value")
-
-    def _value(self, name: bytes, data: bytes | None) -> V | None:
-        return None if data is None else self._pair((name, data))[1]
+    def close(self) -> None:
+        """Close the database below."""
+        self.raw.close()

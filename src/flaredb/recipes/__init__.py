@@ -1,13 +1,13 @@
-"""Locks, elections, queues and more, each a short module on the public client.
+"""Locks, elections, queues and more, on a database or on raw data.
 
-docs/recipes.md says what each guarantees, and what not. They take a synchronous client; with asyncio, call them in
-``asyncio.to_thread``.
+docs/recipes.md says what each guarantees, and what not. ``flaredb.recipes.aio`` has the same for asyncio; the classes
+here are generated from those.
 """
 
 from flaredb.recipes.cache import Cache
 from flaredb.recipes.counter import Counter
 from flaredb.recipes.election import Election
-from flaredb.recipes.lease import LeaseLostError
+from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lock import Lock
 from flaredb.recipes.queue import Job, Queue
 from flaredb.recipes.rate_limiter import RateLimiter

@@ -2,17 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-from flaredb.client.sync_calls import SyncCalls
-
-
-def check_client(db: Any) -> SyncCalls:
-    """Return the client that a recipe is given. Errors: TypeError for another one, such as that for asyncio."""
-    if not isinstance(db, SyncCalls):
-        raise TypeError("a recipe needs a client of flaredb.connect(): not one for asyncio, nor one with a codec")
-    return db
-
 
 def check_at_least(minimum: int, **arguments: float) -> None:
     """Refuse arguments below ``minimum``. Errors: ValueError."""

@@ -1,4 +1,4 @@
-"""Keeps results of a function for all processes."""
+"""Generated from aio/cache.py by scripts/gen_sync_calls.py: change that file and run the script."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from typing import Any, ParamSpec, TypeVar
 
 import msgspec
 
-from flaredb.client.sync_calls import SyncCalls
 from flaredb.errors import ClientError
-from flaredb.recipes.arguments import check_at_least, check_client
+from flaredb.recipes.arguments import check_at_least
+from flaredb.recipes.calls import repeatable
+from flaredb.recipes.threads import Db, check_client
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -39,7 +40,7 @@ class Cache:
     and bytes that it takes from there count as arguments; other values do not.
     """
 
-    def __init__(self, db: SyncCalls, prefix: bytes, *, ttl: int, timeout: float = 0.5) -> None:
+    def __init__(self, db: Db, prefix: bytes, *, ttl: int, timeout: float = 0.5) -> None:
         check_at_least(1, ttl=ttl)
         self._db = check_client(db)
         self._prefix = prefix
@@ -53,7 +54,7 @@ class Cache:
 class Cached(typing.Generic[P, R]):
     """A function whose results are kept."""
 
-    def __init__(self, function: Callable[P, R], db: SyncCalls, prefix: bytes, ttl: int, timeout: float) -> None:
+    def __init__(self, function: Callable[P, R], db: Db, prefix: bytes, ttl: int, timeout: float) -> None:
         functools.update_wrapper(self, function)
         self._function = function
         self._db = db
@@ -82,7 +83,7 @@ class Cached(typing.Generic[P, R]):
         except (TypeError, msgspec.ValidationError) as error:
             raise TypeError(f"the result of {self._name} cannot be cached: {error}") from error
         try:
-            self._db.put(key, data, ttl=self._ttl, idempotent=True, timeout=self._timeout)
+            self._db.put(key, data, ttl=self._ttl, timeout=self._timeout, **repeatable(self._db))
             self._failure = None
         except ClientError as error:
             if type(error) is not self._failure:
@@ -96,7 +97,7 @@ class Cached(typing.Generic[P, R]):
 
     def forget(self, *args: P.args, **named: P.kwargs) -> None:
         """Compute the result for these arguments again at the next call. Errors: ClientError."""
-        self._db.delete(self._key(args, named), idempotent=True)
+        self._db.delete(self._key(args, named), **repeatable(self._db))
 
     def _key(self, args: Any, named: Any) -> bytes:
         try:

@@ -1,15 +1,16 @@
-"""A counter that any number of processes change at the same time."""
+"""Generated from aio/counter.py by scripts/gen_sync_calls.py: change that file and run the script."""
 
 from __future__ import annotations
 
-from flaredb.client.sync_calls import SyncCalls
-from flaredb.recipes.arguments import check_client
+from flaredb.errors import NotSupportedError
+from flaredb.recipes.calls import Txn, transaction_of
+from flaredb.recipes.threads import Db, check_client
 
 
 class Counter:
-    """An integer of 64 bits in ``key``. Every change is one round trip."""
+    """An integer of 64 bits in ``key``."""
 
-    def __init__(self, db: SyncCalls, key: bytes) -> None:
+    def __init__(self, db: Db, key: bytes) -> None:
         self._db = check_client(db)
         self._key = key
 
@@ -18,10 +19,13 @@ class Counter:
         """The present number."""
         return int(self._db.get(self._key) or 0)
 
-    def add(self, by: int = 1) -> int:
-        """Add ``by`` and return the sum. After an UndeterminedError it may have been added."""
-        return self._db.increment(self._key, by)
+    def add(self, by: int = 1, *, txn: Txn | None = None) -> int:
+        """Add ``by``, as a part of ``txn`` if given, and return the sum. After an UndeterminedError it may count."""
+        return (self._db if txn is None else transaction_of(self._db, txn)).increment(self._key, by)
 
     def reset(self) -> int:
         """Begin again at 0. Returns the number before; no change is lost between two resets."""
-        return int(self._db.get_and_delete(self._key) or 0)
+        try:
+            return int(self._db.get_and_delete(self._key) or 0)
+        except NotSupportedError:  # TiKV
+            return int(self._db.get_and_set(self._key, b"0") or 0)

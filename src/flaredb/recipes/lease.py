@@ -1,41 +1,33 @@
-"""A key that belongs to one holder as long as it renews it. Lock, Election and Semaphore are made of leases."""
+"""Generated from aio/lease.py by scripts/gen_sync_calls.py: change that file and run the script."""
 
 from __future__ import annotations
 
 import contextlib
 import logging
 import secrets
-import threading
 import time
-from collections.abc import Callable
-from typing import TypeVar
 
-from flaredb.client.sync_calls import SyncCalls
-from flaredb.errors import ClientError, ClusterChangedError, ConnectionError, UndeterminedError
-from flaredb.recipes.arguments import check_at_least, check_client
-
-T = TypeVar("T")
+from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
+from flaredb.recipes.arguments import check_at_least
+from flaredb.recipes.calls import Txn, occupy, transaction_of, vacate
+from flaredb.recipes.conditions import require_value
+from flaredb.recipes.errors import LeaseLostError as LeaseLostError
+from flaredb.recipes.threads import Background, Db, Event, check_client, is_set_within
 
 log = logging.getLogger(__name__)
 
 RETRY_S = 0.1
 """Pause after a renewal that failed."""
 
-LOOK_S_MIN, LOOK_S_MAX = 0.01, 0.25
-"""First and longest pause between two attempts to get a lease."""
-
-
-class LeaseLostError(Exception):
-    """A lease has ended before it was released: others may have it, and may have done the same work meanwhile."""
-
 
 class Lease:
-    """The key's value names the holder and expires after ``ttl`` seconds. A thread of the holder renews it.
+    """The key's value names the holder and expires after ``ttl`` seconds. The holder renews it in the background.
 
     Invariant: while ``is_held``, the key has expired only if clocks are wrong (docs/recipes.md).
     """
 
-    def __init__(self, db: SyncCalls, key: bytes, ttl: int, name: bytes = b"") -> None:
+    def __init__(self, db: Db, key: bytes, ttl: int, name: bytes = b"") -> None:
         check_at_least(1, ttl=ttl)
         self._db = check_client(db)
         self._key = key
@@ -44,9 +36,9 @@ class Lease:
         self._until_s = 0.0
         self._may_be_ours = False
         """Whether the key may name this holder."""
-        self._is_released = threading.Event()
-        self._thread: threading.Thread | None = None
-        self.lost = threading.Event()
+        self._is_released = Event()
+        self._renewals: Background | None = None
+        self.lost = Event()
         """Set once the lease has ended without being released."""
 
     @staticmethod
@@ -59,12 +51,17 @@ class Lease:
         """Whether the holder may still rely on the lease."""
         return not self._is_released.is_set() and not self.lost.is_set() and time.monotonic() < self._until_s
 
+    @property
+    def is_in_doubt(self) -> bool:
+        """True if ``take`` may have succeeded, although it has not said so."""
+        return self._may_be_ours and self._renewals is None
+
     def take(self) -> bool:
         """Try once to get the lease. Errors: ClientError; take again then, because it may have succeeded."""
         began_s = time.monotonic()
         before, self._may_be_ours = self._may_be_ours, True
         try:
-            result = self._db.compare_and_swap(self._key, None, self._value, ttl=self._ttl)
+            result = occupy(self._db, self._key, self._value, self._ttl)
         except ClientError as error:
             self._may_be_ours = before or error.undetermined
             raise
@@ -84,12 +81,11 @@ class Lease:
 
     def keep(self) -> None:
         """Renew the lease in the background until it is released or lost."""
-        self._thread = threading.Thread(target=self._renew_on, name="flaredb-lease", daemon=True)
-        self._thread.start()
+        self._renewals = Background(self._renew_on, "flaredb-lease")
 
     def _renew_on(self) -> None:
         pause_s = self._ttl / 3
-        while not self._is_released.wait(pause_s):
+        while not is_set_within(self._is_released, pause_s):
             left_s = self._until_s - time.monotonic()
             try:
                 is_held = left_s > 0 and self.renew(timeout=min(left_s, self._ttl / 3))
@@ -106,43 +102,31 @@ class Lease:
     def release(self) -> None:
         """Give the lease up, at the latest when it expires."""
         self._is_released.set()
-        if self._thread is not None:
-            self._thread.join()
+        if self._renewals is not None:
+            self._renewals.join()
         if self._may_be_ours:
             with contextlib.suppress(ClientError):
                 try:
-                    self._db.compare_and_swap(self._key, self._value, None)
+                    vacate(self._db, self._key, self._value)
                 except UndeterminedError:  # safe to repeat: no other holder has this value
-                    self._db.compare_and_swap(self._key, self._value, None)
+                    vacate(self._db, self._key, self._value)
 
+    # ------------------------------------------------ transactions
 
-def wait_for(attempt: Callable[[], T | None], timeout: float | None) -> T | None:
-    """Call ``attempt`` until it returns something, with growing pauses. None after ``timeout`` seconds.
+    def require(self, txn: Txn) -> None:
+        """Let ``txn`` commit only while the lease lasts. Errors: LeaseLostError; those of transaction_of."""
+        transaction_of(self._db, txn)._partners[self] = self
+        self._check_held()
 
-    Errors: a ClientError that no repetition can cure. ConnectionError with ``never_connected``: after ``timeout``, or
-    without one at once.
-    """
-    due_s = None if timeout is None else time.monotonic() + timeout
-    pause_s = LOOK_S_MIN
-    never = threading.Event()
-    is_logged = False
-    while True:
-        unreached = None
-        try:
-            found = attempt()
-        except ClientError as error:
-            if isinstance(error, ConnectionError) and error.never_connected:
-                unreached = error
-            if not (error.retryable or error.undetermined) or (unreached and due_s is None):
-                raise
-            if not is_logged:
-                log.warning("waiting for a lease, but the cluster does not answer: %s", error)
-            found, is_logged = None, True
-        if found is not None:
-            return found
-        if due_s is not None and time.monotonic() + pause_s > due_s:
-            if unreached:
-                raise unreached
-            return None
-        never.wait(pause_s)
-        pause_s = min(2 * pause_s, LOOK_S_MAX)
+    def prepare(self, txn: Transaction) -> None:
+        """Called when the commit begins. It compares the key's value, which a renewal does not change."""
+        self._check_held()
+        # One that has read nothing would repeat its commit after a conflict, which cannot bring the lease back.
+        if (self._db if txn.start_ts else txn).get(self._key) != self._value:
+            self.lost.set()
+        self._check_held()
+        require_value(txn._operations.txn, self._key, self._value)
+
+    def _check_held(self) -> None:
+        if not self.is_held:
+            raise LeaseLostError(f"the transaction requires {self._key!r}, which is not held: it writes nothing")

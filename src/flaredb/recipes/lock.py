@@ -1,37 +1,38 @@
-"""A lock that at most one process holds, with a number by which others can refuse a holder of the past."""
+"""Generated from aio/lock.py by scripts/gen_sync_calls.py: change that file and run the script."""
 
 from __future__ import annotations
 
-import threading
 import time
 from types import TracebackType
 
-from flaredb.client.sync_calls import SyncCalls
-from flaredb.recipes.arguments import check_client
-from flaredb.recipes.lease import Lease, LeaseLostError, wait_for
+from flaredb.recipes.calls import Txn, repeatable
+from flaredb.recipes.errors import LeaseLostError
+from flaredb.recipes.lease import Lease
+from flaredb.recipes.line import Line
+from flaredb.recipes.threads import Db, Event, Turns, caller_id, check_client
 
 
 class Lock:
-    """A lock on ``key``. Not reentrant. Threads may share an object: one has the lock, and the others wait.
+    """A lock on ``key``, which waiters get in the order of asking. Not reentrant. Threads or tasks may share an object.
 
         with Lock(db, b"locks/report") as token:
             ...
 
     The holder renews it in the background. If it dies, the lock is free after ``ttl`` seconds. ``token`` is larger than
     that of every earlier holder: pass it on with what you write elsewhere, and refuse smaller ones there.
-    With asyncio, make an object for each task, because tasks share threads.
     """
 
-    def __init__(self, db: SyncCalls, key: bytes, *, ttl: int = 10, name: str = "") -> None:
+    def __init__(self, db: Db, key: bytes, *, ttl: int = 10, name: str = "") -> None:
         """``name`` is what ``holder`` returns to others."""
         self._db = check_client(db)
         self._key = key
         self._ttl = ttl
         self._name = name.encode()
         self._lease = Lease(db, key, ttl, self._name)
-        self._in_process = threading.Lock()
-        """Held by the thread that uses ``_lease``: from the beginning of ``acquire`` to ``release``."""
-        self._thread_id: int | None = None
+        self._turns = Turns()
+        """Taken by the caller that uses ``_lease``: from the beginning of ``acquire`` to ``release``."""
+        self._user: list[object] = []
+        """That caller, if there is one."""
         self.token = 0
         """The number of the last time that this object got the lock."""
 
@@ -41,54 +42,72 @@ class Lock:
         return self._lease.is_held
 
     @property
-    def lost(self) -> threading.Event:
+    def lost(self) -> Event:
         """Set if the lock has ended although it was not released: stop the work then."""
         return self._lease.lost
 
     def holder(self) -> str | None:
         """The name of the holder; None if the lock is free."""
         value = self._db.get(self._key)
-        return None if value is None else Lease.name_in(value).decode()
+        return Lease.name_in(value).decode() if value else None
+
+    def require(self, txn: Txn) -> None:
+        """Let a transaction commit only if this object has had the lock from now until then. Does no I/O.
+
+        Errors, here or from the commit: LeaseLostError; ConflictError if the lock ends during the commit. Nothing is
+        written then. TypeError for a lock on raw data, ValueError for a transaction of another database.
+        """
+        self._lease.require(txn)
 
     def acquire(self, timeout: float | None = None) -> int | None:
         """Wait for the lock. Returns its token, or None after ``timeout`` seconds. Errors: ClientError.
 
         If the cluster does not answer, it can take longer, by the timeout of the client.
         """
+        return self._acquire(timeout, None)
+
+    def _acquire(self, timeout: float | None, stop: Event | None) -> int | None:
         due_s = None if timeout is None else time.monotonic() + timeout
-        if self._thread_id == threading.get_ident():
+        if self._user == [caller_id()]:
             if self.is_held:
-                raise RuntimeError("this thread has the lock already")
+                raise RuntimeError("this thread or task has the lock already")
             self.release()  # the lock was lost
-        if not self._in_process.acquire(timeout=-1 if timeout is None else max(timeout, 0)):
+        if not self._turns.take(timeout):
             return None
-        self._thread_id = threading.get_ident()
+        self._user.append(caller_id())
         self._lease = lease = Lease(self._db, self._key, self._ttl, self._name)
 
         def attempt() -> int | None:
             if not lease.take():
                 return None
-            token = self._db.increment(self._key + b"/token", idempotent=True)
+            token = self._db.increment(self._key + b"/token", **repeatable(self._db))
             # Still the holder, so nobody else was between taking the lease and the number: numbers follow the order.
-            return token if lease.renew() else None
+            if not lease.renew():
+                return None
+            lease.keep()
+            return token
 
         token = None
         try:
-            token = wait_for(attempt, None if due_s is None else due_s - time.monotonic())
+            line = Line(self._db, self._key, [self._key], self._ttl)
+            token = line.wait(attempt, None if due_s is None else due_s - time.monotonic(), stop)
         finally:
             if token is None:
                 self.release()
         if token is not None:
             self.token = token
-            lease.keep()
         return token
 
     def release(self) -> None:
-        """Free the lock. As with threading.Lock, any thread may do that."""
-        self._lease.release()
-        if self._in_process.locked():
-            self._thread_id = None
-            self._in_process.release()
+        """Free the lock. Any thread or task may do that."""
+        try:
+            self._user.pop()
+        except IndexError:
+            return
+        try:
+            self._lease.release()
+        finally:
+            self._turns.give()
 
     def __enter__(self) -> int:
         token = self.acquire()

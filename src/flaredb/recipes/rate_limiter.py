@@ -1,17 +1,17 @@
-"""Limits how often something may happen."""
+"""Generated from aio/rate_limiter.py by scripts/gen_sync_calls.py: change that file and run the script."""
 
 from __future__ import annotations
 
 import math
 
-from flaredb.client.sync_calls import SyncCalls
-from flaredb.recipes.arguments import check_at_least, check_client
+from flaredb.recipes.arguments import check_at_least
+from flaredb.recipes.threads import Db, check_client
 
 
 class RateLimiter:
     """At most ``limit`` times in a window of ``per`` seconds, for each name. A window begins with the first call."""
 
-    def __init__(self, db: SyncCalls, prefix: bytes, limit: int, per: int) -> None:
+    def __init__(self, db: Db, prefix: bytes, limit: int, per: int) -> None:
         check_at_least(0, limit=limit)
         check_at_least(1, per=per)
         self._db = check_client(db)

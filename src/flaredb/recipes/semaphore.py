@@ -1,18 +1,20 @@
-"""Limits how many processes do something at the same time."""
+"""Generated from aio/semaphore.py by scripts/gen_sync_calls.py: change that file and run the script."""
 
 from __future__ import annotations
 
-import random
 import threading
 from types import TracebackType
 
-from flaredb.client.sync_calls import SyncCalls
-from flaredb.recipes.arguments import check_at_least, check_client
-from flaredb.recipes.lease import Lease, LeaseLostError, wait_for
+from flaredb.recipes.arguments import check_at_least
+from flaredb.recipes.calls import Txn
+from flaredb.recipes.errors import LeaseLostError
+from flaredb.recipes.lease import Lease
+from flaredb.recipes.line import Line
+from flaredb.recipes.threads import Db, Event, check_client
 
 
 class Semaphore:
-    """At most ``count`` holders at a time. All users of a ``key`` must give the same count.
+    """At most ``count`` holders at a time, in the order of asking. All users of a ``key`` must give the same count.
 
         with Semaphore(db, b"semaphores/mail", 5):
             ...
@@ -20,49 +22,64 @@ class Semaphore:
     Each object is one holder: make one for each thread or task. A holder that dies makes room after ``ttl`` seconds.
     """
 
-    def __init__(self, db: SyncCalls, key: bytes, count: int, *, ttl: int = 10) -> None:
+    def __init__(self, db: Db, key: bytes, count: int, *, ttl: int = 10) -> None:
         check_at_least(1, count=count, ttl=ttl)
         self._db = check_client(db)
+        self._key = key
         self._places = [key + b"/%d" % number for number in range(count)]
         self._ttl = ttl
         self._lease: Lease | None = None
         self._in_use = threading.Lock()
-        """Held from the beginning of ``acquire`` to ``release``."""
+        """Held from the beginning of ``acquire`` to ``release``. Nobody waits for it."""
 
     @property
-    def lost(self) -> threading.Event:
+    def lost(self) -> Event:
         """Set if the place has ended although it was not released. Pre: acquired."""
         assert self._lease is not None, "acquire first"
         return self._lease.lost
+
+    def require(self, txn: Txn) -> None:
+        """Let a transaction commit only if this object has its place until then; see Lock.require."""
+        (self._lease or Lease(self._db, self._key, self._ttl)).require(txn)
 
     def acquire(self, timeout: float | None = None) -> bool:
         """Wait for a place. False after ``timeout`` seconds. Errors: ClientError."""
         if not self._in_use.acquire(blocking=False):
             raise RuntimeError("this object has a place already, or waits for one: make an object for each holder")
         leases = [Lease(self._db, place, self._ttl) for place in self._places]
-        random.Random().shuffle(leases)
 
         def attempt() -> Lease | None:
-            return next((lease for lease in leases if lease.take()), None)
+            for lease, holder in zip(leases, self._db.get_many(self._places), strict=True):
+                if (not holder or lease.is_in_doubt) and lease.take():
+                    lease.keep()
+                    return lease
+            return None
 
-        try:
-            self._lease = wait_for(attempt, timeout)
-        finally:
+        def release_others() -> None:
             for lease in leases:
                 if lease is not self._lease:
                     lease.release()
+
+        try:
+            self._lease = Line(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
+            release_others()
+        except BaseException:
+            self._lease = None
+            release_others()
+            raise
+        finally:
             if self._lease is None:
                 self._in_use.release()
-        if self._lease is not None:
-            self._lease.keep()
         return self._lease is not None
 
     def release(self) -> None:
         """Give the place up."""
         lease, self._lease = self._lease, None
         if lease is not None:
-            lease.release()
-            self._in_use.release()
+            try:
+                lease.release()
+            finally:
+                self._in_use.release()
 
     def __enter__(self) -> Semaphore:
         self.acquire()

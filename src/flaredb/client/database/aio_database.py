@@ -18,12 +18,13 @@ from flaredb.client.database.isolation import Isolation, is_serializable
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction, run
 from flaredb.client.txn.cores import txn_core
+from flaredb.client.views.aio_viewing import Viewing
 from flaredb.model.modify import Action
 
 T = TypeVar("T")
 
 
-class Database(AsyncDictReads, AsyncDictWrites):
+class Database(AsyncDictReads, AsyncDictWrites, Viewing):
     """A database, by ``open``. Every call is one transaction, on the data that transactions see.
 
     Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that

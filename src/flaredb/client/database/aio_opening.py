@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Unpack, overload
 
 from flaredb.client.aio_client import Client
 from flaredb.client.core.limits import ClientOptions, check_timeout
@@ -12,25 +13,66 @@ from flaredb.client.database.isolation import Isolation, is_serializable
 from flaredb.client.directory.naming import path_of
 from flaredb.model.errors import ConfigError
 
+if TYPE_CHECKING:
+    from flaredb.client.aio_typed import TypedDatabase
+    from flaredb.codecs import Codec, Name
 
+K = TypeVar("K")
+V = TypeVar("V")
+
+Location = str | os.PathLike[str] | None
+
+
+class OpenOptions(TypedDict, total=False):
+    """The arguments of ``open`` that do not change the type of its result."""
+
+    isolation: Isolation
+    timeout: float | None
+    options: ClientOptions | None
+    ca: str | None
+    cert: str | None
+    key: str | None
+
+
+@overload
+def open(location: Location = None, *, codec: None = None, **named: Unpack[OpenOptions]) -> Database: ...
+@overload
+def open(
+    location: Location = None, *, codec: Literal["utf-8"], **named: Unpack[OpenOptions]
+) -> TypedDatabase[str, str]: ...
+@overload
+def open(
+    location: Location = None, *, codec: Literal["json", "msgpack"], **named: Unpack[OpenOptions]
+) -> TypedDatabase[str, Any]: ...
+@overload
+def open(location: Location = None, *, codec: Codec[K, V], **named: Unpack[OpenOptions]) -> TypedDatabase[K, V]: ...
 def open(
     location: str | os.PathLike[str] | None = None,
     *,
+    codec: Name | Codec[Any, Any] | None = None,
     isolation: Isolation = "serializable",
     timeout: float | None = None,
     options: ClientOptions | None = None,
     ca: str | None = None,
     cert: str | None = None,
     key: str | None = None,
-) -> Database:
+) -> Database | TypedDatabase[Any, Any]:
     """The database at ``location``; use it by ``with``, or close it.
 
     ``location``: a directory, "./shop", which is made if it is missing; or a cluster's URL, "flaredb://pd1,pd2,pd3";
     None: the environment's FLAREDB_URL, else 127.0.0.1:2379. The servers of a directory run for as long as any process
     has it open. ``isolation``: of its transactions, "serializable" or "snapshot". The other arguments are Client's.
+    With a ``codec``, as for connect, the result is a TypedDatabase.
 
     Errors: ConfigError, ValueError; ConnectionError if the servers of a directory cannot be started.
     """
+    if codec is not None:
+        from flaredb.client.aio_typed import TypedDatabase  # most programs store bytes
+        from flaredb.codecs import codec_of
+
+        known = codec_of(codec)
+        db = open(location, isolation=isolation, timeout=timeout, options=options, ca=ca, cert=cert, key=key)
+        return TypedDatabase(db, known)
     path = path_of(location, options)
     if path is None:
         assert not isinstance(location, os.PathLike)

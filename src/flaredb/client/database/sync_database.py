@@ -18,12 +18,13 @@ from flaredb.client.sync_calls import SyncCalls
 from flaredb.client.sync_scan import SyncScan
 from flaredb.client.txn.cores import txn_core
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, run
+from flaredb.client.views.sync_viewing import Viewing
 from flaredb.model.modify import Action
 
 T = TypeVar("T")
 
 
-class Database(DictReads, DictWrites):
+class Database(DictReads, DictWrites, Viewing):
     """A database, by ``open``. Every call is one transaction, on the data that transactions see.
 
     Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that

@@ -154,6 +154,8 @@ class Transaction(_Reads, AsyncDictWrites):
         super().__init__(
             client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
         )
+        self._partners: dict[object, Any] = {}
+        """Recipes that have joined it. Their ``prepare(txn)`` is called when the commit begins (ADR 59)."""
 
     @property
     def start_ts(self) -> int:
@@ -282,6 +284,12 @@ class Transaction(_Reads, AsyncDictWrites):
         Errors: ConflictError, LockTimeoutError, TimeoutError and others: nothing was applied. UndeterminedError: the
         cluster failed to answer, and either everything was applied or nothing.
         """
+        while self._partners:
+            try:
+                await self._partners.popitem()[1].prepare(self)
+            except BaseException:
+                await self.rollback()
+                raise
         await self._client._run(self._operations.commit())
 
     async def rollback(self) -> None:

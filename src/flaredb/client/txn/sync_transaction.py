@@ -150,6 +150,8 @@ class Transaction(_Reads, DictWrites):
         super().__init__(
             client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
         )
+        self._partners: dict[object, Any] = {}
+        """Recipes that have joined it. Their ``prepare(txn)`` is called when the commit begins (ADR 59)."""
 
     @property
     def start_ts(self) -> int:
@@ -278,6 +280,12 @@ class Transaction(_Reads, DictWrites):
         Errors: ConflictError, LockTimeoutError, TimeoutError and others: nothing was applied. UndeterminedError: the
         cluster failed to answer, and either everything was applied or nothing.
         """
+        while self._partners:
+            try:
+                self._partners.popitem()[1].prepare(self)
+            except BaseException:
+                self.rollback()
+                raise
         self._client._run(self._operations.commit())
 
     def rollback(self) -> None:

@@ -1,0 +1,112 @@
+"""Views in transactions. ``sync_transaction.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+from flaredb.client.views.aio_calls import Ttl, TypedReads, TypedWrites
+from flaredb.client.views.coding import given
+
+if TYPE_CHECKING:
+    from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class TypedSnapshot(TypedReads[K, V]):
+    """A view's reads of one moment, by ``view.snapshot()`` or ``view.within(snapshot)``."""
+
+    _calls: Snapshot
+
+    @property
+    def raw(self) -> Snapshot:
+        """The snapshot of bytes below it."""
+        return self._calls
+
+    @property
+    def ts(self) -> int:
+        """As Snapshot's."""
+        return self._calls.ts
+
+    async def scan_with_expiry(
+        self,
+        start: K | None = None,
+        end: K | None = None,
+        *,
+        prefix: K | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> AsyncIterator[tuple[K, V, float | None]]:
+        """Like scan, for (key, value, Unix time in seconds at which it expires or None if it stays)."""
+        low, high = self._coding.range(start, end, prefix)
+        async for name, data, expires_at in self._calls.scan_with_expiry(low, high, reverse=reverse, limit=limit):
+            yield *self._coding.pair((name, data)), expires_at
+
+    async def __aenter__(self) -> Self:
+        await self._calls.__aenter__()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        await self._calls.__aexit__(kind, error, at)
+
+
+class TypedTransaction(TypedWrites[K, V]):
+    """A view's part of a transaction, by ``view.transaction()`` or ``view.within(txn)``.
+
+    ``commit``, ``rollback`` and ``with`` end the whole transaction, with the writes of all views that have joined it.
+    """
+
+    _calls: Transaction
+
+    @property
+    def raw(self) -> Transaction:
+        """The transaction of bytes below it."""
+        return self._calls
+
+    @property
+    def start_ts(self) -> int:
+        """As Transaction's."""
+        return self._calls.start_ts
+
+    @property
+    def commit_ts(self) -> int:
+        """As Transaction's."""
+        return self._calls.commit_ts
+
+    async def insert(self, key: K, value: V, *, ttl: Ttl | None = None) -> None:
+        """Write a pair whose key must not have a value. Errors: KeyExistsError."""
+        await self._calls.insert(*self._row(key, value), **given(ttl=ttl))
+
+    async def get_for_update(self, key: K) -> V | None:
+        """The value of a key that no other transaction may change before this one ends."""
+        name = self._coding.name(key)
+        return self._coding.value(name, await self._calls.get_for_update(name))
+
+    async def lock(self, *keys: K) -> None:
+        """Like get_for_update, for any number of keys whose values are not needed."""
+        await self._calls.lock(*self._coding.names(keys))
+
+    async def commit(self) -> None:
+        """Apply all writes together. ``with`` does it at the end of its block."""
+        await self._calls.commit()
+
+    async def rollback(self) -> None:
+        """Give all writes and locks up."""
+        await self._calls.rollback()
+
+    async def __aenter__(self) -> Self:
+        await self._calls.__aenter__()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        await self._calls.__aexit__(kind, error, at)
+
+    async def _read_to_change(self, name: bytes, options: dict[str, Any]) -> bytes | None:
+        return await self._calls.get_for_update(name, **options)

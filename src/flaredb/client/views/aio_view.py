@@ -1,0 +1,133 @@
+"""Views of clients and databases. ``sync_view.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from datetime import datetime
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
+
+from flaredb.client.core.limits import Buffer
+from flaredb.client.core.results import RangeChecksum
+from flaredb.client.views.aio_calls import TypedWrites
+from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
+from flaredb.client.views.aio_watch import TypedWatch
+from flaredb.client.views.coding import Coding, given
+from flaredb.client.views.joining import joined
+from flaredb.codecs import Codec, Name
+
+if TYPE_CHECKING:
+    from flaredb.client.database.isolation import Isolation
+    from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+
+K = TypeVar("K")
+V = TypeVar("V")
+InnerK = TypeVar("InnerK")
+InnerV = TypeVar("InnerV")
+T = TypeVar("T")
+
+
+class View(TypedWrites[K, V]):
+    """The keys below a prefix as K, and their values as V, by ``db.view(prefix, codec)``. It has all calls of ``db``,
+    with their guarantees and errors; reads also raise CodecError for what the codec does not understand.
+    """
+
+    raw: Any
+    """The client or database of bytes below it."""
+
+    def __init__(self, raw: Any, coding: Coding[K, V]) -> None:
+        """See Database.view."""
+        super().__init__(raw, coding)
+        self.raw = raw
+
+    async def close(self) -> None:
+        """Does nothing: the connections belong to ``raw``, which other views share."""
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        await self.close()
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.prefix!r} of {self.raw!r}>"
+
+    async def ping(self, *, timeout: float | None = None) -> float:
+        """Read a key that need not exist, and return how many seconds that took."""
+        return float(await self.raw.ping(timeout=timeout))
+
+    @overload
+    def view(self, prefix: Buffer | str, codec: None = None) -> View[K, V]: ...
+    @overload
+    def view(self, prefix: Buffer | str, codec: Literal["utf-8"]) -> View[str, str]: ...
+    @overload
+    def view(self, prefix: Buffer | str, codec: Literal["json", "msgpack"]) -> View[str, Any]: ...
+    @overload
+    def view(self, prefix: Buffer | str, codec: Codec[InnerK, InnerV]) -> View[InnerK, InnerV]: ...
+    def view(self, prefix: Buffer | str, codec: Name | Codec[Any, Any] | None = None) -> View[Any, Any]:
+        """A view inside this one: ``prefix`` follows this one's. Without ``codec`` it has the same."""
+        return View(self.raw, self._coding.below(prefix, codec))
+
+    async def checksum(
+        self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: float | None = None
+    ) -> RangeChecksum:
+        """Checksum, number and size of the stored rows in [start, end) or with a prefix, by default of the view."""
+        result: RangeChecksum = await self.raw.checksum(*self._coding.range(start, end, prefix), timeout=timeout)
+        return result
+
+    async def watch(
+        self,
+        start: K | None = None,
+        end: K | None = None,
+        *,
+        prefix: K | None = None,
+        after: str | int | Snapshot | TypedSnapshot[Any, Any] | None = None,
+        old_values: bool = False,
+        timeout: float | None = None,
+    ) -> TypedWatch[K, V]:
+        """Begin to watch the keys of [start, end) or with a prefix, by default the view. Its events are decoded."""
+        low, high = self._coding.range(start, end, prefix)
+        after = after.raw if isinstance(after, TypedSnapshot) else after
+        watch = await self._calls.watch(low, high, after=after, old_values=old_values, timeout=timeout)
+        return TypedWatch(watch, self._coding)
+
+    # ------------------------------------------------------------ transactions
+
+    def transaction(
+        self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: float | None = None
+    ) -> TypedTransaction[K, V]:
+        """A transaction of ``raw``, for ``with``, seen through this view. Other views join it by ``within``."""
+        txn = self._calls.transaction(**given(pessimistic=pessimistic, isolation=isolation, timeout=timeout))
+        return TypedTransaction(txn, self._coding)
+
+    async def run_transaction(
+        self,
+        work: Callable[[TypedTransaction[K, V]], Awaitable[T]],
+        *,
+        pessimistic: bool = False,
+        isolation: Isolation | None = None,
+        timeout: float = 30.0,
+    ) -> T:
+        """Call ``work`` with a transaction, commit it, and return the result of ``work``; again after a conflict."""
+        options = given(pessimistic=pessimistic, isolation=isolation, timeout=timeout)
+        result: T = await self._calls.run_transaction(lambda txn: work(TypedTransaction(txn, self._coding)), **options)
+        return result
+
+    def snapshot(self, at: datetime | int | None = None, *, timeout: float | None = None) -> TypedSnapshot[K, V]:
+        """Reads of one moment, for ``with``: the present one, or ``at``. Other views join it by ``within``."""
+        return TypedSnapshot(self.raw.snapshot(at, timeout=timeout), self._coding)
+
+    @overload
+    def within(self, txn: Transaction | TypedTransaction[Any, Any]) -> TypedTransaction[K, V]: ...
+    @overload
+    def within(self, txn: Snapshot | TypedSnapshot[Any, Any]) -> TypedSnapshot[K, V]: ...
+    def within(self, txn: Any) -> TypedTransaction[K, V] | TypedSnapshot[K, V]:
+        """This view as a part of a transaction or snapshot. Errors: ValueError if that is of another database."""
+        from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+
+        found = joined(self.raw, txn, (Transaction, Snapshot))
+        if isinstance(found, Transaction):
+            return TypedTransaction(found, self._coding)
+        return TypedSnapshot(found, self._coding)

@@ -1,0 +1,38 @@
+"""The call that makes views. ``sync_viewing.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
+
+if TYPE_CHECKING:
+    # Programs that store bytes start without this code.
+    from flaredb.client.core.limits import Buffer
+    from flaredb.client.views.aio_view import View
+    from flaredb.codecs import Codec, Name
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class Viewing:
+    """What clients and databases have in order to make views."""
+
+    @overload
+    def view(self, prefix: Buffer | str, codec: None = None) -> View[bytes, bytes]: ...
+    @overload
+    def view(self, prefix: Buffer | str, codec: Literal["utf-8"]) -> View[str, str]: ...
+    @overload
+    def view(self, prefix: Buffer | str, codec: Literal["json", "msgpack"]) -> View[str, Any]: ...
+    @overload
+    def view(self, prefix: Buffer | str, codec: Codec[K, V]) -> View[K, V]: ...
+    def view(self, prefix: Buffer | str, codec: Name | Codec[Any, Any] | None = None) -> View[Any, Any]:
+        """The keys that begin with ``prefix`` (text is UTF-8), without it, and with all calls. Does no I/O.
+
+        ``codec``: how keys and values become bytes: "utf-8", "json", "msgpack" or a flaredb.codecs.Codec; None: they
+        are bytes.
+        """
+        from flaredb.client.views.aio_view import View
+        from flaredb.client.views.coding import Coding
+        from flaredb.codecs import binary
+
+        return View(self, Coding(binary()).below(prefix, codec))

@@ -1,0 +1,67 @@
+"""The syntax of a dict for synchronous views, as client/dict_syntax.py has it for bytes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Generic, TypeVar
+
+from flaredb.client.views.coding import Coding
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class TypedDictReads(Generic[K, V]):
+    """``view[key]``, ``key in view``, keys and items."""
+
+    _calls: Any
+    _coding: Coding[K, V]
+
+    def scan(self, *args: Any, **named: Any) -> Iterator[Any]:
+        """Rows, or keys with ``keys_only``."""
+        raise NotImplementedError
+
+    def __getitem__(self, key: K) -> V:
+        """The value. Errors: KeyError if there is none; as get."""
+        name = self._coding.name(key)
+        data = self._calls.get(name)
+        if data is None:
+            raise KeyError(key)
+        return self._coding.pair((name, data))[1]
+
+    def __contains__(self, key: K) -> bool:
+        return self._calls.get(self._coding.name(key)) is not None
+
+    def __iter__(self) -> Iterator[K]:
+        """All keys, lazily and in order."""
+        return self.keys()
+
+    def keys(self, prefix: K | None = None) -> Iterator[K]:
+        """The keys with a prefix, lazily and in order."""
+        return self.scan(prefix=prefix, keys_only=True)
+
+    def items(self, prefix: K | None = None) -> Iterator[tuple[K, V]]:
+        """(key, value) of the keys with a prefix, lazily and in order."""
+        return self.scan(prefix=prefix)
+
+
+class TypedDictWrites(Generic[K, V]):
+    """``view[key] = value`` and ``del view[key]``."""
+
+    _calls: Any
+    _coding: Coding[K, V]
+
+    def __setitem__(self, key: K, value: V) -> None:
+        self._calls.put(self._coding.name(key), self._coding.codec.encode_value(value))
+
+    def __delitem__(self, key: K) -> None:
+        """Remove a key. Unlike with a dict, it need not exist."""
+        self._calls.delete(self._coding.name(key))
+
+
+class AsyncTypedDictReads(Generic[K, V]):
+    """A view for asyncio has no such syntax: its reads need ``await``."""
+
+
+class AsyncTypedDictWrites(Generic[K, V]):
+    """See AsyncTypedDictReads."""

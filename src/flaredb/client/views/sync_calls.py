@@ -1,0 +1,324 @@
+"""Generated from views/aio_calls.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import timedelta
+from typing import Any, Literal, TypeVar, Unpack, overload
+
+from flaredb.client.core.errors import RequestRefusedError, shown
+from flaredb.client.core.limits import check_deleted_range, check_number
+from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
+from flaredb.client.views.dict_syntax import TypedDictReads, TypedDictWrites
+from flaredb.client.views.joining import client_of
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+Ttl = float | timedelta
+
+
+class TypedReads(TypedDictReads[K, V]):
+    """Reads of the keys below a prefix, which is no part of K. Guarantees and errors are those of ``raw``.
+
+    Errors: also CodecError, for a key or value that the codec does not understand. In a transaction or snapshot, calls
+    take no ``timeout`` of their own.
+    """
+
+    def __init__(self, calls: Any, coding: Coding[K, V]) -> None:
+        self._calls = calls
+        self._coding = coding
+
+    @property
+    def prefix(self) -> bytes:
+        """What all its stored keys begin with."""
+        return self._coding.prefix
+
+    def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
+        """The value of a key; None if it has none."""
+        name = self._coding.name(key)
+        return self._coding.value(name, self._calls.get(name, **given(raw, timeout=timeout)))
+
+    def get_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> list[V | None]:
+        """The values of many keys, in the order of ``keys``; None for a key without a value."""
+        names = self._coding.names(keys)
+        found = self._calls.get_many(names, **given(raw, timeout=timeout))
+        return [self._coding.value(name, data) for name, data in zip(names, found, strict=True)]
+
+    def get_dict(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> dict[K, V]:
+        """The pairs of those keys that have a value."""
+        found = self._calls.get_dict(self._coding.names(keys), **given(raw, timeout=timeout))
+        return dict(map(self._coding.pair, found.items()))
+
+    def ttl(self, key: K, *, timeout: float | None = None) -> float | None:
+        """Seconds until a key expires; math.inf if it never does, None if it has no value."""
+        left: float | None = self._calls.ttl(self._coding.name(key), **given(timeout=timeout))
+        return left
+
+    def count(
+        self,
+        start: K | None = None,
+        end: K | None = None,
+        *,
+        prefix: K | None = None,
+        timeout: float | None = None,
+        **raw: Unpack[RawOptions],
+    ) -> int:
+        """The number of keys in [start, end) or with a prefix, by default of all in the view."""
+        rows: int = self._calls.count(*self._coding.range(start, end, prefix), **given(raw, timeout=timeout))
+        return rows
+
+    @overload
+    def scan(
+        self,
+        start: K | None = None,
+        end: K | None = None,
+        *,
+        prefix: K | None = None,
+        reverse: bool = False,
+        keys_only: Literal[False] = False,
+        limit: int | None = None,
+        timeout: float | None = None,
+        **raw: Unpack[RawOptions],
+    ) -> Iterator[tuple[K, V]]: ...
+
+    @overload
+    def scan(
+        self,
+        start: K | None = None,
+        end: K | None = None,
+        *,
+        prefix: K | None = None,
+        reverse: bool = False,
+        keys_only: Literal[True],
+        limit: int | None = None,
+        timeout: float | None = None,
+        **raw: Unpack[RawOptions],
+    ) -> Iterator[K]: ...
+
+    def scan(
+        self,
+        start: K | None = None,
+        end: K | None = None,
+        *,
+        prefix: K | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
+        limit: int | None = None,
+        timeout: float | None = None,
+        **raw: Unpack[RawOptions],
+    ) -> Iterator[Any]:
+        """Iterate over (key, value) in [start, end) or with a prefix, in the order of the keys' bytes; with
+        ``keys_only``, over the keys."""
+        options = given(raw, reverse=reverse, keys_only=keys_only, limit=limit, timeout=timeout)
+        rows = self._calls.scan(*self._coding.range(start, end, prefix), **options)
+        return _decoded(rows, self._coding.key if keys_only else self._coding.pair)
+
+
+def _decoded(rows: Iterator[Any], decode: Callable[[Any], Any]) -> Iterator[Any]:
+    for row in rows:
+        yield decode(row)
+
+
+class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
+    """Reads and writes of the keys below a prefix. ``ttl``: seconds or a timedelta until a value expires."""
+
+    def put(
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+    ) -> None:
+        """Write a pair."""
+        self._calls.put(*self._row(key, value), **given(raw, ttl=ttl, timeout=timeout))
+
+    def put_many(
+        self,
+        pairs: Mapping[K, V] | Iterable[tuple[K, V]],
+        *,
+        ttl: Ttl | None = None,
+        timeout: float | None = None,
+        **raw: Unpack[RawOptions],
+    ) -> None:
+        """Write many pairs. On a raw client that is not atomic."""
+        items: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else pairs
+        rows = [self._row(key, value) for key, value in items]
+        self._calls.put_many(rows, **given(raw, ttl=ttl, timeout=timeout))
+
+    def delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
+        """Remove a key."""
+        self._calls.delete(self._coding.name(key), **given(raw, timeout=timeout))
+
+    def delete_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
+        """Remove many keys. On a raw client that is not atomic."""
+        self._calls.delete_many(self._coding.names(keys), **given(raw, timeout=timeout))
+
+    def delete_range(
+        self,
+        start: K | None = None,
+        end: K | None = None,
+        *,
+        prefix: K | None = None,
+        everything: bool = False,
+        timeout: float | None = None,
+        **raw: Unpack[RawOptions],
+    ) -> None:
+        """Remove the keys of [start, end), or those with a prefix; never any outside the view.
+
+        An empty prefix or ``end`` and a range without bounds raise a ValueError. ``everything=True`` empties the view.
+        """
+        low, high, stem = self._coding.bounds(start, end, prefix)
+        check_deleted_range(low, high, stem, everything, client_of(self._calls).options)
+        options = given(raw, everything=everything and not self.prefix, timeout=timeout)
+        self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
+
+    def expire(self, key: K, ttl: Ttl, *, timeout: float | None = None) -> bool:
+        """Let a key expire ``ttl`` seconds from now. False if it has no value."""
+        found: bool = self._calls.expire(self._coding.name(key), ttl, **given(timeout=timeout))
+        return found
+
+    def persist(self, key: K, *, timeout: float | None = None) -> bool:
+        """Let a key never expire. False if it has no value."""
+        found: bool = self._calls.persist(self._coding.name(key), **given(timeout=timeout))
+        return found
+
+    # ------------------------------------------------------------ changes of one value, each atomic
+
+    def put_if_absent(
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+    ) -> bool:
+        """Write a pair unless the key has a value. True if it was written."""
+        written: bool = self._calls.put_if_absent(*self._row(key, value), **given(raw, ttl=ttl, timeout=timeout))
+        return written
+
+    def get_and_set(
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+    ) -> V | None:
+        """Write a pair and return the value before."""
+        name, data = self._row(key, value)
+        before = self._calls.get_and_set(name, data, **given(raw, ttl=ttl, timeout=timeout))
+        return self._coding.value(name, before)
+
+    def get_and_delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
+        """Remove a key and return the value that it had."""
+        name = self._coding.name(key)
+        return self._coding.value(name, self._calls.get_and_delete(name, **given(raw, timeout=timeout)))
+
+    def compare_and_swap(
+        self,
+        key: K,
+        old: V | None,
+        new: V | None,
+        *,
+        ttl: Ttl | None = None,
+        timeout: float | None = None,
+        **raw: Unpack[RawOptions],
+    ) -> TypedSwapResult[V]:
+        """Write ``new`` if the value is ``old``; None stands for no value, in both. The result is true if it swapped.
+
+        A stored value that decodes to ``old`` matches, even if another program has spelled it differently.
+        """
+        coding, options = self._coding, given(raw, ttl=ttl, timeout=timeout)
+        name, wanted, data = coding.name(key), coding.data(old), coding.data(new)
+        expected = wanted
+        while True:
+            result = self._calls.compare_and_swap(name, expected, data, **options)
+            previous = coding.value(name, result.previous)
+            if result or type(previous) is not type(meant := coding.value(name, wanted)) or previous != meant:
+                return TypedSwapResult(result.swapped, previous)
+            expected = result.previous
+
+    def update(
+        self, key: K, change: Callable[[V | None], V | None], *, ttl: Ttl | None = None, timeout: float | None = None
+    ) -> V | None:
+        """Write ``change(value)`` in place of the value, and return it. None stands for no value.
+
+        ``change`` is called again whenever another client has written the key meanwhile, so it must do nothing else.
+        Errors: TypeError if it has changed the value that it got, and returned None, unless nothing is left in it.
+        """
+        coding, name = self._coding, self._coding.name(key)
+        before = self._read_to_change(name, given(timeout=timeout))
+        while True:
+            old = coding.value(name, before)
+            value = change(old)
+            if value is None and old and coding.data(old) != coding.data(coding.value(name, before)):
+                raise TypeError(
+                    "the function has changed the value, but returned None, which removes it: return the value"
+                )
+            options = given(ttl=ttl, timeout=timeout)
+            swapped = self._calls.compare_and_swap(name, before, coding.data(value), **options)
+            if swapped:
+                return value
+            before = swapped.previous
+
+    def increment(
+        self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+    ) -> int:
+        """Add ``by`` to a counter and return the sum. No value counts as 0. ``ttl`` applies if this creates the value.
+
+        Errors: TypeError if the codec holds neither integers nor text; RequestRefusedError for another value.
+        """
+        return self._count("increment", int.__add__, key, by, given(raw, ttl=ttl, timeout=timeout))
+
+    def minimum(
+        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+    ) -> int:
+        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
+        return self._count("minimum", min, key, number, given(raw, ttl=ttl, timeout=timeout))
+
+    def maximum(
+        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+    ) -> int:
+        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
+        return self._count("maximum", max, key, number, given(raw, ttl=ttl, timeout=timeout))
+
+    def append(
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+    ) -> int:
+        """Add text, bytes or a list at the end of a value of that kind. Returns the stored length in bytes.
+
+        Errors: TypeError for another ``value``; RequestRefusedError if the key's value is of another kind.
+        """
+        name, options = self._coding.name(key), given(raw, ttl=ttl, timeout=timeout)
+        if self._coding.joins_bytes(value):
+            length: int = self._calls.append(*self._row(key, value), **options)
+            return length
+        if not isinstance(value, str | bytes | list):
+            raise TypeError(f"only text, bytes and lists can be appended, not {type(value).__name__}")
+        return len(self._combine(name, lambda old, more: old + more, value, options))
+
+    def _count(
+        self, call: str, combine: Callable[[int, int], int], key: K, number: int, options: dict[str, Any]
+    ) -> int:
+        name = self._coding.name(key)
+        if self._coding.reads_counters:
+            return int(getattr(self._calls, call)(name, number, **options))
+        self._coding.check_holds_integers()
+        check_number(number)
+        data = self._combine(name, combine, number, options)
+        counted: Any = self._coding.value(name, data)
+        return int(counted)
+
+    def _combine(self, name: bytes, combine: Callable[[Any, Any], Any], operand: Any, options: dict[str, Any]) -> bytes:
+        """What the stores cannot compute for this codec, by compare-and-swap. A value keeps its expiry."""
+        options.pop("idempotent", None)
+        new_ttl = options.pop("ttl", None)
+        while True:
+            before = self._read_to_change(name, options)
+            value, ttl = operand, new_ttl
+            if before is not None:
+                old = self._coding.value(name, before)
+                if type(old) is not type(operand):
+                    kinds = f"{type(old).__name__}, not {type(operand).__name__}"
+                    raise RequestRefusedError(f"the value of key {shown(name)} is {kinds}", key=name)
+                value = combine(old, operand)
+                ttl = None if "cf" in options else self._calls.ttl(name, **options)
+            data = self._coding.codec.encode_value(value)
+            kept = None if ttl == math.inf else ttl
+            if self._calls.compare_and_swap(name, before, data, **given(options, ttl=kept)):
+                return data
+
+    def _read_to_change(self, name: bytes, options: dict[str, Any]) -> bytes | None:
+        data: bytes | None = self._calls.get(name, **options)
+        return data
+
+    def _row(self, key: K, value: V) -> tuple[bytes, bytes]:
+        return self._coding.name(key), self._coding.codec.encode_value(value)

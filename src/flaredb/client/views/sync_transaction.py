@@ -1,0 +1,108 @@
+"""Generated from views/aio_transaction.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+from flaredb.client.views.coding import given
+from flaredb.client.views.sync_calls import Ttl, TypedReads, TypedWrites
+
+if TYPE_CHECKING:
+    from flaredb.client.txn.sync_transaction import Snapshot, Transaction
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class TypedSnapshot(TypedReads[K, V]):
+    """A view's reads of one moment, by ``view.snapshot()`` or ``view.within(snapshot)``."""
+
+    _calls: Snapshot
+
+    @property
+    def raw(self) -> Snapshot:
+        """The snapshot of bytes below it."""
+        return self._calls
+
+    @property
+    def ts(self) -> int:
+        """As Snapshot's."""
+        return self._calls.ts
+
+    def scan_with_expiry(
+        self,
+        start: K | None = None,
+        end: K | None = None,
+        *,
+        prefix: K | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> Iterator[tuple[K, V, float | None]]:
+        """Like scan, for (key, value, Unix time in seconds at which it expires or None if it stays)."""
+        low, high = self._coding.range(start, end, prefix)
+        for name, data, expires_at in self._calls.scan_with_expiry(low, high, reverse=reverse, limit=limit):
+            yield *self._coding.pair((name, data)), expires_at
+
+    def __enter__(self) -> Self:
+        self._calls.__enter__()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self._calls.__exit__(kind, error, at)
+
+
+class TypedTransaction(TypedWrites[K, V]):
+    """A view's part of a transaction, by ``view.transaction()`` or ``view.within(txn)``.
+
+    ``commit``, ``rollback`` and ``with`` end the whole transaction, with the writes of all views that have joined it.
+    """
+
+    _calls: Transaction
+
+    @property
+    def raw(self) -> Transaction:
+        """The transaction of bytes below it."""
+        return self._calls
+
+    @property
+    def start_ts(self) -> int:
+        """As Transaction's."""
+        return self._calls.start_ts
+
+    @property
+    def commit_ts(self) -> int:
+        """As Transaction's."""
+        return self._calls.commit_ts
+
+    def insert(self, key: K, value: V, *, ttl: Ttl | None = None) -> None:
+        """Write a pair whose key must not have a value. Errors: KeyExistsError."""
+        self._calls.insert(*self._row(key, value), **given(ttl=ttl))
+
+    def get_for_update(self, key: K) -> V | None:
+        """The value of a key that no other transaction may change before this one ends."""
+        name = self._coding.name(key)
+        return self._coding.value(name, self._calls.get_for_update(name))
+
+    def lock(self, *keys: K) -> None:
+        """Like get_for_update, for any number of keys whose values are not needed."""
+        self._calls.lock(*self._coding.names(keys))
+
+    def commit(self) -> None:
+        """Apply all writes together. ``with`` does it at the end of its block."""
+        self._calls.commit()
+
+    def rollback(self) -> None:
+        """Give all writes and locks up."""
+        self._calls.rollback()
+
+    def __enter__(self) -> Self:
+        self._calls.__enter__()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self._calls.__exit__(kind, error, at)
+
+    def _read_to_change(self, name: bytes, options: dict[str, Any]) -> bytes | None:
+        return self._calls.get_for_update(name, **options)

@@ -1,0 +1,64 @@
+"""Generated from views/aio_watch.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from types import TracebackType
+from typing import Any, Self, TypeVar
+
+from flaredb.client.core.errors import NotSupportedError
+from flaredb.client.database.sync_watch import DatabaseWatch
+from flaredb.client.views.coding import Coding
+from flaredb.client.views.events import TypedCommitted, TypedEvent
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class TypedWatch(Iterator[TypedEvent[K, V]]):
+    """Iterator over the changes of a view. After a CodecError it goes on behind what did not decode."""
+
+    def __init__(self, raw: Any, coding: Coding[K, V]) -> None:
+        self.raw = raw
+        """The watch of bytes."""
+        self._coding = coding
+
+    @property
+    def revision(self) -> str:
+        """Where a later watch can go on: ``watch(..., after=revision)`` returns what follows the last event."""
+        revision: str = self.raw.revision
+        return revision
+
+    def close(self) -> None:
+        """Keep no old versions for this watch any more. ``with`` does this, too. A raw watch keeps none."""
+        if isinstance(self.raw, DatabaseWatch):
+            self.raw.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> TypedEvent[K, V]:
+        return TypedEvent(self.raw.__next__(), self._coding)
+
+    def next(self, timeout: float | None = None) -> TypedEvent[K, V] | None:
+        """The next event; None if there is none within ``timeout`` seconds."""
+        event = self.raw.next(timeout)
+        return None if event is None else TypedEvent(event, self._coding)
+
+    def next_transaction(self, timeout: float | None = None) -> TypedCommitted[K, V] | None:
+        """All events of the next transaction; None after ``timeout`` seconds. Errors: NotSupportedError on raw data."""
+        if not isinstance(self.raw, DatabaseWatch):
+            raise NotSupportedError("raw data has no transactions to watch: use a database of open()")
+        found = self.raw.next_transaction(timeout)
+        return None if found is None else TypedCommitted(found, self._coding)
+
+    def transactions(self) -> Iterator[TypedCommitted[K, V]]:
+        """Iterate over whole transactions, as ``next_transaction`` returns them."""
+        while (found := self.next_transaction()) is not None:
+            yield found

@@ -1,0 +1,118 @@
+"""Keeps results of a function for all processes."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import logging
+import typing
+from collections.abc import Awaitable, Callable
+from hashlib import sha256
+from typing import Any, ParamSpec, TypeVar
+
+import msgspec
+
+from flaredb.errors import ClientError
+from flaredb.recipes.aio.calls import repeatable
+from flaredb.recipes.aio.tasks import Db, check_client
+from flaredb.recipes.arguments import check_at_least
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+log = logging.getLogger(__name__)
+
+
+class Cache:
+    """A decorator: a result is computed once in ``ttl`` seconds for each combination of arguments.
+
+        @Cache(db, b"cache/", ttl=60)
+        async def report(day: str) -> Report: ...
+
+        await report.forget("2024-05-01")
+
+    Arguments and results are whatever MessagePack can hold, dataclasses too; dicts in arguments have str keys. The
+    annotation of the result says what to make of it: without one, a tuple becomes a list and a dataclass a dict, at
+    the first call, too.
+    If the cluster does not answer within ``timeout`` seconds, the function is called.
+
+    Functions of the same module and name share their results. For a function defined inside another, the numbers, texts
+    and bytes that it takes from there count as arguments; other values do not.
+    """
+
+    def __init__(self, db: Db, prefix: bytes, *, ttl: int, timeout: float = 0.5) -> None:
+        check_at_least(1, ttl=ttl)
+        self._db = check_client(db)
+        self._prefix = prefix
+        self._ttl = ttl
+        self._timeout = timeout
+
+    def __call__(self, function: Callable[P, Awaitable[R]]) -> Cached[P, R]:
+        return Cached(function, self._db, self._prefix, self._ttl, self._timeout)
+
+
+class Cached(typing.Generic[P, R]):
+    """A function whose results are kept."""
+
+    def __init__(self, function: Callable[P, Awaitable[R]], db: Db, prefix: bytes, ttl: int, timeout: float) -> None:
+        functools.update_wrapper(self, function)
+        self._function = function
+        self._db = db
+        self._name = f"{function.__module__}.{function.__qualname__}"
+        self._stem = prefix + f"{self._name}/".encode()
+        self._constants = _constants_of(function)
+        self._ttl = ttl
+        self._timeout = timeout
+        self._failure: type[ClientError] | None = None
+        self._encode = msgspec.msgpack.Encoder().encode
+        self._encode_arguments = msgspec.msgpack.Encoder(order="deterministic").encode
+        self._decode = msgspec.msgpack.Decoder(typing.get_type_hints(function).get("return", Any)).decode
+
+    async def __call__(self, *args: P.args, **named: P.kwargs) -> R:
+        key = self._key(args, named)
+        try:
+            found = await self._db.get(key, timeout=self._timeout)
+            if found is not None:
+                return self._decode(found)  # type: ignore[no-any-return]
+        except (ClientError, msgspec.DecodeError):  # away, or written by another version of the function
+            pass
+        result = await self._function(*args, **named)
+        try:
+            data = self._encode(result)
+            result = self._decode(data)  # so that the first caller gets what the others get
+        except (TypeError, msgspec.ValidationError) as error:
+            raise TypeError(f"the result of {self._name} cannot be cached: {error}") from error
+        try:
+            await self._db.put(key, data, ttl=self._ttl, timeout=self._timeout, **repeatable(self._db))
+            self._failure = None
+        except ClientError as error:
+            if type(error) is not self._failure:
+                log.warning("the results of %s are not being cached: %s", self._name, error)
+            self._failure = type(error)
+        return result
+
+    def __get__(self, instance: object, owner: type) -> Cached[P, R]:
+        """Errors: TypeError: this is a method, and its object would be an argument."""
+        raise TypeError(f"{self._name} is a method, and cannot be cached: let it call a cached function")
+
+    async def forget(self, *args: P.args, **named: P.kwargs) -> None:
+        """Compute the result for these arguments again at the next call. Errors: ClientError."""
+        await self._db.delete(self._key(args, named), **repeatable(self._db))
+
+    def _key(self, args: Any, named: Any) -> bytes:
+        try:
+            data = self._encode_arguments((args, named, *self._constants))
+        except TypeError as error:
+            wanted = "they must be what MessagePack can hold, and dicts must have str keys"
+            raise TypeError(f"{self._name} cannot be cached for these arguments: {wanted}") from error
+        return self._stem + sha256(data).hexdigest().encode()
+
+
+def _constants_of(function: Callable[..., Any]) -> list[Any]:
+    """What a function takes from the one around it, as far as it is a number or text."""
+    found = []
+    for cell in getattr(function, "__closure__", None) or ():
+        with contextlib.suppress(ValueError):  # not set yet
+            if isinstance(cell.cell_contents, int | float | str | bytes):
+                found.append(cell.cell_contents)
+    return found

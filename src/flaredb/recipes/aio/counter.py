@@ -1,0 +1,31 @@
+"""A counter that any number of processes change at the same time."""
+
+from __future__ import annotations
+
+from flaredb.errors import NotSupportedError
+from flaredb.recipes.aio.calls import Txn, transaction_of
+from flaredb.recipes.aio.tasks import Db, check_client
+
+
+class Counter:
+    """An integer of 64 bits in ``key``."""
+
+    def __init__(self, db: Db, key: bytes) -> None:
+        self._db = check_client(db)
+        self._key = key
+
+    @property
+    async def value(self) -> int:
+        """The present number."""
+        return int(await self._db.get(self._key) or 0)
+
+    async def add(self, by: int = 1, *, txn: Txn | None = None) -> int:
+        """Add ``by``, as a part of ``txn`` if given, and return the sum. After an UndeterminedError it may count."""
+        return await (self._db if txn is None else transaction_of(self._db, txn)).increment(self._key, by)
+
+    async def reset(self) -> int:
+        """Begin again at 0. Returns the number before; no change is lost between two resets."""
+        try:
+            return int(await self._db.get_and_delete(self._key) or 0)
+        except NotSupportedError:  # TiKV
+            return int(await self._db.get_and_set(self._key, b"0") or 0)

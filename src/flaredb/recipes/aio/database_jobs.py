@@ -1,0 +1,322 @@
+"""A queue's jobs in a database (ADR 59).
+
+Its keys: job/ID data; due/PLACE, one for each job, where PLACE is the timestamp from which on it can be claimed, a
+number and its id; state/ID its place, tries and worker, from its first claim on; dead/ID data; head/PLACE.
+
+Invariant: no key of due/ is before the head. So workers need not pass the deleted keys of finished jobs. The head moves
+by a serializable transaction, and whoever adds an earlier place than a job has requires that the head is not past it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import secrets
+import time
+from typing import NamedTuple
+
+from flaredb.client.core.limits import prefix_end
+from flaredb.client.database.aio_database import Database
+from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+from flaredb.errors import ConflictError, LockTimeoutError, TransactionError
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.recipes.aio.calls import Alarm, seconds_until
+from flaredb.recipes.aio.tasks import whole
+from flaredb.recipes.claims import Claim
+from flaredb.recipes.conditions import require_empty
+from flaredb.recipes.errors import LeaseLostError
+
+SECOND = 1000 << LOGICAL_BITS
+"""In timestamps."""
+
+LAG_S = 5
+"""The head stays so far behind the present, so that commits under way rarely conflict with it."""
+
+SWEEP_S = 1.0
+"""How often a busy worker looks from the head on, for jobs that were committed behind its own position."""
+
+HORIZON_S = 5
+"""How far a waiting worker looks ahead for jobs that will be due."""
+
+PAGE_JOBS = 16
+SLOW_COMMIT_BYTES = 256 * 1024
+"""A larger commit may take longer than LAG_S. It holds the head back by a place without a job: a pin."""
+
+PIN_S = 120
+TS_DIGITS, ID_AT = 16, 24
+
+
+class _State(NamedTuple):
+    place: bytes
+    tries: int
+    owner: bytes
+    """b"": it was given back."""
+
+    def encoded(self) -> bytes:
+        return b"%b %d %b" % self
+
+
+def _state_in(value: bytes | None) -> _State:
+    place, tries, owner = (value or b" 0 ").split(b" ")
+    return _State(place, int(tries), owner)
+
+
+def _place(ts: int, job_id: bytes = b"", number: int = 0) -> bytes:
+    """Without an id it is before those of all jobs with this timestamp."""
+    return b"%016x%08x%b" % (ts, number, job_id)
+
+
+def _later(ts: int, seconds: float) -> int:
+    return ((ts >> LOGICAL_BITS) + int(seconds * 1000)) << LOGICAL_BITS if seconds else ts
+
+
+def _ts_of(place: bytes) -> int:
+    return int(place[:TS_DIGITS] or b"0", 16)
+
+
+class _Arrivals:
+    """The jobs that one transaction puts. They get their places when it commits, however long it was open."""
+
+    def __init__(self, jobs: DatabaseJobs) -> None:
+        self._jobs = jobs
+        self.ids: list[bytes] = []
+
+    async def prepare(self, txn: Transaction) -> None:
+        await self._jobs.line_up(txn, self.ids)
+
+
+class _Search:
+    """How far one ``claim`` has got."""
+
+    def __init__(self, due: bytes, start: bytes | None) -> None:
+        self._due = due
+        self.start = start
+        """Where to look next; None: at the head."""
+        self.ts = 0
+        """Timestamp of the last look."""
+        self.next_ts = 0
+        """When the next job will be due, as far as known."""
+
+    def matters(self, key: bytes, value: bytes | None) -> bool:
+        place = key.removeprefix(self._due)
+        if value is None or _ts_of(place) >= self.next_ts:
+            return False
+        self.start = self.start and min(self.start, place)
+        return True
+
+
+class DatabaseJobs:
+    """See Queue."""
+
+    def __init__(self, db: Database, prefix: bytes, deadline: int, tries_max: int) -> None:
+        self._db = db
+        self._job, self._due, self._state, self._dead, self._head = (
+            prefix + name for name in (b"job/", b"due/", b"state/", b"dead/", b"head/")
+        )
+        self._deadline = deadline
+        self._tries_max = tries_max
+        self._position: bytes | None = None
+        """Where this object found its last job."""
+        self._sweep_s = 0.0
+        self._crowded_until_s = 0.0
+        """Other workers have reached for the same job a moment ago."""
+        self._random = random.SystemRandom()
+
+    # ------------------------------------------------ adding
+
+    async def put(self, data: bytes) -> bytes:
+        """See Queue."""
+        return await self._db.run_transaction(lambda txn: self.put_in(txn, data), timeout=self._timeout)
+
+    async def put_in(self, txn: Transaction, data: bytes) -> bytes:
+        """See Queue."""
+        job_id = b"%016x%b" % (time.time_ns(), secrets.token_hex(8).encode())
+        await self._add(txn, job_id, data)
+        return job_id
+
+    async def revive(self, job_id: bytes) -> None:
+        """See Queue."""
+
+        async def work(txn: Transaction) -> None:
+            data = await txn.get_and_delete(self._dead + job_id)
+            if data is not None:
+                await self._add(txn, job_id, data)
+
+        await self._db.run_transaction(work, timeout=self._timeout)
+
+    async def _add(self, txn: Transaction, job_id: bytes, data: bytes) -> None:
+        await txn.put(self._job + job_id, data)
+        arrivals = txn._partners.setdefault(self._due, _Arrivals(self))
+        assert isinstance(arrivals, _Arrivals)
+        arrivals.ids.append(job_id)
+
+    async def line_up(self, txn: Transaction, ids: list[bytes]) -> None:
+        """Give new jobs their places. Pre: the commit follows."""
+        async with self._db.snapshot() as now:
+            ts = now.ts
+        if txn._operations.txn.commit_bytes > SLOW_COMMIT_BYTES:
+            await self._db.put(self._due + _place(ts), b"pin", ttl=PIN_S)
+        await txn.put_many({self._due + _place(ts, job_id, number): b"job" for number, job_id in enumerate(ids)})
+        self._require_ahead(txn, _place(ts))
+
+    def _require_ahead(self, txn: Transaction, place: bytes) -> None:
+        require_empty(txn._operations.txn, self._head + place + b"\x00", prefix_end(self._head))
+
+    @property
+    def _timeout(self) -> float:
+        timeout_ms: int = self._db._client._core.options.timeout_ms
+        return timeout_ms / 1000
+
+    # ------------------------------------------------ claimed jobs
+
+    async def finish(self, job_id: bytes, _owner: bytes) -> None:
+        """Its work is done, so it goes even if another worker has it now."""
+
+        async def work(txn: Transaction) -> None:
+            await self._remove(txn, job_id, _state_in(await txn.get(self._state + job_id)).place)
+
+        await self._db.run_transaction(work, timeout=self._timeout)
+
+    async def finish_in(self, txn: Transaction, job_id: bytes, owner: bytes) -> None:
+        """Whoever else claims or finishes the job writes its state too, so only one of them commits."""
+        key = self._state + job_id
+        state = _state_in(await txn.get_for_update(key))
+        if state.owner == owner:
+            await self._remove(txn, job_id, state.place)
+        elif key not in txn._operations.txn.writes and _state_in(await self._db.get(key)).owner == owner:
+            raise ConflictError("this transaction began before the job was claimed: run it again", key=key)
+        else:
+            raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
+
+    async def give_back(self, job_id: bytes, owner: bytes, after: int) -> None:
+        """See Queue."""
+        await self._reschedule(job_id, owner, after, b"")
+
+    async def extend(self, job_id: bytes, owner: bytes, deadline: int) -> bool:
+        """See Queue."""
+        return await self._reschedule(job_id, owner, deadline, owner)
+
+    async def unclaim(self, claim: Claim) -> None:
+        """Give a job back that no worker has seen: the try does not count."""
+        await self._reschedule(claim.id, claim.owner, 0, b"", more_tries=-1)
+
+    async def _reschedule(self, job_id: bytes, owner: bytes, after: int, new_owner: bytes, more_tries: int = 0) -> bool:
+        async def work(txn: Transaction) -> bool:
+            state = _state_in(await txn.get(self._state + job_id))
+            if state.owner != owner or _ts_of(state.place) <= txn.start_ts:
+                return False
+            place = _place(_later(txn.start_ts, after), job_id)
+            await self._move(txn, state.place, _State(place, state.tries + more_tries, new_owner))
+            if place < state.place:
+                self._require_ahead(txn, place)
+            return True
+
+        return await self._db.run_transaction(work, timeout=self._timeout)
+
+    async def _move(self, txn: Transaction, place: bytes, state: _State) -> None:
+        await txn.delete(self._due + place)
+        await txn.put_many({self._due + state.place: b"job", self._state + place[ID_AT:]: state.encoded()})
+
+    async def _remove(self, txn: Transaction, job_id: bytes, place: bytes) -> None:
+        await txn.delete_many([self._job + job_id, self._state + job_id, *([self._due + place] if place else [])])
+
+    # ------------------------------------------------ claiming
+
+    async def claim(self, claims: list[Claim], due_s: float | None) -> None:
+        """Wait until a job is claimed and added to ``claims``, or until ``due_s``."""
+        alarm = Alarm(self._db, self._due, prefix_end(self._due))
+        search = _Search(self._due, self._position)
+        while True:
+            if time.monotonic() >= self._sweep_s:
+                search.start = None
+            is_from_head = search.start is None
+            try:
+                if await self._look(claims, search, alarm.is_set):
+                    return
+            except LockTimeoutError:  # a large commit of jobs is under way
+                if seconds_until(due_s, 1) <= 0:
+                    return
+                continue
+            if seconds_until(due_s, 1) <= 0:
+                if is_from_head:
+                    return
+                search.start = None
+            elif not alarm.is_set:
+                await alarm.set()
+                search.start = None
+            else:
+                await alarm.wait(seconds_until(due_s, (search.next_ts - search.ts) / SECOND + 0.002), search.matters)
+                if alarm.is_blind:
+                    search.start = None
+
+    async def _look(self, claims: list[Claim], search: _Search, looks_ahead: bool) -> bool:
+        """Claim a job that is due, from ``search.start`` on. False if there is none."""
+        while True:
+            async with self._db.snapshot() as now:
+                head = await self._head_in(now) if search.start is None else None
+                search.ts = now.ts
+                search.next_ts = now.ts + (HORIZON_S * SECOND if looks_ahead else 1)
+                low, high = self._due + (search.start or head or b""), self._due + _place(search.next_ts)
+                keys = now.scan(low, high, keys_only=True, limit=PAGE_JOBS)
+                places = [key.removeprefix(self._due) async for key in keys]
+            due = [place for place in places if _ts_of(place) <= search.ts]
+            if head is not None and time.monotonic() >= self._sweep_s:
+                self._sweep_s = time.monotonic() + SWEEP_S
+                await self._move_head(head, due, search.ts)
+            self._position = search.start = due[0] if due else _place(search.ts)
+            if await self._take_one(claims, due):
+                return True
+            if not due:
+                search.next_ts = _ts_of(places[0]) if places else search.next_ts
+                return False
+            search.start = due[-1] + b"\x00"
+
+    async def _take_one(self, claims: list[Claim], due: list[bytes]) -> bool:
+        places = [place for place in due if place[ID_AT:]]
+        pins = {_place(_ts_of(place)) for place in places}.intersection(due)
+        if pins:  # their jobs have come
+            await self._db.delete_many([self._due + pin for pin in pins])
+        while places:
+            is_crowded = time.monotonic() < self._crowded_until_s
+            place = places.pop(self._random.randrange(len(places)) if is_crowded else 0)
+            try:
+                if await whole(self._take(claims, place)):
+                    return True
+            except (ConflictError, LockTimeoutError):
+                self._crowded_until_s = time.monotonic() + SWEEP_S
+        return False
+
+    async def _take(self, claims: list[Claim], place: bytes) -> bool:
+        job_id, owner = place[ID_AT:], secrets.token_hex(8).encode()
+        async with self._db.transaction(isolation="snapshot") as txn:
+            listed, state, data = await txn.get_many([self._due + place, self._state + job_id, self._job + job_id])
+            if listed is None:
+                raise ConflictError("another worker was quicker")
+            tries = _state_in(state).tries + 1
+            if data is None or tries > self._tries_max:
+                await self._remove(txn, job_id, place)
+                if data is not None:
+                    await txn.put(self._dead + job_id, data)
+                return False
+            later = _place(_later(txn.start_ts, self._deadline), job_id)
+            await self._move(txn, place, _State(later, tries, owner))
+        claims.append(Claim(job_id, data, tries, owner))
+        return True
+
+    # ------------------------------------------------ the head
+
+    async def _head_in(self, reads: Snapshot | Transaction) -> bytes:
+        async for key in reads.scan(prefix=self._head, reverse=True, keys_only=True, limit=1):
+            return key.removeprefix(self._head)
+        return b""
+
+    async def _move_head(self, head: bytes, due: list[bytes], ts: int) -> None:
+        """Move the head up to the first job, if that is worth a write and nobody is in the way."""
+        new = min([*due[:1], _place(max(0, ts - LAG_S * SECOND))])
+        if new <= head or (new not in due and _ts_of(new) - _ts_of(head) < LAG_S * SECOND):
+            return
+        with contextlib.suppress(TransactionError):
+            async with self._db.transaction(isolation="serializable") as txn:
+                if await self._head_in(txn) == head and not await txn.count(self._due + head, self._due + new):
+                    await txn.delete(self._head + head)
+                    await txn.put(self._head + new, b"head")

@@ -1,0 +1,33 @@
+"""Chooses one of several processes to lead, and another one if it dies."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from flaredb.recipes.aio.lock import Lock
+from flaredb.recipes.aio.tasks import Db, Event
+
+
+class Election:
+    """An election between all candidates that use the same ``key``. The one that has waited longest leads next."""
+
+    def __init__(self, db: Db, key: bytes, name: str, *, ttl: int = 10) -> None:
+        """``name`` is that of this candidate. A leader that has died is replaced after ``ttl`` seconds."""
+        self._lock = Lock(db, key, ttl=ttl, name=name)
+
+    async def leader(self) -> str | None:
+        """The name of the leader; None while there is none."""
+        return await self._lock.holder()
+
+    async def run(self, lead: Callable[[Lock], Awaitable[None]], stop: Event) -> None:
+        """Stand for election until ``stop`` is set, and call ``lead`` each time this candidate is elected.
+
+        ``lead`` gets the lock that makes it the leader: ``token`` is the number of its term. It must return soon after
+        ``lost`` is set, and when ``stop`` is. If it returns earlier, another candidate may be elected.
+        """
+        while not stop.is_set():
+            if await self._lock._acquire(None, stop) is not None:
+                try:
+                    await lead(self._lock)
+                finally:
+                    await self._lock.release()

@@ -1,0 +1,124 @@
+"""A lock that at most one process holds, with a number by which others can refuse a holder of the past."""
+
+from __future__ import annotations
+
+import time
+from types import TracebackType
+
+from flaredb.recipes.aio.calls import Txn, repeatable
+from flaredb.recipes.aio.lease import Lease
+from flaredb.recipes.aio.line import Line
+from flaredb.recipes.aio.tasks import Db, Event, Turns, caller_id, check_client, whole
+from flaredb.recipes.errors import LeaseLostError
+
+
+class Lock:
+    """A lock on ``key``, which waiters get in the order of asking. Not reentrant. Threads or tasks may share an object.
+
+        async with Lock(db, b"locks/report") as token:
+            ...
+
+    The holder renews it in the background. If it dies, the lock is free after ``ttl`` seconds. ``token`` is larger than
+    that of every earlier holder: pass it on with what you write elsewhere, and refuse smaller ones there.
+    """
+
+    def __init__(self, db: Db, key: bytes, *, ttl: int = 10, name: str = "") -> None:
+        """``name`` is what ``holder`` returns to others."""
+        self._db = check_client(db)
+        self._key = key
+        self._ttl = ttl
+        self._name = name.encode()
+        self._lease = Lease(db, key, ttl, self._name)
+        self._turns = Turns()
+        """Taken by the caller that uses ``_lease``: from the beginning of ``acquire`` to ``release``."""
+        self._user: list[object] = []
+        """That caller, if there is one."""
+        self.token = 0
+        """The number of the last time that this object got the lock."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this object has the lock now."""
+        return self._lease.is_held
+
+    @property
+    def lost(self) -> Event:
+        """Set if the lock has ended although it was not released: stop the work then."""
+        return self._lease.lost
+
+    async def holder(self) -> str | None:
+        """The name of the holder; None if the lock is free."""
+        value = await self._db.get(self._key)
+        return Lease.name_in(value).decode() if value else None
+
+    def require(self, txn: Txn) -> None:
+        """Let a transaction commit only if this object has had the lock from now until then. Does no I/O.
+
+        Errors, here or from the commit: LeaseLostError; ConflictError if the lock ends during the commit. Nothing is
+        written then. TypeError for a lock on raw data, ValueError for a transaction of another database.
+        """
+        self._lease.require(txn)
+
+    async def acquire(self, timeout: float | None = None) -> int | None:
+        """Wait for the lock. Returns its token, or None after ``timeout`` seconds. Errors: ClientError.
+
+        If the cluster does not answer, it can take longer, by the timeout of the client.
+        """
+        return await self._acquire(timeout, None)
+
+    async def _acquire(self, timeout: float | None, stop: Event | None) -> int | None:
+        due_s = None if timeout is None else time.monotonic() + timeout
+        if self._user == [caller_id()]:
+            if self.is_held:
+                raise RuntimeError("this thread or task has the lock already")
+            await self.release()  # the lock was lost
+        if not await self._turns.take(timeout):
+            return None
+        self._user.append(caller_id())
+        self._lease = lease = Lease(self._db, self._key, self._ttl, self._name)
+
+        async def attempt() -> int | None:
+            if not await lease.take():
+                return None
+            token = await self._db.increment(self._key + b"/token", **repeatable(self._db))
+            # Still the holder, so nobody else was between taking the lease and the number: numbers follow the order.
+            if not await lease.renew():
+                return None
+            lease.keep()
+            return token
+
+        token = None
+        try:
+            line = Line(self._db, self._key, [self._key], self._ttl)
+            token = await line.wait(attempt, None if due_s is None else due_s - time.monotonic(), stop)
+        finally:
+            if token is None:
+                await self.release()
+        if token is not None:
+            self.token = token
+        return token
+
+    async def release(self) -> None:
+        """Free the lock. Any thread or task may do that."""
+        try:
+            self._user.pop()
+        except IndexError:
+            return
+        try:
+            await whole(self._lease.release())
+        finally:
+            self._turns.give()
+
+    async def __aenter__(self) -> int:
+        token = await self.acquire()
+        assert token is not None, "without a timeout it waits"
+        return token
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        """Free the lock. Errors: LeaseLostError if it had ended before."""
+        was_held = self.is_held
+        await self.release()
+        if not was_held and error is None:
+            raise LeaseLostError(f"the lock {self._key!r} ended before its work: others may have had it meanwhile")

@@ -1,0 +1,32 @@
+"""Limits how often something may happen."""
+
+from __future__ import annotations
+
+import math
+
+from flaredb.recipes.aio.tasks import Db, check_client
+from flaredb.recipes.arguments import check_at_least
+
+
+class RateLimiter:
+    """At most ``limit`` times in a window of ``per`` seconds, for each name. A window begins with the first call."""
+
+    def __init__(self, db: Db, prefix: bytes, limit: int, per: int) -> None:
+        check_at_least(0, limit=limit)
+        check_at_least(1, per=per)
+        self._db = check_client(db)
+        self._prefix = prefix
+        self._limit = limit
+        self._per = per
+
+    async def allow(self, name: str) -> bool:
+        """Count one try. False if there were ``limit`` in this window already."""
+        return await self._db.increment(self._prefix + name.encode(), ttl=self._per) <= self._limit
+
+    async def wait(self, name: str) -> float:
+        """Seconds until the next try can be allowed; 0: it can be now."""
+        key = self._prefix + name.encode()
+        if int(await self._db.get(key) or 0) < self._limit:
+            return 0.0
+        left = await self._db.ttl(key)
+        return 0.0 if left is None or left == math.inf else left

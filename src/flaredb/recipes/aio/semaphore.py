@@ -1,0 +1,95 @@
+"""Limits how many processes do something at the same time."""
+
+from __future__ import annotations
+
+import threading
+from types import TracebackType
+
+from flaredb.recipes.aio.calls import Txn
+from flaredb.recipes.aio.lease import Lease
+from flaredb.recipes.aio.line import Line
+from flaredb.recipes.aio.tasks import Db, Event, check_client, whole
+from flaredb.recipes.arguments import check_at_least
+from flaredb.recipes.errors import LeaseLostError
+
+
+class Semaphore:
+    """At most ``count`` holders at a time, in the order of asking. All users of a ``key`` must give the same count.
+
+        async with Semaphore(db, b"semaphores/mail", 5):
+            ...
+
+    Each object is one holder: make one for each thread or task. A holder that dies makes room after ``ttl`` seconds.
+    """
+
+    def __init__(self, db: Db, key: bytes, count: int, *, ttl: int = 10) -> None:
+        check_at_least(1, count=count, ttl=ttl)
+        self._db = check_client(db)
+        self._key = key
+        self._places = [key + b"/%d" % number for number in range(count)]
+        self._ttl = ttl
+        self._lease: Lease | None = None
+        self._in_use = threading.Lock()
+        """Held from the beginning of ``acquire`` to ``release``. Nobody waits for it."""
+
+    @property
+    def lost(self) -> Event:
+        """Set if the place has ended although it was not released. Pre: acquired."""
+        assert self._lease is not None, "acquire first"
+        return self._lease.lost
+
+    def require(self, txn: Txn) -> None:
+        """Let a transaction commit only if this object has its place until then; see Lock.require."""
+        (self._lease or Lease(self._db, self._key, self._ttl)).require(txn)
+
+    async def acquire(self, timeout: float | None = None) -> bool:
+        """Wait for a place. False after ``timeout`` seconds. Errors: ClientError."""
+        if not self._in_use.acquire(blocking=False):
+            raise RuntimeError("this object has a place already, or waits for one: make an object for each holder")
+        leases = [Lease(self._db, place, self._ttl) for place in self._places]
+
+        async def attempt() -> Lease | None:
+            for lease, holder in zip(leases, await self._db.get_many(self._places), strict=True):
+                if (not holder or lease.is_in_doubt) and await lease.take():
+                    lease.keep()
+                    return lease
+            return None
+
+        async def release_others() -> None:
+            for lease in leases:
+                if lease is not self._lease:
+                    await lease.release()
+
+        try:
+            self._lease = await Line(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
+            await whole(release_others())
+        except BaseException:
+            self._lease = None
+            await whole(release_others())
+            raise
+        finally:
+            if self._lease is None:
+                self._in_use.release()
+        return self._lease is not None
+
+    async def release(self) -> None:
+        """Give the place up."""
+        lease, self._lease = self._lease, None
+        if lease is not None:
+            try:
+                await whole(lease.release())
+            finally:
+                self._in_use.release()
+
+    async def __aenter__(self) -> Semaphore:
+        await self.acquire()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        """Give the place up. Errors: LeaseLostError if it had ended before."""
+        was_held = self._lease is not None and self._lease.is_held
+        await self.release()
+        if not was_held and error is None:
+            raise LeaseLostError("the place ended before its work: others may have had it meanwhile")

@@ -1,0 +1,86 @@
+"""How the recipes wait and run things side by side. Their synchronous twins have ../threads.py in its place."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from asyncio import Event as Event
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+from flaredb.client.aio_calls import AsyncCalls
+from flaredb.client.database.aio_database import Database
+
+T = TypeVar("T")
+
+Db = Database | AsyncCalls
+
+caller_id = asyncio.current_task
+
+
+def check_client(db: Any) -> Db:
+    """Return what a recipe is given. Errors: TypeError for anything but an asyncio database or client of bytes."""
+    if not isinstance(db, Db):
+        raise TypeError(
+            "this recipe needs a database of flaredb.aio.open() or a client of flaredb.aio.connect(): not a "
+            "synchronous one (use flaredb.recipes), nor one with a codec (pass its .raw)"
+        )
+    return db
+
+
+async def is_set_within(event: Event, timeout: float) -> bool:
+    """Wait for an event. False after ``timeout`` seconds."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout):
+            await event.wait()
+    return event.is_set()
+
+
+async def whole(work: Coroutine[Any, Any, T]) -> T:
+    """Run ``work`` to its end even if the caller is cancelled meanwhile; only then the cancellation is raised.
+
+    A write whose caller is cancelled may still be applied, and later than what the caller does to undo it.
+    """
+    task = asyncio.ensure_future(work)
+    cancelled = None
+    while not task.done():
+        try:
+            await asyncio.wait([task])
+        except asyncio.CancelledError as error:
+            cancelled = error
+    if cancelled is None:
+        return task.result()
+    raise cancelled from (None if task.cancelled() else task.exception())
+
+
+class Background:
+    """Runs a function beside its caller."""
+
+    def __init__(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+        self._task = asyncio.create_task(work(), name=name)
+
+    async def join(self) -> None:
+        """Wait until it has returned."""
+        await asyncio.wait([self._task])
+
+
+class Turns:
+    """A mutex that tasks get in the order of asking."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+
+    async def take(self, timeout: float | None) -> bool:
+        """Wait for the turn. False after ``timeout`` seconds."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                return await self._lock.acquire()
+        return False
+
+    def give(self) -> None:
+        """End the turn. Pre: somebody has it."""
+        self._lock.release()
+
+
+class Counted:
+    """With asyncio there is no ``len``: counting needs ``await``."""

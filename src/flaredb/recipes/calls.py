@@ -1,0 +1,96 @@
+"""Generated from aio/calls.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from time import monotonic
+from typing import Any
+
+from flaredb.client.core.results import SwapResult
+from flaredb.client.database.sync_database import Database
+from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.client.views.joining import joined
+from flaredb.client.views.sync_transaction import TypedTransaction
+from flaredb.errors import NotSupportedError, WatchLostError
+from flaredb.recipes.threads import Db, Event, is_set_within
+
+Txn = Transaction | TypedTransaction[Any, Any]
+
+FREE = b""
+"""TiKV cannot delete by compare-and-swap. There a key that nobody has may have this value instead of none."""
+
+POLL_S = 0.1
+"""The pause between two looks where there are no watches."""
+
+
+def repeatable(db: Db) -> dict[str, Any]:
+    """The arguments of a write that may be applied twice."""
+    return {} if isinstance(db, Database) else {"idempotent": True}
+
+
+def transaction_of(db: Db, txn: Txn) -> Transaction:
+    """The transaction that a recipe joins. Errors: TypeError on raw data; ValueError for another database."""
+    if not isinstance(db, Database):
+        raise TypeError("raw data cannot join a transaction: make this recipe with a database of open(), not connect()")
+    found: Transaction = joined(db, txn, (Transaction,))
+    found._operations.txn.check_open()
+    return found
+
+
+def occupy(db: Db, key: bytes, owner: bytes, ttl: int) -> SwapResult:
+    """Write ``owner`` if the key is free."""
+    result = db.compare_and_swap(key, None, owner, ttl=ttl)
+    if result.previous == FREE:
+        return db.compare_and_swap(key, FREE, owner, ttl=ttl)
+    return result
+
+
+def vacate(db: Db, key: bytes, owner: bytes) -> None:
+    """Free the key if ``owner`` has it."""
+    try:
+        db.compare_and_swap(key, owner, None)
+    except NotSupportedError:
+        db.compare_and_swap(key, owner, FREE, ttl=1)  # it expires for the clients of 0.2
+
+
+def seconds_until(due_s: float | None, at_most: float) -> float:
+    """The time left until a deadline, None for none, but ``at_most``."""
+    return at_most if due_s is None else min(at_most, due_s - monotonic())
+
+
+class Alarm:
+    """Wakes its owner when a key of [low, high) changes."""
+
+    def __init__(self, db: Db, low: bytes, high: bytes) -> None:
+        self._db = db
+        self.range = low, high
+        self._watch: Any = None
+        self.is_set = False
+        """True once it notices all changes. What was read before must be read again."""
+
+    def set(self) -> None:
+        """Begin to notice changes. Errors: ClientError."""
+        try:
+            self._watch = self._db.watch(*self.range)
+        except NotSupportedError:
+            self._watch = None
+        self.is_set = True
+
+    @property
+    def is_blind(self) -> bool:
+        """True if ``wait`` may have returned for a change that it has not shown to ``matters``."""
+        return self._watch is None
+
+    def wait(self, timeout: float, matters: Callable[[bytes, bytes | None], bool]) -> bool:
+        """Wait for a key and its new value that matter. False after ``timeout`` seconds. Pre: ``is_set``."""
+        if self._watch is None:
+            is_set_within(Event(), min(timeout, POLL_S))
+            return True
+        due_s, has_rung = monotonic() + timeout, False
+        try:
+            while event := self._watch.next(0 if has_rung else max(0, due_s - monotonic())):
+                has_rung |= matters(event.key, event.value)
+        except WatchLostError:
+            self._watch, self.is_set = None, False
+            return True
+        return has_rung

@@ -1,0 +1,147 @@
+"""Generated from aio/line.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import Callable
+from time import monotonic
+from typing import TypeVar
+
+from flaredb.errors import ClientError, ConnectionError
+from flaredb.recipes.calls import POLL_S, Alarm, repeatable, seconds_until
+from flaredb.recipes.threads import Db, Event, is_set_within
+
+T = TypeVar("T")
+
+log = logging.getLogger(__name__)
+
+STOP_S = 1.0
+"""How often a waiter checks whether ``stop`` is set."""
+
+TIMED_PLACES_MAX = 8
+"""For so many places the first waiter asks when they expire. With more it notices that when it renews its ticket."""
+
+
+class Line:
+    """One wait for one of ``places``, the keys of leases.
+
+    Keys below ``key``/line/: last, the last ticket given out; wait/TICKET, a waiter, which expires unless renewed;
+    first, the ticket before which nobody waits, so that no scan passes the deleted keys of earlier waiters.
+    Each waiter watches the one before it, and the first watches the places.
+    """
+
+    def __init__(self, db: Db, key: bytes, places: list[bytes], ttl: int) -> None:
+        self._db = db
+        self._first, self._last, self._waiters = (key + b"/line/" + name for name in (b"first", b"last", b"wait/"))
+        self._places = places
+        self._ttl = ttl
+        self._ticket = 0
+        """0: not in the line."""
+        self._renew_s = 0.0
+        """When the ticket is to be renewed."""
+        self._is_first = False
+        self._alarm: Alarm | None = None
+
+    def wait(self, attempt: Callable[[], T | None], timeout: float | None, stop: Event | None = None) -> T | None:
+        """Call ``attempt`` whenever it is this waiter's turn and a place may be free, until it returns something.
+
+        None after ``timeout`` seconds, or soon after ``stop`` is set. Errors: a ClientError that no repetition can
+        cure. ConnectionError with ``never_connected``: after ``timeout``, or without one at once.
+        """
+        due_s = None if timeout is None else monotonic() + timeout
+        stop = stop or Event()
+        is_logged = False
+        try:
+            while True:
+                unreached = None
+                try:
+                    found = self._step(attempt, due_s, stop)
+                    if found is not None:
+                        return found
+                except ClientError as error:
+                    if isinstance(error, ConnectionError) and error.never_connected:
+                        unreached = error
+                    if not (error.retryable or error.undetermined) or (unreached and due_s is None):
+                        raise
+                    if not is_logged:
+                        log.warning("waiting for a lease, but the cluster does not answer: %s", error)
+                    is_logged, self._alarm = True, None
+                    is_set_within(stop, max(0, seconds_until(due_s, POLL_S)))
+                if stop.is_set() or seconds_until(due_s, 1) <= 0:
+                    if unreached:
+                        raise unreached
+                    return None
+        finally:
+            self._leave()
+
+    def _step(self, attempt: Callable[[], T | None], due_s: float | None, stop: Event) -> T | None:
+        """Try if it is this waiter's turn; else wait until it may be."""
+        if not self._ticket:
+            found = attempt() if self._is_empty() else None
+            if found is not None or seconds_until(due_s, 1) <= 0:
+                return found
+        ahead = self._stand()
+        awaited = [ahead] if ahead else self._places
+        bounds = min(awaited), max(awaited) + b"\x00"
+        if self._alarm is None or self._alarm.range != bounds:
+            self._alarm = Alarm(self._db, *bounds)
+        if not self._alarm.is_set:
+            self._alarm.set()
+        if not ahead and (found := attempt()) is not None:
+            return found
+        # The stores report an expiry only when they delete the key, seconds later.
+        wake_s = self._renew_s
+        for key in awaited if len(awaited) <= TIMED_PLACES_MAX else ():
+            wake_s = min(wake_s, (self._db.ttl(key) or 0) + monotonic())
+        while not stop.is_set() and (left_s := seconds_until(due_s, wake_s - monotonic())) > 0:
+            if self._alarm.wait(min(left_s, STOP_S), lambda _key, value: not value):
+                break
+        return None
+
+    def _is_empty(self) -> bool:
+        first, last = (int(value or 0) for value in self._db.get_many([self._first, self._last]))
+        if not last or first > last:
+            return True
+        if self._last_before(first, last + 1):
+            return False
+        self._db.maximum(self._first, last + 1)
+        return True
+
+    def _stand(self) -> bytes | None:
+        """Enter the line or stay in it. Returns the key of the waiter before this one; None if there is none."""
+        while True:
+            if not self._ticket:
+                self._ticket = self._db.increment(self._last, **repeatable(self._db))
+                self._renew_s = 0.0
+            if monotonic() >= self._renew_s:
+                self._is_first, renew_s = False, monotonic() + self._ttl / 3
+                self._db.put(self._key(self._ticket), b"waits", ttl=self._ttl, **repeatable(self._db))
+                self._renew_s = renew_s
+            if self._is_first:
+                return None
+            first = int(self._db.get(self._first) or 0)
+            if first <= self._ticket:
+                break
+            # This waiter was too slow and has been passed. Nobody looks for its ticket any more.
+            self._leave()
+            self._db.maximum(self._last, first - 1)
+        ahead = self._last_before(first, self._ticket)
+        if ahead is None and first < self._ticket:
+            self._db.maximum(self._first, self._ticket)
+        self._is_first = ahead is None
+        return ahead
+
+    def _last_before(self, first: int, ticket: int) -> bytes | None:
+        for key in self._db.scan(self._key(first), self._key(ticket), reverse=True, keys_only=True, limit=1):
+            return key
+        return None
+
+    def _leave(self) -> None:
+        ticket, self._ticket = self._ticket, 0
+        if ticket:
+            with contextlib.suppress(ClientError):  # then it expires
+                self._db.delete(self._key(ticket), **repeatable(self._db))
+
+    def _key(self, ticket: int) -> bytes:
+        return self._waiters + b"%020d" % ticket
