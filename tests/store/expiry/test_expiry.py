@@ -31,7 +31,8 @@ from flaredb.model.region import Peer
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
 from flaredb.store.expiry.sweeps import SLICE_ROWS
-from tests.store.harness import TICK_MS, Cluster, region
+from flaredb.store.messages import RequestsReceived
+from tests.store.harness import CONFIG, TICK_MS, Cluster, region
 
 WHOLE = region(1)
 TTL_MS = 3_000
@@ -202,3 +203,20 @@ def test_a_swap_sees_the_expiry_of_a_row_that_is_not_applied_yet(rig: Rig) -> No
         rig.restart(store)
     rig.run_until(lambda: claim in leader.answers)
     assert leader.answers[claim] == CasResult(True, None)
+
+
+def test_deletions_overtake_writes_that_bring_more_rows_in_a_step_than_a_slice_has() -> None:
+    cluster = Cluster([WHOLE], stores=3, config=CONFIG.changed(sweep_interval_ms=100))
+    leader, count = cluster.await_leader(1), 2 * SLICE_ROWS
+
+    def rows(prefix: bytes, ttl_ms: int) -> Write:
+        return Write([(PUT_EXPIRING, 0, b"%b%03d" % (prefix, at), b"", ttl_ms) for at in range(count)], 8 * count)
+
+    for number in range(12):
+        cluster.call(leader, WHOLE, rows(b"old%02d" % number, 1_000))
+    peer = leader.store.peers[WHOLE.id]
+    cluster.run_until(lambda: peer.stats.deleted)
+    for number in range(14):  # slices of a fixed size would need 24 steps
+        leader.inbox.append(RequestsReceived([cluster.request(leader, WHOLE, rows(b"young%02d" % number, 10**6))]))
+        cluster.round()
+    assert leader.store._upkeep._sweeps._cursor > b"old11" or not leader.store._upkeep._sweeps.has_work()

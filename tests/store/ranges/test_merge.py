@@ -362,3 +362,15 @@ def test_each_write_of_a_merge_leaves_regions_that_tile_the_keys() -> None:
         merge(cluster, 1, 2)
         merged_everywhere(cluster, 2)
     assert counts == {1, 2}
+
+
+def test_no_merge_begins_while_a_store_of_the_regions_is_down() -> None:
+    cluster = two_regions()
+    cluster.crash(3)
+    cluster.run_for(3_000)
+    for _ in range(3):
+        cluster.order(1, MergeInto(now(cluster, 2)))
+        cluster.run_for(200)
+    assert [role_on(cluster, store_id, 2) for store_id in (1, 2)] == [None, None]
+    reasons = [dict(note.fields).get("reason", "") for node in cluster.live() for note in node.notes]
+    assert any("store 3, which has replicas of them, does not answer" in reason for reason in reasons)

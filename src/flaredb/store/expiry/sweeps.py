@@ -3,7 +3,9 @@
 At intervals of StoreConfig.sweep_interval_ms a store looks for replicas with rows that may expire. Of the regions that
 it leads it reads the family ``expiry``, a slice per step, and proposes the deletion of what has expired. A write that
 meanwhile gives such a key a new value comes earlier in the log, so the deletion does nothing (writes/rows.py). After a
-region was read, the store leaves it alone for about a hundred times as long as that took.
+region was read, the store leaves it alone for about a hundred times as long as it took to read the rows that stay.
+
+So that deletions keep up with any rate of writes, a slice is larger by the keys written to the region since the last.
 """
 
 from __future__ import annotations
@@ -22,14 +24,25 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 
 SLICE_ROWS = 256
+SLICE_ROWS_MAX = 8_192
 ROWS_PER_PAUSE_MS = 10
-"""A region rests for one millisecond per so many rows that were read, of which each takes about a microsecond."""
+"""A region rests for one millisecond per so many rows that stay, of which each takes about a microsecond to read."""
 
 
 class Sweeps:
     """The regions to be read, one at a time."""
 
-    __slots__ = ("_count", "_cursor", "_engine", "_is_held", "_queue", "_rests_until_ms", "next_look_ms")
+    __slots__ = (
+        "_count",
+        "_cursor",
+        "_engine",
+        "_expired",
+        "_is_held",
+        "_queue",
+        "_rests_until_ms",
+        "_written",
+        "next_look_ms",
+    )
 
     def __init__(self, engine: Engine, next_look_ms: int) -> None:
         self._engine = engine
@@ -40,6 +53,10 @@ class Sweeps:
         """Keys of the first region in the queue below this one have been read."""
         self._count = 0
         """Rows that have been read of that region."""
+        self._expired = 0
+        """Those of them that had expired."""
+        self._written: int | None = None
+        """The region's count of written keys at the last slice, if most of that had expired."""
         self._is_held = False
         """The region has too many writes to be applied for more deletions."""
 
@@ -61,8 +78,17 @@ class Sweeps:
             self._finish(store)
         else:
             self._is_held = is_behind(store, peer)
-            if not self._is_held and self._read(store, peer, SLICE_ROWS) < SLICE_ROWS:
-                self._finish(store)
+            if not self._is_held:
+                self._read_slice(store, peer)
+
+    def _read_slice(self, store: StoreState, peer: Peer | Hibernated) -> None:
+        written, expired = peer.stats.traffic.keys_written, self._expired
+        since = 0 if self._written is None else max(written - self._written, 0)
+        limit = min(SLICE_ROWS + 2 * since, SLICE_ROWS_MAX)
+        count = self._read(store, peer, limit)
+        self._written = written if 2 * (self._expired - expired) > count else None
+        if count < limit:
+            self._finish(store)
 
     def _look(self, store: StoreState) -> None:
         self.next_look_ms = store.now_ms + store.config.sweep_interval_ms
@@ -72,8 +98,9 @@ class Sweeps:
 
     def _finish(self, store: StoreState) -> None:
         region_id = self._queue.popleft()
-        self._rests_until_ms[region_id] = store.now_ms + self._count // ROWS_PER_PAUSE_MS
+        self._rests_until_ms[region_id] = store.now_ms + (self._count - self._expired) // ROWS_PER_PAUSE_MS
         self._cursor, self._count, self._is_held = b"", 0, False
+        self._expired, self._written = 0, None
 
     def _read(self, store: StoreState, peer: Peer | Hibernated, limit: int) -> int:
         """Read up to ``limit`` rows and propose to delete the expired ones. Returns the number of rows."""
@@ -92,7 +119,9 @@ class Sweeps:
         self._cursor = rows[-1][0] + b"\0"
         if peer.is_leader and store.time.is_known:
             now = encode_expiry(store.wall_ms)
-            _drop(store, peer, [key for key, expiry in rows if expiry <= now])
+            keys = [key for key, expiry in rows if expiry <= now]
+            self._expired += len(keys)
+            _drop(store, peer, keys)
         return len(rows)
 
 
