@@ -303,7 +303,7 @@ async def _split_like(pd: PdClient, manifest: Manifest, start: bytes, end: bytes
     bounds = [bytes.fromhex(region.start_key) for region in manifest.regions if region.chunks]
     keys = [key for key in bounds if key > start and (not end or key < rows_range(TXN_LATEST, start, end)[1])]
     for at in range(0, len(keys), SPLIT_KEYS_AT_ONCE):
-        await pd.split_regions(keys[at : at + SPLIT_KEYS_AT_ONCE])
+        await pd.split_regions(keys[at : at + SPLIT_KEYS_AT_ONCE], may_merge=True)
 
 
 async def _write_all(

@@ -61,7 +61,8 @@ from flaredb.engine.rocks_memtables import Memtables
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_range import RocksRangeReader
 from flaredb.engine.rocks_scan import ByName, Reader
-from flaredb.engine.rocks_size import Span, file_numbers, size_in_range
+from flaredb.engine.rocks_size import Span, size_in_range
+from flaredb.engine.rocks_tables import Table, tables_of
 from flaredb.model.limits import MIB
 
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
@@ -468,15 +469,13 @@ class RocksEngine(Reader):
     def _family_sum(self, name: str) -> int:
         return sum(_property(family, name) for family in self._sources.values())
 
+    def tables(self, cf: str) -> list[Table]:
+        """The table files of a column family."""
+        self._check_usable()
+        return tables_of(cf, self._sources[cf])
+
     def _file_spans(self, cf: str) -> list[Span]:
-        """Table files of one column family. The library's list has those of all, and does not tell them apart."""
-        family = self._sources[cf]
-        numbers = file_numbers(family.property_value("rocksdb.sstables") or "")
-        return [
-            Span(file["start_key"], file["end_key"], file["size"])
-            for file in family.live_files()
-            if int(file["name"].strip("/").removesuffix(".sst")) in numbers
-        ]
+        return [Span(table.first_key, table.last_key, table.size_bytes) for table in self.tables(cf)]
 
     def _memtable_spans(self, cf: str, row_size_bytes: int) -> list[Span]:
         first = next(self.scan(cf, b"", None, limit=1, keys_only=True), None)

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from dataclasses import dataclass
+from typing import Any
 
 from flaredb.engine.base import Reader, TooManyDeleted
-from flaredb.engine.rocks import RocksEngine
 from flaredb.engine.rocks_size import file_numbers
 
 ALIVE_SHARE_MIN = 2 / 3
@@ -38,10 +38,8 @@ class Table:
     """Rows, their older versions, and deletions."""
 
 
-def tables_of(engine: RocksEngine, cf: str) -> list[Table]:
+def tables_of(cf: str, family: Any) -> list[Table]:
     """The files of one column family. The library's list has those of all, and does not tell them apart."""
-    engine._check_usable()
-    family = engine._sources[cf]
     numbers = file_numbers(family.property_value("rocksdb.sstables") or "")
     if not numbers:
         return []

@@ -254,9 +254,9 @@ class PdClient:
         """
         return str((await self._call("StoreHeartbeat", stats=stats_to_pb(stats))).cluster_version)
 
-    async def ask_batch_split(self, region: Region, count: int) -> list[SplitIds]:
+    async def ask_batch_split(self, region: Region, count: int, bounds: Sequence[int] = ()) -> list[SplitIds]:
         """Allocate ids for ``count`` new regions that ``region`` will be split into."""
-        response = await self._call("AskBatchSplit", region=region_to_pb(region), split_count=count)
+        response = await self._call("AskBatchSplit", region=region_to_pb(region), split_count=count, bounds=bounds)
         return [SplitIds(RegionId(ids.new_region_id), tuple(map(PeerId, ids.new_peer_ids))) for ids in response.ids]
 
     async def report_batch_split(self, regions: Sequence[Region]) -> None:
@@ -293,12 +293,14 @@ class PdClient:
         timestamp = (await self._call("GetMinTS")).timestamp
         return int(timestamp.physical << LOGICAL_BITS | timestamp.logical)
 
-    async def split_regions(self, keys: Sequence[bytes], timeout_ms: int = 60_000) -> int:
+    async def split_regions(self, keys: Sequence[bytes], timeout_ms: int = 60_000, *, may_merge: bool = False) -> int:
         """Split regions at ``keys``, which are encoded as PD knows them. Returns how many percent are done.
 
-        That is all of them, unless it takes longer than ``timeout_ms``; PD continues with the rest.
+        That is all of them, unless it takes longer than ``timeout_ms``; PD continues with the rest. Merges spare these
+        bounds, unless ``may_merge``.
         """
-        return int((await self._call("SplitRegions", timeout_ms, split_keys=keys)).finished_percentage)
+        response = await self._call("SplitRegions", timeout_ms, split_keys=keys, may_merge=may_merge)
+        return int(response.finished_percentage)
 
     async def gc_safe_point(self) -> int:
         """The timestamp below which reads may miss versions that were removed."""

@@ -284,6 +284,7 @@ def draw(seed: int, seconds: int = 60) -> SimOptions:
                 store_limit=rng.choice((60.0, 100_000_000.0)),
                 patrol_region_interval_ms=rng.choice((20, 200)),
                 enable_joint_consensus=rng.random() < 0.7,
+                max_merge_region_size=0,
             ),
         ),
         store_heartbeat_ms=rng.choice((500, 2_000)),
@@ -382,13 +383,10 @@ def _let_values_expire(rng: Random, options: SimOptions) -> None:
 
 
 def _merge(rng: Random, options: SimOptions) -> None:
-    """Let regions merge in a quarter of the seeds, in some of these also by PD itself.
-
-    PD counts in MiB, so it would merge for ever what stores split at some bytes.
-    """
+    """Let regions merge in a quarter of the seeds, in some of these also by PD itself."""
     if rng.random() < 1 / 4:
         options.faults.merge_ms = rng.choice((300, 1_000, 3_000))
-        if not options.store.coprocessor.region_split_size_bytes:
+        if rng.random() < 1 / 2:
             schedule = structs.replace(options.pd.schedule, max_merge_region_size=1, split_merge_interval_ms=1_000)
             options.pd = replace(options.pd, schedule=schedule)
 

@@ -11,7 +11,6 @@ import pytest
 from flaredb.engine.base import CF_DEFAULT
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
-from flaredb.engine.rocks_tables import tables_of
 from flaredb.model.limits import MIB
 from flaredb.server.store.reclaimer import Reclaimer
 
@@ -80,12 +79,12 @@ async def test_space_comes_back(engine, tmp_path, by_range, restart):
 
 
 async def test_files_that_are_mostly_alive_are_rewritten_only_on_request(engine):
-    tables = tables_of(engine, CF_DEFAULT)
+    tables = engine.tables(CF_DEFAULT)
     delete(engine, [*KEYS[::5], *(table.first_key for table in tables)])
     async with running(engine) as reclaimer:
         while len(reclaimer._alive) < len(tables) - 1:
             await asyncio.sleep(0.01)
-        assert set(tables[:-1]) & set(tables_of(engine, CF_DEFAULT)) == set(tables[:-1])
+        assert set(tables[:-1]) & set(engine.tables(CF_DEFAULT)) == set(tables[:-1])
         before = reclaimer.compact(begin=True)
         while (after := reclaimer.compact(begin=False)).is_running:
             await asyncio.sleep(0.01)

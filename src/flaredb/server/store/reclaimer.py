@@ -15,7 +15,7 @@ from contextlib import suppress
 
 from flaredb.engine.base import ALL_CFS, EngineClosed, EngineCorrupted, EngineError
 from flaredb.engine.rocks import RocksEngine
-from flaredb.engine.rocks_tables import Table, deleted_ends, in_runs, is_wasteful, tables_of
+from flaredb.engine.rocks_tables import Table, deleted_ends, in_runs, is_wasteful
 from flaredb.model.limits import MIB
 from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event
@@ -118,11 +118,11 @@ class Reclaimer:
             return 0, 0
         freed_bytes = 0
         for run in in_runs(wasteful, every, RUN_BYTES_MAX):
-            now = tables_of(self._engine, run[0].cf)
+            now = self._engine.tables(run[0].cf)
             if not {table.name for table in run}.isdisjoint(table.name for table in now):
                 began_s = time.monotonic()
                 await self._purge(run[0].cf, run[0].first_key, max(table.last_key for table in run))
-                freed_bytes += max(_size_bytes(now) - _size_bytes(tables_of(self._engine, run[0].cf)), 0)
+                freed_bytes += max(_size_bytes(now) - _size_bytes(self._engine.tables(run[0].cf)), 0)
                 await asyncio.sleep(time.monotonic() - began_s)
         log_event(log, logging.INFO, "files with deleted rows compacted", files=len(wasteful), freed_bytes=freed_bytes)
         return _size_bytes(wasteful), freed_bytes
@@ -131,7 +131,7 @@ class Reclaimer:
         every: list[Table] = []
         for cf in ALL_CFS:
             began_s = time.perf_counter()
-            every += tables_of(self._engine, cf)
+            every += self._engine.tables(cf)
             await self._rest(began_s)
         return every
 
@@ -167,7 +167,7 @@ class Reclaimer:
         try:
             await self._flush()
             for cf in ALL_CFS:
-                tables = tables_of(self._engine, cf)
+                tables = self._engine.tables(cf)
                 deepest = max((table.level for table in tables), default=0)
                 runs = in_runs([table for table in tables if table.level == deepest], tables, RUN_BYTES_MAX)
                 starts = [b"", *(run[0].first_key for run in runs[1:])]

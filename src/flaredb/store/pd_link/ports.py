@@ -56,8 +56,8 @@ class Pd(Protocol):
     async def get_region_by_id(self, region_id: RegionId) -> RegionRoute | None:
         """The region with this id."""
 
-    async def ask_batch_split(self, region: Region, count: int) -> Sequence[SplitIds]:
-        """Ids for ``count`` new regions."""
+    async def ask_batch_split(self, region: Region, count: int, bounds: Sequence[int] = ()) -> Sequence[SplitIds]:
+        """Ids for ``count`` new regions. ``bounds``: as in AskSplit."""
 
     async def report_batch_split(self, regions: Sequence[Region]) -> None:
         """Report the results of a split."""

@@ -54,7 +54,8 @@ async def _split_ids(pd: Pd, question: AskSplit) -> SplitIdsGranted:
     """A failure is an answer, too."""
     region = question.region
     try:
-        return SplitIdsGranted(region.id, region.epoch.version, tuple(await pd.ask_batch_split(region, question.count)))
+        ids = await pd.ask_batch_split(region, question.count, question.bounds)
+        return SplitIdsGranted(region.id, region.epoch.version, tuple(ids))
     except PdError as error:
         return SplitIdsGranted(region.id, region.epoch.version, (), str(error))
 
