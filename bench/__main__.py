@@ -9,7 +9,7 @@ MEASUREMENTS = {
     "compare": "FlareDB against etcd on this machine (the default; make bench)",
     "report": "rewrite the table and chart of the last comparison",
     "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
-    "transactions": "transactions from Python, against compare-and-swap and etcd",
+    "transactions": "transactions from Python and Go, with and without contention, against etcd",
     "database": "a database's single calls against raw ones and etcd; serializable transactions",
     "watch": "how long events take to reach a watch of a database, and what it costs writers",
     "deleted": "takes from a transactional queue, before and after many jobs",

@@ -1,18 +1,22 @@
-"""Transactions from Python, on one machine: ``python -m bench transactions``.
+"""Transactions beside etcd's, on one machine: ``python -m bench transactions``.
 
-put        one key in a transaction
-transfer   two random accounts out of 20,000 are read and written
-get        one key, as of one moment that all reads share
-scan       10,000 keys, likewise
+transfer   two random accounts out of 20,000 are read and written, 1 and 64 at once
+contended  the same out of 200, 32 at once; a call lasts until one of its attempts has committed
+hot        16 pessimistic transactions at once add to one counter
+queue      a take from a queue after 40,000 jobs, against the first (`python -m bench deleted` has more cases)
+Only with --work: put (one key), get (one key, as of one moment that all reads share), scan (10,000 keys, likewise).
 
 Each measurement runs in a process of its own: so many coroutines, each with one transaction after the other. FlareDB is
 `flaredb demo` with three stores; its transactions are in three regions, so two transfers in three go over two of them.
+The ratio is that to etcd's rate with a client in the same language.
 
-1pc     flaredb.aio as it is: one-phase commit where one region has all keys, else an asynchronous commit
-async   without one-phase commit
-2pc     two phases always
-raw     no transactions: db.put; a transfer is a loop of compare-and-swap for each account, which is not atomic
-etcd    grpc.aio with hand-made bytes (etcd_client.py); a transfer is two gets and a Txn that compares both values
+1pc       flaredb.aio as it is: one-phase commit where one region has all keys, else an asynchronous commit
+etcd      grpc.aio with hand-made bytes (etcd_client.py); a transfer is two gets and a Txn that compares both values
+go        TiKV's client-go as it is, in two phases (interop/go/transfers); this and the next two only if Go is installed
+go-async  client-go with one-phase and asynchronous commits
+go-etcd   etcd's Go client: a Txn that reads both, and one that compares their revisions
+Only with --side: async (no one-phase commit), 2pc (two phases always), raw (db.put; a transfer is a loop of
+compare-and-swap for each account, which is not atomic).
 """
 
 from __future__ import annotations
@@ -21,6 +25,7 @@ import argparse
 import asyncio
 import json
 import random
+import shutil
 import statistics
 import subprocess
 import sys
@@ -39,8 +44,10 @@ from bench.kv_load import cpu_seconds
 from flaredb.model.keys import encode_memcomparable
 
 KEYS = 20_000
-WORK = ("put", "transfer", "get", "scan")
-AT_ONCE = (1, 64, 256)
+CONTENDED_KEYS = 200
+JOBS = 40_000
+AT_ONCE = {"transfer": (1, 64), "contended": (32,), "hot": (16,), "put": (1, 64), "get": (1, 64), "scan": (1,)}
+DEFAULT_WORK = ("transfer", "contended", "hot", "queue")
 READS = ("get", "scan")
 ROWS_OF_A_SCAN = 10_000
 OPTIONS: dict[str, dict[str, Any]] = {
@@ -48,13 +55,20 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "async": {"one_phase_commit": False},
     "2pc": {"one_phase_commit": False, "async_commit": False},
 }
-SIDES = (*OPTIONS, "raw", "etcd")
+GO_SIDES = ("go", "go-async", "go-etcd")
+SIDES = (*OPTIONS, "raw", "etcd", *GO_SIDES)
+DEFAULT_SIDES = ("1pc", "etcd", *GO_SIDES)
 Operation = Callable[[random.Random], Awaitable[Any]]
 
 
 def key_of(number: int) -> bytes:
     """The key of an account."""
     return b"key-%012d" % number
+
+
+def accounts_of(work: str) -> range:
+    """The numbers of the accounts, spread over all regions."""
+    return range(0, KEYS, KEYS // CONTENDED_KEYS if work == "contended" else 1)
 
 
 def split_keys() -> str:
@@ -65,6 +79,7 @@ def split_keys() -> str:
 
 def operation_of(db: Any, side: str, work: str) -> Operation:
     """One operation of ``work`` with the client of a side."""
+    accounts = accounts_of(work)
 
     async def put_raw(rng: random.Random) -> None:
         await db.put(key_of(rng.randrange(KEYS)), b"%d" % rng.randrange(1000))
@@ -74,7 +89,7 @@ def operation_of(db: Any, side: str, work: str) -> Operation:
             await txn.put(key_of(rng.randrange(KEYS)), b"%d" % rng.randrange(1000))
 
     async def transfer_txn(rng: random.Random) -> None:
-        keys = [key_of(number) for number in rng.sample(range(KEYS), 2)]
+        keys = [key_of(number) for number in rng.sample(accounts, 2)]
 
         async def work(txn: Any) -> None:
             source, target = await txn.get_many(keys)
@@ -83,15 +98,18 @@ def operation_of(db: Any, side: str, work: str) -> Operation:
 
         await db.run_transaction(work)
 
+    async def add(txn: Any) -> None:
+        await txn.put(b"counter", b"%d" % (int(await txn.get_for_update(b"counter") or 0) + 1))
+
     async def transfer_raw(rng: random.Random) -> None:
-        for number, change in zip(rng.sample(range(KEYS), 2), (-1, 1), strict=True):
+        for number, change in zip(rng.sample(accounts, 2), (-1, 1), strict=True):
             key = key_of(number)
             value = await db.get(key)
             while not (result := await db.compare_and_swap(key, value, b"%d" % (int(value or 0) + change))):
                 value = result.previous
 
     async def transfer_etcd(rng: random.Random) -> None:
-        keys = [key_of(number) for number in rng.sample(range(KEYS), 2)]
+        keys = [key_of(number) for number in rng.sample(accounts, 2)]
         while True:
             found = await asyncio.gather(*map(db.get, keys))
             wanted = [b"%d" % (int(value or 0) + change) for value, change in zip(found, (-1, 1), strict=True)]
@@ -113,6 +131,8 @@ def operation_of(db: Any, side: str, work: str) -> Operation:
     if work in READS:
         moment: Any = db.snapshot() if side in OPTIONS else None
         return scan if work == "scan" else get_txn if side in OPTIONS else get_raw
+    if work == "hot":
+        return lambda _rng: db.run_transaction(add, pessimistic=True)
     if work == "put":
         return put_raw if side in ("raw", "etcd") else put_txn
     return {"raw": transfer_raw, "etcd": transfer_etcd}.get(side, transfer_txn)
@@ -135,7 +155,7 @@ async def run_one(arguments: argparse.Namespace) -> dict[str, float]:
     """One measurement, in this process: transactions per second, and their latency."""
     from flaredb import ClientOptions, aio
 
-    side = arguments.side
+    side = (arguments.side or DEFAULT_SIDES)[0]
     if side == "etcd":
         db: Any = EtcdByBytes(arguments.address)
     else:
@@ -144,7 +164,7 @@ async def run_one(arguments: argparse.Namespace) -> dict[str, float]:
         await fill(db, side)
         await db.close()
         return {}
-    operation = operation_of(db, side, arguments.work)
+    operation = operation_of(db, side, (arguments.work or DEFAULT_WORK)[0])
     begin = time.perf_counter() + arguments.warm_up
     end = begin + arguments.seconds
     took: list[float] = []
@@ -156,73 +176,124 @@ async def run_one(arguments: argparse.Namespace) -> dict[str, float]:
             if (ended := time.perf_counter()) >= begin:
                 took.append(ended - started)
 
-    await asyncio.gather(*(worker(number) for number in range(arguments.at_once)))
+    await asyncio.gather(*(worker(number) for number in range(arguments.at_once or 1)))
     await db.close()
     took.sort()
     return {
         "per_s": len(took) / (time.perf_counter() - begin),
         "p50_ms": took[len(took) // 2] * 1000,
         "p99_ms": took[int(len(took) * 0.99)] * 1000,
+        "max_ms": took[-1] * 1000,
     }
 
 
-def sides_of(work: str, etcd: bool) -> list[str]:
-    """The sides of a row: the ways to commit are alike for reads, and a scan of etcd would be one answer."""
-    left_out = {"async", "2pc"} if work in READS else set()
-    return [side for side in SIDES if side not in left_out and (side != "etcd" or (etcd and work != "scan"))]
-
-
-def measure(
-    address: str, pids: list[int], side: str, work: str, at_once: int, arguments: argparse.Namespace
-) -> dict[str, float]:
-    """One measurement in a process of its own, with the CPU time that the servers used for each transaction."""
-    command = [sys.executable, "-m", "bench.transactions", "--address", address, "--side", side, "--work", work]
-    command += ["--at-once", str(at_once), "--seconds", str(arguments.seconds), "--warm-up", str(arguments.warm_up)]
+def can_do(side: str, work: str) -> bool:
+    """The ways to commit are alike for reads, a scan of etcd would be one answer, and only transactions lock."""
+    if side in GO_SIDES:
+        return work == "transfer"
     if work in READS:
-        subprocess.run([*command, "--fill"], check=True, stdout=subprocess.DEVNULL)
+        return side in ("1pc", "raw") or (side, work) == ("etcd", "get")
+    return work != "hot" or side in OPTIONS
+
+
+def build_go(directory: Path) -> str | None:
+    """The path of the program with the Go clients; None without Go."""
+    go, program = shutil.which("go"), str(directory / "transfers")
+    if go is None:
+        return None
+    subprocess.run(
+        [go, "build", "-o", program, "./transfers"], cwd=Path(__file__).parents[1] / "interop/go", check=True
+    )
+    return program
+
+
+def measure(command: list[str], pids: list[int], arguments: argparse.Namespace) -> dict[str, float]:
+    """One measurement in a process of its own, with the CPU time that the servers used for each transaction."""
+    command = [*command, "--seconds", str(arguments.seconds), "--warm-up", str(arguments.warm_up)]
     before = cpu_seconds(pids)
-    result: dict[str, float] = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
+    output = subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout
+    result: dict[str, float] = json.loads(output.splitlines()[-1])
     used = cpu_seconds(pids) - before
     result["cpu_ms"] = used / max(1, result["per_s"] * (arguments.seconds + arguments.warm_up)) * 1000
     return result
 
 
+def print_rows(name: str, runs: dict[str, list[dict[str, float]]]) -> None:
+    """A line for each side: the medians of its rounds, and the longest call of all."""
+    middle = {side: {at: statistics.median(run[at] for run in each) for at in each[0]} for side, each in runs.items()}
+    for side, found in middle.items():
+        etcd = middle.get("go-etcd" if side in GO_SIDES else "etcd")
+        ratio = f"{found['per_s'] / etcd['per_s']:.2f}" if etcd and etcd is not found else ""
+        print(
+            f"{name:<16}{side:<10}{found['per_s']:>9,.0f}{ratio:>7}{found['p50_ms']:>9.2f}{found['p99_ms']:>9.2f}"
+            f"{max(run['max_ms'] for run in runs[side]):>9.1f}{found['cpu_ms']:>15.2f}",
+            flush=True,
+        )
+
+
+def print_queue(address: str) -> None:
+    """The line of the queue."""
+    from bench.deleted import queue_case
+
+    import flaredb
+
+    with flaredb.open(f"flaredb://{address}", timeout=30) as db:
+        before, after = queue_case(db, "bulk", JOBS)
+    new, worn = statistics.median(before), statistics.median(after)
+    print(
+        f"queue: a take {new:.2f} ms at first, {worn:.2f} ms after {JOBS:,} jobs: {worn / new:.2f} times; "
+        f"longest {max(after):.1f} ms"
+    )
+
+
 def compare(arguments: argparse.Namespace) -> None:
     """The table."""
-    runs: dict[tuple[str, int, str], list[dict[str, float]]] = {}
-    binary = etcd_binary()
+    works = arguments.work or DEFAULT_WORK
+    sides = arguments.side or DEFAULT_SIDES
+    binary = etcd_binary() if any(side.endswith("etcd") for side in sides) else None
+    python = [sys.executable, "-m", "bench.transactions"]
     with ExitStack() as open_:
-        demo = open_.enter_context(Demo(split_keys()))
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory()))
-        etcd = open_.enter_context(EtcdCluster(directory, binary)) if binary else None
-        for _ in range(arguments.rounds):
-            for work in [arguments.work] if arguments.work else WORK:
-                for at_once in [arguments.at_once] if arguments.at_once else AT_ONCE:
-                    for side in sides_of(work, etcd is not None):
-                        address, pids = demo.facts["pd"], demo.pids
-                        if etcd is not None and side == "etcd":
-                            address, pids = etcd.leader_address, etcd.pids
-                        found = measure(address, pids, side, work, at_once, arguments)
-                        runs.setdefault((work, at_once, side), []).append(found)
-    print(f"{'work':<16}{'side':<8}{'per s':>9}{'p50 ms':>9}{'p99 ms':>9}{'server CPU ms':>15}")
-    for (work, at_once, side), results in runs.items():
-        middle = {name: statistics.median(result[name] for result in results) for name in results[0]}
-        print(
-            f"{work + ', ' + str(at_once):<16}{side:<8}{middle['per_s']:>9,.0f}{middle['p50_ms']:>9.2f}"
-            f"{middle['p99_ms']:>9.2f}{middle['cpu_ms']:>15.2f}"
-        )
+        go = build_go(directory) if "transfer" in works and set(sides) & set(GO_SIDES) else None
+        sides = [side for side in sides if (go or side not in GO_SIDES) and (binary or not side.endswith("etcd"))]
+        demo = open_.enter_context(Demo(split_keys()))
+        servers = {"flaredb": (demo.facts["pd"], [*demo.pids, *(pd["pid"] for pd in demo.facts["pds"])])}
+        if binary:
+            etcd = open_.enter_context(EtcdCluster(directory, binary))
+            servers["etcd"] = etcd.leader_address, etcd.pids
+        for side in ("1pc", *({"raw"} & set(sides)), *({"etcd"} & set(servers))):
+            address = servers.get(side, servers["flaredb"])[0]
+            subprocess.run([*python, "--address", address, "--side", side, "--fill"], check=True, capture_output=True)
+
+        def run(side: str, work: str, at_once: int) -> dict[str, float]:
+            address, pids = servers["etcd" if side.endswith("etcd") else "flaredb"]
+            command = [str(go)] if side in GO_SIDES else [*python, "--work", work]
+            return measure([*command, "--address", address, "--side", side, "--at-once", str(at_once)], pids, arguments)
+
+        print(f"{'work':<16}{'side':<10}{'per s':>9}{'ratio':>7}", end="")
+        print(f"{'p50 ms':>9}{'p99 ms':>9}{'max ms':>9}{'server CPU ms':>15}")
+        for work in works:
+            if work == "queue":
+                print_queue(demo.facts["pd"])
+                continue
+            for at_once in [arguments.at_once] if arguments.at_once else AT_ONCE[work]:
+                runs: dict[str, list[dict[str, float]]] = {side: [] for side in sides if can_do(side, work)}
+                for _ in range(arguments.rounds):
+                    for side, results in runs.items():
+                        results.append(run(side, work, at_once))
+                print_rows(f"{work}, {at_once}", runs)
 
 
 def main(argv: list[str] | None = None) -> None:
     """Compare; with --address measure once and print a JSON line."""
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--seconds", type=float, default=3.0)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--seconds", type=float, default=8.0)
     parser.add_argument("--warm-up", type=float, default=1.0)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--address", default="", help="measure once: address of PD, or of etcd")
-    parser.add_argument("--side", choices=SIDES, default="1pc")
-    parser.add_argument("--work", choices=WORK, help="only this")
-    parser.add_argument("--fill", action="store_true", help="with --address: write what reads need, measure nothing")
+    parser.add_argument("--side", choices=SIDES, nargs="+", help="only these")
+    parser.add_argument("--work", choices=[*AT_ONCE, "queue"], nargs="+", help="only these")
+    parser.add_argument("--fill", action="store_true", help="with --address: write all accounts, measure nothing")
     parser.add_argument("--at-once", type=int, help="only so many coroutines")
     arguments = parser.parse_args(argv)
     if not arguments.address:

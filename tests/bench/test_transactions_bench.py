@@ -9,7 +9,10 @@ from bench import transactions
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
 
 
-def test_a_row_for_each_side(capsys: pytest.CaptureFixture[str]) -> None:
-    transactions.main(["--rounds", "1", "--seconds", "0.3", "--warm-up", "0.1", "--work", "transfer", "--at-once", "4"])
-    sides = [row.split()[2] for row in capsys.readouterr().out.splitlines()[1:]]
-    assert sides in (list(transactions.SIDES), list(transactions.SIDES[:-1]))
+def test_a_row_for_each_side(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transactions, "JOBS", 500)
+    tiny = ["--seconds", "0.3", "--warm-up", "0.1", "--at-once", "4"]
+    transactions.main([*tiny, "--work", "contended", "hot", "queue", "--side", "1pc", "2pc", "raw", "etcd"])
+    *rows, queue = capsys.readouterr().out.splitlines()[1:]
+    assert [row.split()[2] for row in rows if "etcd" not in row] == ["1pc", "2pc", "raw", "1pc", "2pc"]
+    assert "after 500 jobs" in queue
