@@ -39,8 +39,9 @@ class AsyncBegin(AsyncRunner):
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``.
 
-        After a conflict or deadlock everything is repeated, with growing pauses, until ``timeout`` seconds have passed;
-        then the last error is raised. So ``work`` must change nothing but its transaction.
+        After a conflict or deadlock everything is repeated until ``timeout`` seconds have passed; then the last error
+        is raised. So ``work`` must change nothing but its transaction. From the third attempt on it first queues for
+        the keys that it has lost on, so that it cannot starve.
         """
         from flaredb.client.txn.aio_transaction import run
 

@@ -9,9 +9,10 @@ from typing import Any, Literal, TypeVar, overload
 
 from flaredb.client.aio_scan import AsyncScan
 from flaredb.client.core.errors import TransactionError
-from flaredb.client.core.limits import Buffer
+from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.results import Row, SwapResult
-from flaredb.client.core.txn.operations import Repeats, TxnOperations
+from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.cores import timestamp_at, txn_core
@@ -318,10 +319,13 @@ async def run(
     serializable: bool = False,
 ) -> T:
     """See AsyncBegin.run_transaction."""
-    repeats = Repeats(txn_core(client._core), timeout)
+    core = txn_core(client._core)
+    repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
     while True:
         try:
             async with Transaction(client, pessimistic, None, repeats.until_ms, serializable) as txn:
+                if repeats.needs_turn:
+                    await client._run(repeats.take_turn(txn._operations.txn))
                 return await work(txn)
         except TransactionError as error:
             failure = error

@@ -8,9 +8,10 @@ from types import TracebackType
 from typing import Any, Literal, TypeVar, overload
 
 from flaredb.client.core.errors import TransactionError
-from flaredb.client.core.limits import Buffer
+from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.results import Row, SwapResult
-from flaredb.client.core.txn.operations import Repeats, TxnOperations
+from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_scan import SyncScan
 from flaredb.client.txn.cores import timestamp_at, txn_core
@@ -312,10 +313,13 @@ def run(
     serializable: bool = False,
 ) -> T:
     """See SyncBegin.run_transaction."""
-    repeats = Repeats(txn_core(client._core), timeout)
+    core = txn_core(client._core)
+    repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
     while True:
         try:
             with Transaction(client, pessimistic, None, repeats.until_ms, serializable) as txn:
+                if repeats.needs_turn:
+                    client._run(repeats.take_turn(txn._operations.txn))
                 return work(txn)
         except TransactionError as error:
             failure = error

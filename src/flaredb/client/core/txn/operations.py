@@ -18,7 +18,7 @@ from flaredb.client.core.limits import (
 from flaredb.client.core.results import SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn import commit, reads, repeats
+from flaredb.client.core.txn import commit, reads
 from flaredb.client.core.txn.expiry import expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
@@ -387,10 +387,3 @@ class TxnOperations:
 def _from_commit(ttl: Any) -> Expiry | None:
     """Errors: ValueError, TypeError."""
     return None if ttl is None else Expiry(check_exact_ttl(ttl), is_from_commit=True)
-
-
-class Repeats(repeats.Repeats):
-    """The attempts of one run_transaction, which may take ``timeout`` seconds."""
-
-    def __init__(self, core: TxnCore, timeout: float) -> None:
-        super().__init__(core, core.now_ms() + check_timeout(timeout, core.options))
