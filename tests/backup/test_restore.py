@@ -11,12 +11,13 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+import flaredb
 from flaredb.backup import create
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.manifest import find_backup, write_manifest
 from flaredb.backup.storage import DirectoryStorage, StorageError
 from flaredb.backup.upkeep import keep_newest
-from flaredb.errors import ConflictError
+from flaredb.errors import ConflictError, WatchLostError
 from flaredb.local.waiting import wait_until
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -325,3 +326,19 @@ def test_backups_and_restores_go_on_through_restarts(tmp_path, monkeypatch):
         shop.backup("restore", tmp_path, "--replace")
         restarts.pop().result()
         assert (shop.committed(), dict(db.scan())) == (ORDERS | OTHERS, RAW)
+
+
+@pytest.mark.parametrize("is_emptied", [False, True])
+def test_a_watch_is_told_of_a_restore_in_its_range(shop, tmp_path, is_emptied):
+    shop.write(b"saved")
+    shop.backup("create", tmp_path)
+    if is_emptied:
+        shop.wipe()
+    with flaredb.open(shop.cluster.url, timeout=HANG_S) as db:
+        orders, accounts = db.watch(prefix=b"order/"), db.watch(prefix=b"account/")
+        shop.backup("restore", tmp_path, *PREFIX, "--replace")
+        with pytest.raises(WatchLostError, match="restored"):
+            orders.next(HANG_S)
+        orders = db.watch(prefix=b"order/")
+        shop.write(b"new")
+        assert [orders.next(HANG_S).value, accounts.next(HANG_S).value] == [b"new", b"new"]

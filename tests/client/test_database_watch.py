@@ -1,5 +1,6 @@
 """Watches of a database: every commit, in commit order, none missing and none twice."""
 
+import asyncio
 import gc
 import random
 import time
@@ -9,7 +10,7 @@ import pytest
 
 import flaredb
 from flaredb.client.txn.cores import txn_core
-from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
+from flaredb.testing import AsyncMemoryClient, AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
 from flaredb.txn import feed
 from flaredb.txn.commands import Commit, Mutation, Op, Prewrite
 from tests.client.test_txn_dead_clients import ASYNC, KEYS, TWO_PHASES, Clock, Dies, run_until
@@ -134,6 +135,17 @@ async def test_with_asyncio():
         await db.put(b"c", b"3")
         assert pairs((await anext(watch.transactions())).events) == [(b"a", b"1"), (b"b", b"2")]
         assert (await anext(watch)).key == b"c"
+
+
+@pytest.mark.parametrize("kind", [AsyncMemoryDatabase, AsyncMemoryClient])
+async def test_a_cancelled_wait_loses_nothing(kind):
+    db = kind()
+    watch = await db.watch()
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(anext(watch), 0.01)
+    assert await watch.next(0.01) is None
+    await db.put(b"k", b"v")
+    assert (await watch.next(HANG_S)).key == b"k"
 
 
 @pytest.mark.parametrize("options", [TWO_PHASES, ASYNC], ids=["two phases", "async"])

@@ -7,11 +7,13 @@ from collections.abc import AsyncIterator
 import pytest
 
 from flaredb import aio
+from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.watching import encode_revision
 from flaredb.errors import ConnectionError, NotSupportedError, RequestRefusedError
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.wire import coprocessor
+from flaredb.wire.commit_calls import COMMITS_PLUGIN
 from flaredb.wire.pb import metapb_pb2 as metapb
 from flaredb.wire.watch_calls import WATCH_PLUGIN
 from tests.server.fake_pd import FakePd
@@ -54,6 +56,14 @@ async def test_tikv_has_no_watches(rig: Rig, pd: FakePd, monkeypatch: pytest.Mon
         with pytest.raises(NotSupportedError, match="only FlareDB"):
             await db.watch()
     assert not rig.store.requests
+
+
+async def test_tikv_has_no_watches_of_a_database(rig: Rig, pd: FakePd, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delitem(coprocessor._READERS, COMMITS_PLUGIN)
+    monkeypatch.setattr(TxnCore, "timestamp", lambda *_: (yield from ()) or 9)  # this PD gives none
+    async with aio.open(f"flaredb://{pd.address}", timeout=60) as db:
+        with pytest.raises(NotSupportedError, match=r"need FlareDB 0\.3"):
+            await db.watch()
 
 
 async def test_a_revision_is_of_one_cluster(pd: FakePd) -> None:

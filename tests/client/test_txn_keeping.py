@@ -3,6 +3,7 @@
 import pytest
 
 from flaredb.client.core.steps import AskTimestamp, Background, KeepVersions, Together, Wait
+from flaredb.client.core.txn import watch_barrier
 from flaredb.client.core.txn.keeping import VERSIONS_TTL_S
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
@@ -104,3 +105,16 @@ def test_one_that_is_too_old_does_not_cost_the_others_their_barrier():
     young = rig.open()
     rig.idle(2)
     assert rig.collect() < young.txn.start_ts
+
+
+def test_a_watch_holds_the_safe_point_at_its_position_while_it_is_used(monkeypatch):
+    monkeypatch.setattr(watch_barrier, "UNUSED_MS", 100_000)
+    rig = Rig()
+    barrier = watch_barrier.WatchBarrier(rig.core)
+    for _ in range(2):
+        position = rig.timestamp()
+        rig.run(barrier.hold(position, is_old=False))
+        rig.idle(90)
+        assert rig.collect() == position
+    rig.idle(15)
+    assert rig.collect() > position

@@ -32,7 +32,7 @@ WRITERS = {
     "snapshots/install.py": "install received_snapshot replaced",
     "store.py": "by_store is_closing is_leaving is_started now_ms safe_point sizes snapshots wall_ms",
     "txn/admission.py": "txns",
-    "watches/commits.py": "awaiting feeds next_tick_ms purged_until_ms regions scanning",
+    "watches/commits.py": "awaiting feeds next_tick_ms next_tidy_ms purged_until_ms regions scanning",
     "watches/applying.py": "gaps",
     "watches/gap_times.py": "question_ms questions undated",
     "watches/record.py": "history",

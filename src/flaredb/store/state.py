@@ -29,6 +29,7 @@ from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.routes import RouteCache
 from flaredb.store.ranges.expected import ExpectedMerges
 from flaredb.store.ranges.split_check import SplitChecks
+from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.reads.queue import ReadCounts, RoundNames
 from flaredb.store.replicas.bootstrap import is_bootstrapped
 from flaredb.store.replicas.peer import Peer, PeerParts
@@ -137,7 +138,7 @@ class StoreState:
         self.reported_traffic = Traffic()
         """Traffic of the regions led here that was reported to PD since the start."""
         self.watches = Watches()
-        self.followed = Followed(start_id)
+        self.followed = Followed(Moment(engine, DELETED_MAX), start_id)
         self.read_times = ReadTimes()
         self.expiring = Expiring(self.read_times)
         self.waits = WaitGraph()

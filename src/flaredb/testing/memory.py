@@ -21,6 +21,7 @@ from flaredb.client.core.steps import (
     AskTxnPd,
     AskTxnStore,
     Background,
+    Group,
     KeepVersions,
     Plan,
     Together,
@@ -71,6 +72,7 @@ class MemoryStore:
         self._txns = MemoryTransactions(clock)
         self._changed = threading.Condition()
         self._kept: list[_Kept] = []
+        self._interrupted: dict[Group, list[Generator[int, None, Any]]] = {}
         self._keeping = threading.Lock()
 
     def run(self, core: Core, plan: Plan, check_open: Callable[[], None]) -> Any:
@@ -84,6 +86,8 @@ class MemoryStore:
                 check_open()
         except StopIteration as stop:
             return stop.value
+        finally:
+            running.close()
 
     async def run_async(self, core: Core, plan: Plan, check_open: Callable[[], None]) -> Any:
         """Like run, for an event loop: other tasks run while the plan waits for another transaction."""
@@ -94,6 +98,8 @@ class MemoryStore:
                 check_open()
         except StopIteration as stop:
             return stop.value
+        finally:
+            running.close()
 
     def _drive(self, core: Core, plan: Plan, due_ms: int | None = None) -> Generator[int, None, Any]:
         """Carry out a plan's steps. Yields how many milliseconds to wait; only transactions and watches do.
@@ -113,9 +119,7 @@ class MemoryStore:
                 for part in step.plans:
                     outcome.append((yield from self._try(core, part)))
             elif isinstance(step, AnyOf):
-                outcome = None
-                for part in step.plans:
-                    step.group.end((yield from self._try(core, part, step.due_ms)))
+                outcome = yield from self._await_any(core, step)
             elif isinstance(step, AskStore) and isinstance(step.command, Watch):
                 outcome = yield from self._watch(core, step.command, due_ms)
             elif isinstance(step, AskStore) and isinstance(step.command, AwaitCommits):
@@ -128,6 +132,25 @@ class MemoryStore:
                     self._kept.append(_Kept(core.now_ms(), self._try(core, step.plan)))
             else:
                 outcome = self._outcome(core, step)
+
+    def _await_any(self, core: Core, step: AnyOf) -> Generator[int, None, None]:
+        """Run a group's plans in turn. If the caller is cancelled, the group's next step goes on with them."""
+        earlier = self._interrupted.pop(step.group, [])
+        members = earlier + [self._try(core, plan, step.due_ms) for plan in step.plans]
+        try:
+            while members:
+                try:
+                    wait_ms = next(members[0])
+                except StopIteration as stop:
+                    step.group.end(stop.value)
+                    del members[0]
+                    continue
+                if members[0] in earlier and step.due_ms is not None and core.now_ms() >= step.due_ms:
+                    return
+                yield wait_ms
+        finally:
+            if members:
+                self._interrupted[step.group] = members
 
     def _try(self, core: Core, plan: Plan, due_ms: int | None = None) -> Generator[int, None, Any]:
         try:

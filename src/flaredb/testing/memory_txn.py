@@ -80,7 +80,7 @@ class MemoryTransactions:
         feeds, now_ms = self._feeds, time.monotonic_ns() // 1_000_000
         if now_ms - self._ticked_ms >= WAIT_MS:
             self._ticked_ms = now_ms
-            feeds.tick(now_ms)
+            feeds.tidy(now_ms)
         answer = feeds.read(command, self._rows, now_ms)
         while feeds.scanning:
             feeds.scan_slice()

@@ -157,8 +157,9 @@ class Feed:
 
     def forget(self, up_to: Position) -> None:
         """Drop the entries up to a position."""
-        self.since = max(self.since, up_to)
-        del self.entries[: bisect_right(self.entries, up_to)]
+        if count := bisect_right(self.entries, up_to):
+            self.since = self.entries[count - 1]
+            del self.entries[:count]
 
     def note_lock(self, key: bytes, lock: Lock | None) -> bool:
         """Take a lock that is written, or with None removed. True if one has gone that may have held a read up."""

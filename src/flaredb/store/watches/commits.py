@@ -7,14 +7,13 @@ begins another from the versions on disk.
 from __future__ import annotations
 
 from flaredb.engine.base import TooManyDeleted
-from flaredb.model.commands import DATA_CFS, TXN_CFS, Request
+from flaredb.model.commands import Request
 from flaredb.model.errors import KeyNotInRegion, ServerIsBusy
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import plain_key_from
 from flaredb.model.region import Region
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.messages import PurgeRange
-from flaredb.store.reads.slices import DELETED_MAX, Moment
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.watches.feeds import RegionFeeds
@@ -25,6 +24,7 @@ from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits, behind, need
 from flaredb.txn.rows import encode_key
 
 TICK_MS = 50
+TIDY_MS = 500
 PURGE_MS = 300
 
 ENTRIES_MAX = 500_000
@@ -69,13 +69,13 @@ def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | Scan
     if needed_from(command.after) < store.read_times.safe_point:
         return Commits(reached=behind(store.read_times.safe_point), lost=TOO_OLD)
     purging = ServerIsBusy(f"deleted rows of region {region.id} are being purged", BUSY_BACKOFF_MS)
-    if store.now_ms < followed.purged_until_ms.get(region.id, 0):
-        return purging
     tend_feeds(store, region.id)
+    if store.now_ms < followed.purged_until_ms.get(region.id, 0) and not (peer.feeds and peer.feeds.find(command)):
+        return purging
     if peer.feeds is None:
         peer.feeds = followed.regions[region.id] = RegionFeeds(region.epoch.version, followed.stamps)
     try:
-        answer = peer.feeds.read(command, Moment(store.engine, DELETED_MAX), store.now_ms)
+        answer = peer.feeds.read(command, followed.view, store.now_ms)
     except TooManyDeleted:
         _purge(store, region)
         return purging
@@ -100,8 +100,7 @@ def meet_gaps(store: StoreState, peer: Peer) -> None:
 
 def _purge(store: StoreState, region: Region) -> None:
     store.followed.purged_until_ms[region.id] = store.now_ms + PURGE_MS
-    for cf in TXN_CFS:
-        store.emit(PurgeRange(region.id, DATA_CFS[cf], region.start_key, region.end_key or None))
+    store.emit(PurgeRange(region.id, store.followed.view.scanned_cf, region.start_key, region.end_key or None))
 
 
 def _await(store: StoreState, peer: Peer, request: Request, command: AwaitCommits) -> None:
@@ -160,7 +159,12 @@ def keep_feeds(store: StoreState) -> None:
         _scan(store, next(iter(followed.scanning)))
     if store.now_ms >= followed.next_tick_ms:
         followed.next_tick_ms = store.now_ms + TICK_MS
-        _tick(store)
+        for region_id, feeds in list(followed.regions.items()):
+            feeds.wake_locked()
+            tend_feeds(store, region_id)
+    if store.now_ms >= followed.next_tidy_ms:
+        followed.next_tidy_ms = store.now_ms + TIDY_MS
+        _tidy(store)
 
 
 def _scan(store: StoreState, region_id: RegionId) -> None:
@@ -179,11 +183,11 @@ def _scan(store: StoreState, region_id: RegionId) -> None:
         followed.scanning[region_id] = None
 
 
-def _tick(store: StoreState) -> None:
+def _tidy(store: StoreState) -> None:
     followed = store.followed
     followed.purged_until_ms = {at: ms for at, ms in followed.purged_until_ms.items() if ms > store.now_ms}
     for feeds in followed.regions.values():
-        feeds.tick(store.now_ms)
+        feeds.tidy(store.now_ms)
     _limit_memory(store)
     for region_id, feeds in list(followed.regions.items()):
         if feeds.all():

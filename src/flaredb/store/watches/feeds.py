@@ -15,7 +15,7 @@ from flaredb.txn.view import View
 UNUSED_MS = 30_000
 """A feed for which nobody waits is dropped when it was not read for this long."""
 
-KEPT_MS = 5_000
+KEPT_MS = 30_000
 """Changes that one watch has read stay at least this long, for others of the same range."""
 
 FEEDS_PER_RANGE_MAX = 8
@@ -47,13 +47,15 @@ class KeptFeed:
 class RegionFeeds:
     """The feeds of a region, for as long as its range and its leader stay the same."""
 
-    __slots__ = ("_index", "_stamps", "scanning", "version", "woken")
+    __slots__ = ("_index", "_locked", "_stamps", "scanning", "version", "woken")
 
     def __init__(self, version: int, stamps: Iterator[int]) -> None:
         """``stamps``: numbers that no other feed has, here or elsewhere."""
         self.version = version
         self._stamps = stamps
         self._index: RangeIndex[list[KeptFeed]] = RangeIndex()
+        self._locked: dict[KeptFeed, None] = {}
+        """The feeds that may have locks."""
         self.scanning: deque[KeptFeed] = deque()
         self.woken: list[Request] = []
         """Requests that wait no longer. They are to be answered."""
@@ -62,11 +64,15 @@ class RegionFeeds:
         """Every feed."""
         return [kept for feeds in self._index.ranges.values() for kept in feeds]
 
+    def find(self, command: ReadCommits) -> KeptFeed | None:
+        """The feed for a read; None if a scan has to begin for it."""
+        feeds = self._index.ranges.get((command.start_key, command.end_key), ())
+        covering = (kept for kept in feeds if kept.feed.covers(command.after))
+        return min(covering, key=lambda kept: kept.scan is not None, default=None)
+
     def read(self, command: ReadCommits, view: View, now_ms: int) -> Commits:
         """Answer a read; with nothing if its range is still being scanned. Errors: those of the view."""
-        bounds = command.start_key, command.end_key
-        feeds = [kept for kept in self._index.ranges.get(bounds, ()) if kept.feed.covers(command.after)]
-        kept = min(feeds, key=lambda each: each.scan is not None) if feeds else self._begin(command, view, now_ms)
+        kept = self.find(command) or self._begin(command, view, now_ms)
         kept.asked_ms = now_ms
         answer = kept.feed.read(command, view, now_ms) if kept.scan is None else Commits(reached=command.after)
         answer.stamp = kept.stamp
@@ -100,6 +106,7 @@ class RegionFeeds:
         if is_over:
             self.scanning.pop()
             kept.scan = None
+            self._locked[kept] = None
             self.wake(kept)
 
     def with_stamp(self, start: bytes, end: bytes, stamp: int) -> KeptFeed | None:
@@ -116,6 +123,7 @@ class RegionFeeds:
                 for feeds in holding(key):
                     lock = decode_lock(operation[3]) if operation[0] == PUT else None
                     for kept in feeds:
+                        self._locked[kept] = None
                         if kept.feed.note_lock(key, lock):
                             self.wake(kept)
             elif operation[0] == PUT and (cf == TXN_LATEST or (cf == TXN_HISTORY and not operation[2][-SUFFIX_BYTES])):
@@ -135,6 +143,7 @@ class RegionFeeds:
     def drop(self, kept: KeptFeed) -> None:
         """Forget a feed. Its watches begin another."""
         self.wake(kept)
+        self._locked.pop(kept, None)
         if kept.scan is not None:
             self.scanning.remove(kept)
         start, end = kept.feed.start, kept.feed.end
@@ -143,14 +152,19 @@ class RegionFeeds:
         if not feeds:
             self._index.remove(start, end)
 
-    def tick(self, now_ms: int) -> None:
-        """End waits whose time is up, and free memory. Watches also wake for locks, whose client may be dead."""
+    def wake_locked(self) -> None:
+        """Let the watches of ranges with locks read again: the client of a lock may be dead."""
+        self._locked = {kept: None for kept in self._locked if kept.feed.has_locks}
+        for kept in self._locked:
+            if kept.scan is None:
+                self.wake(kept)
+
+    def tidy(self, now_ms: int) -> None:
+        """End waits whose time is up, and free memory."""
         for kept in self.all():
             if kept.waiting:
                 kept.asked_ms = now_ms
-            if kept.scan is None and kept.feed.has_locks:
-                self.wake(kept)
-            elif any(due_ms <= now_ms for _, due_ms in kept.waiting):
+            if any(due_ms <= now_ms for _, due_ms in kept.waiting):
                 self.woken += [request for request, due_ms in kept.waiting if due_ms <= now_ms]
                 kept.waiting = [each for each in kept.waiting if each[1] > now_ms]
             if now_ms - kept.asked_ms >= UNUSED_MS:

@@ -6,6 +6,7 @@ from itertools import count
 
 from flaredb.model.ids import RegionId
 from flaredb.model.store_versions import knows_all_bounds
+from flaredb.store.reads.moment import Moment
 from flaredb.store.watches.feeds import RegionFeeds
 
 
@@ -16,6 +17,7 @@ class Followed:
         "awaiting",
         "is_known_to_all",
         "next_tick_ms",
+        "next_tidy_ms",
         "purged_until_ms",
         "question_ms",
         "questions",
@@ -23,9 +25,12 @@ class Followed:
         "scanning",
         "stamps",
         "undated",
+        "view",
     )
 
-    def __init__(self, first_stamp: int) -> None:
+    def __init__(self, view: Moment, first_stamp: int) -> None:
+        self.view = view
+        """The rows as they are, for scans that stop at too many deleted ones."""
         self.regions: dict[RegionId, RegionFeeds] = {}
         self.scanning: dict[RegionId, None] = {}
         """Regions that may have a feed that is not complete, in the order of their turns."""
@@ -34,7 +39,7 @@ class Followed:
         self.stamps = count(first_stamp)
         self.awaiting = 0
         """Number of requests that wait for a change."""
-        self.next_tick_ms = 0
+        self.next_tick_ms = self.next_tidy_ms = 0
         self.undated: dict[RegionId, int] = {}
         """Replicas with a gap that lacks its timestamp, and the first question to PD whose answer can be it."""
         self.questions = 0
