@@ -86,6 +86,12 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
     times.learn(granted.ts, store.now_ms)
     times.learn_garbage(granted.region_id, granted.term, granted.safe_point)
     store.expiring.note_answer(granted)
+    if granted.region_id == 0:
+        for region_id in store.single_gets.take_answer(granted.term):
+            waiting = store.awake.get(region_id)
+            if waiting is not None and waiting.txns is not None:
+                waiting.txns.resume()
+                store.touched.add(region_id)
     if granted.term < 0:
         date_gaps(store, granted)
     peer = store.awake.get(granted.region_id)
@@ -108,7 +114,7 @@ def expire_held(store: StoreState) -> None:
         admit(store, request)
     store.unstarted = refuse_late(store, store.unstarted)
     early = store.read_times.early
-    if early:
+    if early or store.single_gets.waiting:
         for region_id, term in store.read_times.overdue(store.now_ms):
             store.emit(AskTimestamp(region_id, term))
     store.read_times.early = [request for request in early if request.deadline_ms > store.now_ms]

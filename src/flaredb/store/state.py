@@ -44,6 +44,7 @@ from flaredb.store.snapshots.install import SnapshotInstaller
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.expiring import Expiring
 from flaredb.store.txn.read_times import ReadTimes
+from flaredb.store.txn.single_gets import SingleGets
 from flaredb.store.txn.wait_graph import WaitGraph
 from flaredb.store.watches.followed import Followed
 from flaredb.store.watches.queue import Watches
@@ -141,6 +142,7 @@ class StoreState:
         self.followed = Followed(Moment(engine, DELETED_MAX), start_id)
         self.read_times = ReadTimes()
         self.expiring = Expiring(self.read_times)
+        self.single_gets = SingleGets(self.expiring)
         self.waits = WaitGraph()
         """All transactions' waits for locks, while this store leads the first region."""
         self.waiting_requests = 0

@@ -59,7 +59,7 @@ class MemoryTransactions:
         with self._lock:
             self._max_ts = max(self._max_ts, ts_read(command))
             if isinstance(command, KvGet | KvBatchGet | KvScan) and command.version == MAX_TS:
-                command.present_ts = self.timestamp()
+                command.present_ts = self._max_ts = self.timestamp()
             if isinstance(command, ReadCommits):
                 return self._read_commits(command)
             if isinstance(command, KvGet | KvBatchGet | KvScan | ScanLock):

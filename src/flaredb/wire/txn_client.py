@@ -228,6 +228,10 @@ _PREWRITE_CONTEXTS = {
 """By ``is_retry_request`` and ``may_wait``."""
 
 
+_CHECKING = pb.Context(isolation_level=pb.RCCheckTS)
+"""Of a database's single get, the only read of this client that is not at the level SI."""
+
+
 def _seen(command: Any) -> pb.Context | None:
     if not command.resolved_locks and not command.committed_locks:
         return None
@@ -238,7 +242,7 @@ def _get(command: commands.KvGet) -> _Request:
     request = pb.GetRequest(key=command.key, version=command.version)
     if command.asks_expiry:
         request.asks_expiry = True
-    return _GET, request, _seen(command)
+    return _GET, request, _CHECKING if command.isolation else _seen(command)
 
 
 def _batch_get(command: commands.KvBatchGet) -> _Request:

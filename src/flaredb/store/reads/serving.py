@@ -16,10 +16,11 @@ from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
+from flaredb.store.txn.single_gets import refuse_get
 from flaredb.store.txn.waiting import read_waits
 from flaredb.store.watches.commits import meet_gaps, run_commits, tend_feeds
 from flaredb.store.watches.watching import run_watch
-from flaredb.txn.commands import MAX_TS, ReadCommand, ScanLock
+from flaredb.txn.commands import MAX_TS, Isolation, KvGet, ReadCommand, ScanLock
 from flaredb.txn.commits import AwaitCommits, ReadCommits
 from flaredb.txn.decide import ts_read
 from flaredb.txn.reads import refuse_old
@@ -107,6 +108,8 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
         store.read_times.note(ts_read(command.command), store.now_ms)
         if not isinstance(command.command, ScanLock) and command.command.version == MAX_TS:
             store.expiring.set_present(command)
+            if type(command.command) is KvGet and not _may_get(store, peer, request, command.command):
+                return
         if peer.txns is not None and peer.txns.bars(request):
             return
         if isinstance(command.command, _OF_WATCHES):
@@ -116,6 +119,18 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
         store.time.hold(store, request)
         return
     executor.run(peer, request)
+
+
+def _may_get(store: StoreState, peer: Peer, request: Request, get: KvGet) -> bool:
+    """Note a database's single get, or refuse it (txn/single_gets.py). Other gets at MAX_TS promise less."""
+    if get.isolation is not Isolation.RC_CHECK_TS:
+        return True
+    if store.single_gets.is_full or (peer.txns is not None and peer.txns.is_latched(get.key)):
+        store.answer(request, refuse_get(get.key))
+        return False
+    if (question := store.single_gets.note(get.key, store.now_ms)) is not None:
+        store.emit(question)
+    return True
 
 
 def _can_see_versions(store: StoreState, peer: Peer, request: Request, command: ReadCommand) -> bool:

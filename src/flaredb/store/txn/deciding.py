@@ -120,6 +120,11 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
             txns.asked_ms = store.now_ms
             store.emit(AskTimestamp(peer.region.id, peer.leadership))
         return 0
+    if _chooses_timestamp(command) and store.single_gets.has_any(pending.keys):
+        txns.await_timestamp(pending)
+        if (question := store.single_gets.await_answer(peer.region.id, store.now_ms)) is not None:
+            store.emit(question)
+        return 0
     if isinstance(command, PessimisticRollback):
         # The client no longer waits for the lock. If it were still granted, nobody would release it.
         for request in txns.give_up_locks(command):
@@ -165,10 +170,14 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
 
 def _needs_pd(store: StoreState, peer: Peer, command: object) -> bool:
     """True if the decision depends on what earlier leaders did: the reads they served, or the records they removed."""
-    if isinstance(command, Prewrite) and (command.use_async_commit or command.try_one_pc):
+    if _chooses_timestamp(command):
         return True
     takes_locks = isinstance(command, Prewrite | PessimisticLock)
     return takes_locks and not store.read_times.knows_garbage(peer.region.id, peer.leadership)
+
+
+def _chooses_timestamp(command: object) -> bool:
+    return isinstance(command, Prewrite) and (command.use_async_commit or command.try_one_pc)
 
 
 def _set_answer(request: Request, answer: object) -> None:

@@ -65,8 +65,17 @@ class Expiring:
     def hold(self, request: Request, now_ms: int) -> AskTimestamp | None:
         """Let a read wait for a timestamp that PD gives after now. Returns the question if it is to be sent."""
         assert isinstance(request.command, TxnRead)
-        request.command.awaits_question = request.command.awaits_question or self._asked + 1
+        request.command.awaits_question = request.command.awaits_question or self.next_question
         self._times.hold(request)
+        return self.ask(now_ms)
+
+    @property
+    def next_question(self) -> int:
+        """The number of the first question that PD answers after now."""
+        return self._asked + 1
+
+    def ask(self, now_ms: int) -> AskTimestamp | None:
+        """The next question, unless one is under way."""
         if self._asked > self._answered and now_ms - self._asked_ms < ASK_AGAIN_MS:
             return None
         self._asked, self._asked_ms = self._asked + 1, now_ms

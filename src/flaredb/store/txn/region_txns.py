@@ -167,8 +167,16 @@ class RegionTxns:
         """PD has given a timestamp that was asked for in ``term``."""
         if term == self._term:
             self.knows_reads = True
-            self.ready += self._clockless
-            self._clockless = []
+            self.resume()
+
+    def resume(self) -> None:
+        """Let the commands that wait for a timestamp look again."""
+        self.ready += self._clockless
+        self._clockless = []
+
+    def is_latched(self, key: bytes) -> bool:
+        """True if a command on the key is under way."""
+        return self._latches.first(key) is not None
 
     def take_waiting(self) -> list[Request]:
         """Remove everything that is not proposed, and return the requests."""

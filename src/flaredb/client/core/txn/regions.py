@@ -41,6 +41,8 @@ class TxnCore(Core):
         self.kept: dict[str, TxnState] = {}
         """Transactions with heartbeats, by id: see keeping.py."""
 
+        self.next_probe_ms = 0
+        """When a single get may ask again whether ``can_expire``."""
         self.can_expire = False
         """True once the cluster has said that values of transactions can expire."""
 

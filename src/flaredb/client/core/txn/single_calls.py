@@ -7,12 +7,18 @@ from typing import Any
 
 from flaredb.client.core.errors import TransactionError
 from flaredb.client.core.limits import check_key, check_timeout
-from flaredb.client.core.steps import AnyOf, Group, Plan
+from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.expiry import require_expiry
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.core.txn.view import ReadView
+from flaredb.txn.answers import GetAnswer
+from flaredb.txn.commands import MAX_TS, Isolation, KvGet
+
+PROBE_AGAIN_MS = 10_000
+_CHECKING = Isolation.RC_CHECK_TS
 
 Call = Callable[[TxnOperations], Plan]
 
@@ -23,7 +29,16 @@ def get(core: TxnCore, key: Any, timeout: float | None) -> Plan:
 
 
 def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
-    # Not at MAX_TS: that read would leave no trace, and a later commit could choose a timestamp before it (ADR 53).
+    if core.can_expire:  # then all stores also know how to order a get without a timestamp (ADR 53)
+        command: Any = KvGet(key, MAX_TS, isolation=_CHECKING)
+        answer = yield from core.call_with_retry(key, lambda _region: command, deadline_ms)
+        if type(answer) is not GetAnswer:
+            return answer
+        if answer.error is None:
+            return answer.value
+    elif core.now_ms() >= core.next_probe_ms:
+        core.next_probe_ms = core.now_ms() + PROBE_AGAIN_MS
+        yield Background(require_expiry(core, key, deadline_ms), is_finished=False)
     view = ReadView((yield from core.timestamp(deadline_ms)))
     return (yield from reads.get(core, view, key, deadline_ms))
 
