@@ -1,6 +1,7 @@
 """An error without ``undetermined`` means that nothing was applied, whatever follows a lost response."""
 
 import asyncio
+from dataclasses import replace
 from itertools import product
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from flaredb.client.core.errors import ClientError, ClosedError, UndeterminedError
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.steps import AnyOf, AskPd, AskTimestamp, Background, Together, Wait
+from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.driver import Driver
@@ -90,6 +92,25 @@ def test_a_commit_tells_the_truth_after_a_lost_response(trouble):
             assert txn.txn.commit_ts == world.committed_at > 0, case
         else:
             assert error.undetermined == bool(world.committed_at), (case, error)
+
+
+@pytest.mark.parametrize("trouble", ["none", "no store", "no PD", "rejected", "too old", "collected"])
+def test_a_single_put_tells_the_truth_after_a_lost_response(trouble):
+    world = Mishap(Prewrite, False, trouble)
+    error = world.run(single_calls.put(world.txns, b"a", b"v", None))
+    assert world.committed_at
+    assert error is None if trouble in ("none", "no PD") else error.undetermined
+    assert not list(world.rows.scan("txn-history", b"", None)), "it was committed twice"
+
+
+def test_a_single_put_finishes_a_commit_that_the_server_has_only_locked():
+    class Old(Mishap):
+        def answer(self, command):
+            return super().answer(replace(command, try_one_pc=False) if isinstance(command, Prewrite) else command)
+
+    world = Old((), False, None)
+    assert world.run(single_calls.put(world.txns, b"a", b"v", None)) is None
+    assert read(KvGet(b"a", world.ts), world.rows) == b"v"
 
 
 @pytest.mark.parametrize("splits", [False, True])

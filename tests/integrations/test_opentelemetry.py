@@ -118,3 +118,12 @@ def test_calls_that_are_not_sampled_are_left_alone() -> None:
             db.get(b"k")
     finally:
         FlareDBInstrumentor().uninstrument()
+
+
+@pytest.mark.process
+async def test_the_calls_of_a_database_have_their_names(cluster, traces):
+    with flaredb.open(cluster.url) as db:
+        db.put(b"n", b"1"), db.increment(b"n"), db.count()
+    async with aio.open(cluster.url) as db:
+        await db.get_many([b"n"])
+    assert traces.take_names() == ["put", "increment", "count", "get_many"]

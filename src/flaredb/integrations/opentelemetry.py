@@ -68,6 +68,8 @@ def _name_of_call(plan: Plan) -> str:
     """The name of the client's method that the program has called, such as "get"; "" if the client itself made the
     call."""
     caller = sys._getframe(2)  # behind this function and start_traced
+    if caller.f_code.co_qualname.startswith("Database._"):  # its single calls share these
+        caller = sys._getframe(3)
     owner, _, method = caller.f_code.co_qualname.partition(".")
     if owner.endswith("Watch"):
         return ""  # it waits for changes for as long as there are none

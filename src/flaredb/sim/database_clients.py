@@ -112,7 +112,11 @@ class DatabaseClients:
             yield from single_calls.repeated(core, lambda txn: txn.change(Action.APPEND, key, mark), None)
         elif dice < 0.35:
             record.appends = [each + b"/" + mark for each in rng.sample(keys, rng.randint(1, 2))]
-            yield from single_calls.once(core, lambda txn: txn.put_many(dict.fromkeys(record.appends, mark)), None)
+            pairs = dict.fromkeys(record.appends, mark)
+            if len(pairs) == 1:
+                yield from single_calls.put(core, record.appends[0], mark, None)
+            else:
+                yield from single_calls.once(core, lambda txn: txn.put_many(pairs), None)
         else:
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
             try:

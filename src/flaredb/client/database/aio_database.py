@@ -117,11 +117,14 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> None:
         """Write a pair. When this returns, a majority of the replicas has it on disk."""
-        await self._once(lambda txn: txn.put(key, value, ttl), timeout)
+        if ttl is None:
+            await self._client._run(single_calls.put(txn_core(self._client._core), key, value, timeout))
+        else:
+            await self._once(lambda txn: txn.put(key, value, ttl), timeout)
 
     async def delete(self, key: Buffer, *, timeout: float | None = None) -> None:
         """Remove a key; removing an absent one succeeds."""
-        await self._once(lambda txn: txn.delete(key), timeout)
+        await self._client._run(single_calls.delete(txn_core(self._client._core), key, timeout))
 
     async def put_if_absent(
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None

@@ -115,11 +115,14 @@ class Database(DictReads, DictWrites, Viewing):
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> None:
         """Write a pair. When this returns, a majority of the replicas has it on disk."""
-        self._once(lambda txn: txn.put(key, value, ttl), timeout)
+        if ttl is None:
+            self._client._run(single_calls.put(txn_core(self._client._core), key, value, timeout))
+        else:
+            self._once(lambda txn: txn.put(key, value, ttl), timeout)
 
     def delete(self, key: Buffer, *, timeout: float | None = None) -> None:
         """Remove a key; removing an absent one succeeds."""
-        self._once(lambda txn: txn.delete(key), timeout)
+        self._client._run(single_calls.delete(txn_core(self._client._core), key, timeout))
 
     def put_if_absent(
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None

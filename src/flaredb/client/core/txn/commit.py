@@ -192,7 +192,7 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
         if not job.committed_ts:
             if job.may_be_committed():
                 txn.phase = Phase.UNKNOWN
-                raise _undetermined(job, error) from error
+                raise undetermined(txn.start_ts, job.primary, error) from error
             txn.phase = Phase.ROLLED_BACK
             if job.prewritten or txn.locks:
                 # Also the primary if it was never locked: client-go waits until it tells the outcome.
@@ -221,7 +221,7 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     """Choose the kind of commit. Result: _Job."""
     is_fresh = not txn.start_ts
     if is_fresh:
-        txn.start_ts = yield from core.timestamp(deadline_ms)
+        txn.start_ts = txn.tried_ts or (yield from core.timestamp(deadline_ms))
         txn.began_ms = core.now_ms()
     mutations = {
         key: Mutation(Op.DELETE, key) if value is None else Mutation(Op.PUT, key, value)
@@ -245,6 +245,8 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         is_async,
         max(txn.start_ts, txn.for_update_ts) + 1,
     )
+    if txn.tried_ts:
+        job.prewritten, job.is_unknown, txn.tried_ts = set(mutations), True, 0
     if needs_validation(txn, mutations):
         # Readers wait for its locks. If they could push its timestamp, each would undo the validation.
         job.validates, job.is_async, job.min_commit_ts = True, False, 0
@@ -422,12 +424,13 @@ def _roll_back(core: TxnCore, start_ts: int, keys: Iterable[bytes]) -> Plan:
     yield from run_by_region(core, [(key,) for key in sorted(keys)], ask, deadline_ms)
 
 
-def _undetermined(job: _Job, error: ClientError) -> UndeterminedError:
+def undetermined(start_ts: int, primary: bytes, error: ClientError) -> UndeterminedError:
+    """The error for a commit that may have been applied."""
     return UndeterminedError(
-        f"the outcome of the transaction that began at {job.txn.start_ts} is unknown, because no answer to its commit "
-        f"came: either all of its writes are applied or none. Read one of its keys, such as {shown(job.primary)}, to "
+        f"the outcome of the transaction that began at {start_ts} is unknown, because no answer to its commit "
+        f"came: either all of its writes are applied or none. Read one of its keys, such as {shown(primary)}, to "
         f"find out ({error})",
-        key=job.primary,
+        key=primary,
         region_id=error.region_id,
         history=error.history,
     )

@@ -5,17 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from flaredb.client.core.errors import TransactionError
-from flaredb.client.core.limits import check_key, check_timeout
+from flaredb.client.core.errors import ClientError, TransactionError
+from flaredb.client.core.history import History
+from flaredb.client.core.limits import check_key, check_pair, check_timeout
+from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
-from flaredb.client.core.txn import reads
+from flaredb.client.core.txn import commit, reads
 from flaredb.client.core.txn.expiry import require_expiry
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.repeats import Repeats
+from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES
 from flaredb.client.core.txn.view import ReadView
 from flaredb.txn.answers import GetAnswer
-from flaredb.txn.commands import MAX_TS, Isolation, KvGet
+from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op, Prewrite
 
 PROBE_AGAIN_MS = 10_000
 _CHECKING = Isolation.RC_CHECK_TS
@@ -41,6 +44,44 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
         yield Background(require_expiry(core, key, deadline_ms), is_finished=False)
     view = ReadView((yield from core.timestamp(deadline_ms)))
     return (yield from reads.get(core, view, key, deadline_ms))
+
+
+def put(core: TxnCore, key: Any, value: Any, timeout: float | None) -> Plan:
+    """Result: None."""
+    mutation = Mutation(Op.PUT, *check_pair(key, value, core.options))
+    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options))
+
+
+def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan:
+    """Result: None."""
+    mutation = Mutation(Op.DELETE, check_key(key, core.options))
+    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options))
+
+
+def _write(core: TxnCore, mutation: Mutation, deadline_ms: int) -> Plan:
+    """Commit one key by one request. If that does not succeed at once, the general commit takes over."""
+    key, tried_ts = mutation.key, 0
+    size_bytes = len(key) + len(mutation.value) + PAIR_OVERHEAD_BYTES
+    if core.options.one_phase_commit and size_bytes < min(commit.LARGE_BYTES, core.options.transaction_bytes_max):
+        ts = yield from core.timestamp(deadline_ms)
+        command: Any = Prewrite([mutation], key, ts, commit.TTL_MS_MIN, 1, ts + 1, try_one_pc=True)
+        history = History(core.now_ms())
+        try:
+            answer = yield from core.call_with_retry(key, lambda _region: command, deadline_ms, history=history)
+        except AnswerTooLarge:
+            answer = None
+        except ClientError as error:
+            if history.has(*commit.MAYBE_DONE):
+                raise commit.undetermined(ts, key, error) from error
+            raise
+        if answer is not None and answer.one_pc_commit_ts:
+            return
+        if history.has(*commit.MAYBE_DONE) or (answer is not None and not answer.errors):
+            tried_ts = ts
+    operations = TxnOperations(core, False, None, deadline_ms)
+    operations.txn.write(key, mutation.value if mutation.op == Op.PUT else None)
+    operations.txn.tried_ts = tried_ts
+    yield from operations.commit()
 
 
 def once(core: TxnCore, call: Call, timeout: float | None) -> Plan:

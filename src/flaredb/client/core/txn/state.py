@@ -110,6 +110,9 @@ class TxnState:
     reads: ReadSet | None = None
     """Serializable: what it has read. None: snapshot isolation."""
 
+    tried_ts: int = 0
+    """start_ts of a one-phase commit of the same writes that may have taken effect: the commit goes on with that."""
+
     is_abandoned: bool = False
     """Its object was collected before it ended: let its locks expire."""
 
