@@ -8,7 +8,6 @@ import pytest
 
 from flaredb.cli.kv import in_txn
 from flaredb.cli.kv.formats import PairWriter
-from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.errors import UndeterminedError
 from flaredb.testing import AsyncMemoryClient
 
@@ -112,7 +111,7 @@ def test_expired_pairs_are_left_out_and_counted(rig):
         ("raw,", [], "write plain or txn"),
         ("plain,", ["--txn"], "leave --txn out"),
         ("txn,", ["--cf", "lock"], "leave --cf out"),
-        ("txn,2999-01-01T00:00Z", [], "--no-expiry"),
+        ("plain,2999-01-01T00:00Z", ["--cf", "lock"], "--no-expiry"),
         ("plain,2999-01-01 00:00", [], "with its zone"),
     ],
 )
@@ -124,9 +123,9 @@ def test_contradictions_are_refused(cells, options, cause, rig):
 
 @pytest.mark.parametrize("line", ["put a 1", "cas a txn 1", "delete a", "delete --all --yes"])
 def test_ok_comes_after_the_commit(line, rig, monkeypatch):
-    async def fail(_self):
+    def fail(*_arguments):
         raise UndeterminedError("no answer")
 
-    monkeypatch.setattr(Transaction, "commit", fail)
+    monkeypatch.setattr("flaredb.client.core.txn.commit.commit", fail)
     ran = rig.kv(*line.split(), "--txn")
     assert (ran.code, ran.out) == (1, "")

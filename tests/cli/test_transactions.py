@@ -21,7 +21,8 @@ def test_the_data_of_transactions_is_apart(rig: Rig) -> None:
     rig.done("delete", "--txn", "--prefix", "k", "--yes")
     assert (rig.done("count", "--txn"), rig.done("get", "k")) == ("1\n", "raw\n")
     assert "without column families" in rig.kv("get", "--txn", "--cf", "lock", "k").err
-    assert "does not expire" in rig.kv("put", "--txn", "--ttl", "5s", "k", "v").err
+    rig.done("put", "--txn", "--ttl", "1h", "k", "v")
+    assert 3_000 < float(rig.done("ttl", "--txn", "k")) <= 3_600
 
 
 def test_a_transaction_in_the_shell(rig: Rig) -> None:

@@ -6,6 +6,7 @@ As in pd-ctl, the common options ``-u/--pd/--url`` and ``-o`` may stand anywhere
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -33,7 +34,7 @@ class Session:
     """Values of the common options, and a client of the PD that they name."""
 
     urls: str = ""
-    """PD's addresses as given: host:port, several separated by commas, or a URL; "" means the default."""
+    """PD's addresses as given: host:port, several separated by commas, a URL, or a directory; "" means the default."""
 
     form: str = ""
     """One of the FORMS of cli/output.py; "" means a table on a terminal and tsv in a pipe."""
@@ -49,10 +50,27 @@ class Session:
     certificates: dict[str, str] = field(default_factory=dict)
     """Paths of the certificates given as options, by parameter of a client's URL: ca, cert and key."""
 
+    is_database: bool = False
+    """Data commands use the transactional data by default: --db was given, or a directory."""
+
+    may_create: bool = False
+    """The command writes data, so it makes a database directory that is missing."""
+
     @property
     def addresses(self) -> str:
-        """PD's addresses, as given or the default, in the form that ``flaredb.connect`` accepts."""
+        """PD's addresses in the form that ``flaredb.connect`` accepts. The servers of a directory are started."""
+        if not is_directory(self.location):
+            return self.location
+        from flaredb.cli.directories import served
+
+        return served(self.location, self.may_create).url
+
+    @property
+    def location(self) -> str:
+        """The same, but the path of a directory. Errors: UsageError for certificates together with one."""
         urls = self.urls or DEFAULT_PD
+        if self.certificates and is_directory(urls):
+            raise click.UsageError(f"{urls} has certificates of its own: leave --cacert, --cert and --key out")
         if not self.certificates:
             return urls
         from urllib.parse import quote
@@ -87,11 +105,37 @@ class Session:
 pass_session = click.make_pass_decorator(Session, ensure=True)
 
 
+def is_directory(location: str) -> bool:
+    """True for a path. As client/directory/naming.py, which most commands need not load."""
+    return location.startswith(("/", ".", "~"))
+
+
+def _close_directories() -> None:
+    if directories := sys.modules.get("flaredb.cli.directories"):
+        directories.close_all()
+
+
+def _set_database(context: click.Context, _option: click.Parameter, value: str | None) -> None:
+    if value is None:
+        return
+    from flaredb.client.directory.naming import path_of
+
+    is_path = path_of(value) is not None
+    _set_location(context, f"./{value}" if is_path and not is_directory(value) else value, is_database=True)
+
+
+def _set_location(context: click.Context, location: str, is_database: bool) -> None:
+    session = context.ensure_object(Session)
+    session.urls, session.is_database = location, is_database
+    if session.caller is None:  # a line of the shell leaves its directory open
+        context.find_root().call_on_close(_close_directories)
+
+
 def _set_urls(context: click.Context, option: click.Parameter, value: str | None) -> None:
     session = context.ensure_object(Session)
     is_from_environment = context.get_parameter_source(option.name or "") is ParameterSource.ENVIRONMENT
     if value and not (is_from_environment and session.urls):  # given before the command, as in flaredb --pd X status
-        session.urls = value
+        _set_location(context, value, is_directory(value))
 
 
 def _set_form(context: click.Context, _option: click.Parameter, value: str | None) -> None:
@@ -111,7 +155,7 @@ _CERTIFICATE_OPTIONS = {
 }
 """Names and help by parameter of a client's URL."""
 
-_OPTIONS_WITH_VALUE = ("-u", "--pd", "--url", "-o", "--output", "--cacert", "--ca", "--cert", "--key")
+_OPTIONS_WITH_VALUE = ("-u", "--pd", "--url", "--db", "-o", "--output", "--cacert", "--ca", "--cert", "--key")
 
 
 def _url_option(is_root: bool) -> click.Option:
@@ -123,6 +167,17 @@ def _url_option(is_root: bool) -> click.Option:
         callback=_set_urls,
         hidden=not is_root,
         help=f"PD's address, several with commas between; also {ENVIRONMENT[0]}  [default: {DEFAULT_PD}]",
+    )
+
+
+def _database_option(is_root: bool) -> click.Option:
+    return click.Option(
+        ["--db"],
+        metavar="PATH|URL",
+        expose_value=False,
+        callback=_set_database,
+        hidden=not is_root,
+        help="a database as flaredb.open takes it: its directory, or its cluster's URL",
     )
 
 
@@ -152,7 +207,7 @@ def _certificate_options(is_root: bool) -> list[click.Option]:
 
 
 def common_options(is_root: bool) -> list[click.Option]:
-    return [_url_option(is_root), *_certificate_options(is_root), _form_option(is_root)]
+    return [_url_option(is_root), _database_option(is_root), *_certificate_options(is_root), _form_option(is_root)]
 
 
 def takes_common_option(command: click.Command, name: str) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from flaredb.cli.grammar import LazyGroup
+from flaredb.cli.grammar import LazyGroup, Session
 
 _HERE = "flaredb.cli.backup"
 
@@ -21,9 +21,11 @@ _HERE = "flaredb.cli.backup"
         "restore": (f"{_HERE}.restore:restore", "write a backup into a cluster"),
     },
 )
-def backup() -> None:
+@click.pass_context
+def backup(context: click.Context) -> None:
     """Back a cluster up while it serves, and restore it into any cluster.
 
     PLACE is a directory, or s3://BUCKET/PREFIX (pip install boto3). A place holds any number of backups; each
     is complete, and adds only what the earlier ones do not have.
     """
+    context.ensure_object(Session).may_create = context.invoked_subcommand == "restore"

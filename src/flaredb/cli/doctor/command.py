@@ -33,7 +33,7 @@ def doctor(session: Session, config: Path | None, data_dir: Path | None) -> int:
 
     findings: list[Finding] = []
     is_for_people = chosen(session.form) == "table"
-    for finding in examine(config, data_dir, session.urls):
+    for finding in examine(config, data_dir, session.addresses if session.is_database else session.urls):
         findings.append(finding)
         if is_for_people:
             _print(finding)

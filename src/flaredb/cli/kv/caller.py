@@ -15,7 +15,7 @@ class Caller(Protocol):
     """Runs the work of a command with a client."""
 
     addresses: str
-    """The PD addresses of the client's cluster, as in ``Session.addresses``."""
+    """The client's cluster or directory, as in ``Session.location``."""
 
     txn: Any
     """The transaction that has begun in a shell, in place of the client; None if none has."""

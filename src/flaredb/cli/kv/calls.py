@@ -10,27 +10,32 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from flaredb.cli.flags import SECONDS
-from flaredb.cli.grammar import ENVIRONMENT, CommonCommand, Session, pass_session
+from flaredb.cli.grammar import ENVIRONMENT, CommonCommand, Session, is_directory, pass_session
 from flaredb.cli.kv.caller import Caller, Work
 from flaredb.cli.startup import closed_streams, loading
 from flaredb.model.errors import FlareDBError
 
 if TYPE_CHECKING:
     from flaredb.client.aio_calls import AsyncCalls
+    from flaredb.client.core.limits import ClientOptions
 
 FAMILIES = ("default", "lock", "write")
+TXN_HELP = "use the data of databases and transactions, or the plain data  [default: --txn with --db]"
 
 
 @dataclass(slots=True)
 class Call:
-    """The client, or a transaction, and the options of a running data command."""
+    """The client, a database or a transaction, and the options of a running data command."""
 
     db: AsyncCalls | Any
     session: Session
     cf: str | None
     timeout_s: float | None
-    own_txn: Any = None
-    """The transaction that --txn has begun for this command."""
+    client: AsyncCalls | Any = None
+    """The client behind ``db``, for plain data."""
+
+    is_txn: bool = False
+    """Whether ``db`` has the transactional data."""
 
     @property
     def options(self) -> dict[str, Any]:
@@ -45,12 +50,7 @@ class Call:
     async def commit(self, work: Callable[[Any], Any]) -> None:
         """Run ``work`` in a new transaction, and again after a conflict."""
         deadline: dict[str, Any] = {"timeout": self.timeout_s} if self.timeout_s else {}
-        await self.db.run_transaction(work, **deadline)
-
-    async def finish(self) -> None:
-        """Commit the command's own transaction, if it has one. Comes before the command reports success."""
-        if self.own_txn is not None:
-            await self.own_txn.commit()
+        await self.client.run_transaction(work, **deadline)
 
 
 Bounds = dict[str, Any]
@@ -86,10 +86,22 @@ class OneCall:
 
 
 def open_client(addresses: str) -> Any:
-    """Create a client that is not connected yet."""
+    """Create a client that is not connected yet, of a cluster or a directory."""
     with loading():
         from flaredb.client.aio_client import connect
-    return connect(addresses)
+    return connect(options=options_of(addresses)) if is_directory(addresses) else connect(addresses)
+
+
+def options_of(addresses: str) -> ClientOptions:
+    """The options of a client, which follows the servers of a directory over restarts."""
+    from flaredb.client.core.limits import ClientOptions
+    from flaredb.client.options import client_options
+
+    if not is_directory(addresses):
+        return client_options(addresses, None, None, None, None)
+    from flaredb.cli.directories import served
+
+    return served(addresses).client_options(ClientOptions())
 
 
 def _runner(is_bulk: bool) -> Callable[[Coroutine[Any, Any, Any]], Any]:
@@ -113,12 +125,14 @@ def data_command(
     is_bulk: bool = False,
     help: str = "",
     has_txn: bool = False,
+    creates: bool = False,
     command_class: type[click.Command] = CommonCommand,
 ) -> Callable[[DataCommand], click.Command]:
     """Decorator that makes a command of an async function.
 
     The function takes a Call and the command's own parameters and returns the exit status. Its ValueErrors, which mean
-    invalid arguments, are shown as usage errors. ``has_txn``: with the option --txn it runs in a transaction.
+    invalid arguments, are shown as usage errors. ``has_txn``: with the option --txn, or on a database, its ``db`` is
+    the database. ``creates``: it makes a database directory that is missing.
     """
 
     def decorate(work: DataCommand) -> click.Command:
@@ -127,19 +141,26 @@ def data_command(
         @pass_session
         @functools.wraps(work)
         def run(
-            session: Session, /, timeout_s: float | None, cf: str | None, txn: bool = False, **parameters: Any
+            session: Session, /, timeout_s: float | None, cf: str | None, txn: bool | None = None, **parameters: Any
         ) -> int | None:
-            caller: Caller = session.caller or OneCall(session.addresses)
-            if caller.addresses != session.addresses:
+            caller: Caller = session.caller or OneCall(session.location)
+            if caller.addresses != session.location:
                 raise click.UsageError(f"this shell stays with its cluster at {caller.addresses}: leave --pd out")
+            if creates and is_directory(session.location):
+                from flaredb.cli.directories import served
+
+                served(session.location, create=True)
+            if txn is False and caller.txn is not None:
+                raise click.UsageError("--no-txn cannot be used in a transaction")
 
             async def working(db: Any) -> int | None:
-                if not txn or caller.txn is not None:
-                    return await work(Call(db, session, cf, timeout_s), **parameters)
-                from flaredb.cli.kv.in_txn import InTransaction
+                if caller.txn is not None:
+                    return await work(Call(db, session, cf, timeout_s, db.client, True), **parameters)
+                if not (has_txn and (session.is_database if txn is None else txn)):
+                    return await work(Call(db, session, cf, timeout_s, db), **parameters)
+                from flaredb.cli.kv.on_database import OnDatabase
 
-                async with db.transaction(timeout=timeout_s) as begun:
-                    return await work(Call(InTransaction(begun), session, cf, None, begun), **parameters)
+                return await work(Call(OnDatabase(db), session, cf, timeout_s, db, True), **parameters)
 
             try:
                 status: int | None = caller.run(working, is_bulk)
@@ -154,7 +175,7 @@ def data_command(
             return status
 
         if has_txn:
-            run = click.option("--txn", is_flag=True, help="use the data of transactions, which is separate")(run)
+            run = click.option("--txn/--no-txn", default=None, help=TXN_HELP)(run)
         return click.command(name, cls=command_class, help=help or work.__doc__)(run)
 
     return decorate
@@ -162,12 +183,16 @@ def data_command(
 
 def unreachable(addresses: str, error: Exception) -> Unreachable:
     """The error to show if the cluster cannot be reached. It names what listens there instead of PD, if known."""
+    if is_directory(addresses):
+        return Unreachable(str(error))
     text = f"{addresses.partition('?')[0]}: {error}; name PD's address by --pd or {ENVIRONMENT[0]}"
     return Unreachable(strangers_at(addresses) or text)
 
 
 def strangers_at(addresses: str) -> str:
     """Say why PD cannot be asked at the addresses, and what to name instead; "" if that is not known."""
+    if is_directory(addresses):
+        return ""
     from flaredb.client.options import client_options, tls_of
     from flaredb.model.address import Address
     from flaredb.status.not_pd import describe_strangers

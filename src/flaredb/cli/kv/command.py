@@ -33,7 +33,7 @@ COMMANDS: Places = {
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 def kv() -> None:
-    """Read and write data, of FlareDB or of TiKV.
+    """Read and write data, of FlareDB or of TiKV: with --db that of a database, otherwise plain data.
 
     Keys and values are written as text, "b'a\\x00'" (in quotes, or the shell takes its own), hex:6100 or b64:YQA=, and
     shown as text or b'a\\x00', whichever reads back as the same bytes. The exit status is 3 for a key without a value.

@@ -26,7 +26,7 @@ from flaredb.cli.terminal import echo
 TELL_EVERY = 1_000
 ASKED_PAIRS = 128
 ASKED_BYTES = 1024 * 1024
-"""Scans do not return expiry times. They are asked for key by key, for this much of a scan at once."""
+"""Plain scans do not return expiry times. They are asked for key by key, for this much of a scan at once."""
 
 _Pair = tuple[bytes, bytes]
 _Timed = tuple[bytes, bytes, int | None]
@@ -58,13 +58,16 @@ async def export(
 ) -> None:
     """Write the pairs of a range to a csv or jsonl file, in key order; "-" is standard output.
 
-    Import reads it back, byte for byte. --all-kinds --expiry includes transactional data and expiry times.
+    Import reads it back, byte for byte. --all-kinds --expiry includes transactional data and expiry times; with --db
+    the times are always included.
     Transactional pairs are all of one moment; plain ones are read in pages, at different moments. FILE appears only
     when it is complete.
     """
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
     if are_objects and (has_expiry or len(kinds) > 1):
         raise click.UsageError("--objects has no columns for --expiry or --all-kinds: leave one of them out")
+    has_expiry = has_expiry or (call.session.is_database and not are_objects)
+    times_lost = 0
     may_expire = PLAIN in kinds and call.cf in (None, "default")
     count = 0
     guard = Guard(keep_formulas)
@@ -78,10 +81,11 @@ async def export(
         for kind in kinds:
             if count == limit:
                 break
-            async with scanning(call, kind, bounds, limit=limit and limit - count) as pairs:
-                async for key, value, *expiry in (
-                    _with_expiry(call, pairs) if has_expiry and may_expire and kind == PLAIN else pairs
-                ):
+            wanted = limit and limit - count
+            async with _timed(call, kind, bounds, wanted, has_expiry and may_expire) as pairs:
+                async for key, value, *expiry in pairs:
+                    if expiry and not has_expiry:
+                        times_lost += expiry.pop() is not None
                     if isinstance(writer, ObjectWriter):
                         writer.write(key, value)
                     else:
@@ -98,6 +102,9 @@ async def export(
         call.session.show({"pairs": count, "seconds": round(progress.took_s, 3)}, summary)
         if may_expire and not has_expiry and call.session.form in ("json", "jsonl"):
             echo("flaredb: not exported: the times at which values expire; use --expiry", err=True)
+    if times_lost:
+        how = "an export without --objects has them" if are_objects else "use --expiry"
+        echo(f"flaredb: not exported: the times at which {times_lost:,} of the values expire; {how}", err=True)
     if guard.formulas and (are_objects or name == "-"):  # a file of pairs is for import, which reads literals
         text = f"escaped {guard.formulas:,} of the cells, which a spreadsheet would run as formulas"
         echo(f"flaredb: {text}; import reverses that, and other programs need --keep-formulas", err=True)
@@ -107,6 +114,20 @@ async def export(
         echo(f"flaredb: {text}; an export without --objects is exact", err=True)
     for kind in {PLAIN, TXN}.difference(kinds):
         await report_left_out(call, kind, "exported", bounds)
+
+
+@contextlib.asynccontextmanager
+async def _timed(
+    call: Call, kind: str, bounds: Bounds, limit: int | None, asks: bool
+) -> AsyncIterator[AsyncIterator[_Pair] | AsyncIterator[_Timed]]:
+    """The pairs of one kind. Transactional ones come with their expiry for free, plain ones if it ``asks`` for them."""
+    if kind == TXN and not call.is_in_transaction:
+        async with call.db.snapshot(timeout=call.timeout_s) as snapshot:
+            rows = snapshot.scan_with_expiry(**bounds, limit=limit)
+            yield ((key, value, at_s and round(at_s * 1000)) async for key, value, at_s in rows)
+        return
+    async with scanning(call, kind, bounds, limit=limit) as pairs:
+        yield _with_expiry(call, pairs) if asks or kind == TXN else pairs
 
 
 async def _with_expiry(call: Call, pairs: AsyncIterator[_Pair]) -> AsyncIterator[_Timed]:

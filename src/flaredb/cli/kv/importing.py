@@ -15,6 +15,7 @@ import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, BinaryIO
 
 import click
@@ -77,7 +78,7 @@ def _encoding(_context: click.Context, _option: click.Parameter, name: str | Non
     return name
 
 
-@data_command("import", is_bulk=True, command_class=_ImportCommand)
+@data_command("import", is_bulk=True, creates=True, command_class=_ImportCommand)
 @click.argument("name", metavar="FILE", shell_complete=complete_files)
 @click.option("--format", "form", type=click.Choice(FORMATS), help="of the file  [default: as its name ends]")
 @click.option("--skip", type=click.IntRange(min=0), default=0, metavar="N", help="leave out the first N lines")
@@ -93,7 +94,12 @@ def _encoding(_context: click.Context, _option: click.Parameter, name: str | Non
 @click.option(
     "--encoding", callback=_encoding, metavar="NAME", help="such as cp1252  [default: by byte order mark, or UTF-8]"
 )
-@click.option("--txn", "is_txn", is_flag=True, help="write transactional data, where the file does not name the kind")
+@click.option(
+    "--txn/--no-txn",
+    "is_txn",
+    default=None,
+    help="the kind of data, where the file names none  [default: --txn with --db]",
+)
 @click.option("--no-expiry", is_flag=True, help="ignore the file's expiry times: all pairs stay")
 @click.option("--no-quotes", is_flag=True, help="quotes in the csv are text, as in the output of `kv scan`")
 async def import_(
@@ -107,7 +113,7 @@ async def import_(
     dry_run: bool,
     delimiter: str | None,
     encoding: str | None,
-    is_txn: bool,
+    is_txn: bool | None,
     no_expiry: bool,
     no_quotes: bool,
 ) -> int | None:
@@ -120,7 +126,10 @@ async def import_(
     """
     if name == "-":
         check_may_read_stdin(call.session)
-    if is_txn:
+    if call.is_in_transaction:
+        raise click.UsageError("a transaction cannot do this command: commit it or roll it back")
+    usual = TXN if is_txn or (is_txn is None and call.session.is_database) else PLAIN
+    if usual == TXN:
         check_no_family(call.cf)
     if prefix and key_field is None:
         _tell("--prefix has no effect without --key-column")
@@ -145,7 +154,7 @@ async def import_(
                     else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
                 )
                 for entry in entries:
-                    await writing.add(_settled(entry, is_txn, no_expiry, call.cf))
+                    await writing.add(_settled(entry, usual, bool(is_txn), no_expiry, call.cf))
                     if not writing.taken % BATCH_PAIRS:
                         progress.tell(writing.written, source.bytes_read)
                 await writing.end()
@@ -174,19 +183,19 @@ async def import_(
     return None
 
 
-def _settled(entry: Entry, is_txn: bool, no_expiry: bool, cf: str | None) -> Entry:
+def _settled(entry: Entry, usual: str, is_txn: bool, no_expiry: bool, cf: str | None) -> Entry:
     """The entry with the kind and expiry that the options give it. Errors: BadLine if they contradict it."""
-    if is_txn:
-        if entry.kind == PLAIN:
-            raise BadLine(entry.line, "the file says that this pair is plain: leave --txn out")
+    if is_txn and entry.kind == PLAIN:
+        raise BadLine(entry.line, "the file says that this pair is plain: leave --txn out")
+    if usual == TXN and not entry.kind:
         entry = entry._replace(kind=TXN)
     if no_expiry:
         entry = entry._replace(expires_ms=None)
     is_default = cf in (None, "default")
     if entry.kind == TXN and not is_default:
         raise BadLine(entry.line, "this pair is transactional, and has no column family: leave --cf out")
-    if entry.expires_ms is not None and (entry.kind == TXN or not is_default):
-        raise BadLine(entry.line, "only plain values in the column family default can expire: add --no-expiry")
+    if entry.expires_ms is not None and not is_default:
+        raise BadLine(entry.line, "only values in the column family default can expire: add --no-expiry")
     return entry
 
 
@@ -329,12 +338,12 @@ class _Writing:
 
     async def _write(self, entries: dict[_Place, Entry]) -> int:
         """Returns how many pairs were left out, because they have expired."""
-        in_txn: dict[bytes, bytes] = {}
+        in_txn: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
         by_ttl: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
         now_s = time.time()
         for _, key, value, kind, expires_ms in entries.values():
             ttl_s = None if expires_ms is None else max(math.ceil(expires_ms / 1000 - now_s), 0)
-            (in_txn if kind == TXN else by_ttl[ttl_s])[key] = value
+            (in_txn[expires_ms] if kind == TXN and ttl_s != 0 else by_ttl[ttl_s])[key] = value
         expired = len(by_ttl.pop(0, ()))
         if self.dry_run:
             return expired
@@ -345,8 +354,13 @@ class _Writing:
         for at in range(0, len(groups), TTLS_AT_ONCE):
             await asyncio.gather(*(put(pairs, ttl=ttl, **options) for ttl, pairs in groups[at : at + TTLS_AT_ONCE]))
         if in_txn:
-            await self.call.commit(lambda txn: txn.put_many(in_txn))
+            await self.call.commit(partial(_put_timed, in_txn))
         return expired
+
+
+async def _put_timed(by_expiry: dict[int | None, dict[bytes, bytes]], txn: Any) -> None:
+    for expires_ms, pairs in by_expiry.items():
+        await txn.put_many(pairs, ttl=None if expires_ms is None else max(expires_ms / 1000 - time.time(), 0.001))
 
 
 @contextlib.contextmanager

@@ -12,16 +12,18 @@ from flaredb.client.core.results import SwapResult
 from flaredb.errors import KeyExistsError
 
 if TYPE_CHECKING:
+    from flaredb.client.aio_calls import AsyncCalls
     from flaredb.client.txn.aio_transaction import Transaction
 
 BATCH_KEYS = 1_000
 
 
 class InTransaction:
-    """What the commands get, put, cas, delete, scan and count call."""
+    """What the commands call that can be part of a transaction."""
 
-    def __init__(self, txn: Transaction) -> None:
+    def __init__(self, txn: Transaction, client: AsyncCalls) -> None:
         self.txn = txn
+        self.client = client
         self.has_failed = False
         """Whether a line of the shell has failed since the transaction began. It can only be rolled back then."""
 
@@ -43,13 +45,13 @@ class InTransaction:
     async def put(self, key: bytes, value: bytes, **options: Any) -> None:
         """See AsyncCalls.put."""
         _check(options)
-        await self.txn.put(key, value)
+        await self.txn.put(key, value, ttl=options.get("ttl"))
 
     async def put_if_absent(self, key: bytes, value: bytes, **options: Any) -> bool:
         """See AsyncCalls.put_if_absent."""
         _check(options)
         try:
-            await self.txn.insert(key, value)
+            await self.txn.insert(key, value, ttl=options.get("ttl"))
         except KeyExistsError:
             return False
         return True
@@ -61,6 +63,23 @@ class InTransaction:
         if found == old:
             await (self.txn.delete(key) if new is None else self.txn.put(key, new))
         return SwapResult(found == old, found)
+
+    async def increment(self, key: bytes, by: int, **options: Any) -> int:
+        """See AsyncValues.increment."""
+        _check(options)
+        return await self.txn.increment(key, by)
+
+    async def ttl(self, key: bytes, **_options: Any) -> float | None:
+        """See AsyncCalls.ttl."""
+        return await self.txn.ttl(key)
+
+    async def expire(self, key: bytes, ttl: float, **_options: Any) -> bool:
+        """See AsyncValues.expire."""
+        return await self.txn.expire(key, ttl)
+
+    async def persist(self, key: bytes, **_options: Any) -> bool:
+        """See AsyncValues.persist."""
+        return await self.txn.persist(key)
 
     async def delete_many(self, keys: Iterable[bytes], **options: Any) -> None:
         """See AsyncCalls.delete_many."""
@@ -77,9 +96,7 @@ class InTransaction:
             await self.txn.delete_many(keys)
 
     def __getattr__(self, name: str) -> Any:
-        raise click.UsageError(
-            "a transaction takes get, put, cas, delete, scan and count; for other commands, commit it or roll it back"
-        )
+        raise click.UsageError("a transaction cannot do this command: commit it or roll it back")
 
 
 async def batches(keys: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
@@ -96,5 +113,3 @@ async def batches(keys: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
 
 def _check(options: dict[str, Any]) -> None:
     check_no_family(options.get("cf"))
-    if options.get("ttl") is not None:
-        raise click.UsageError("what a transaction writes does not expire: leave --ttl out")

@@ -9,9 +9,10 @@ from typing import Any
 
 import click
 
-from flaredb.cli.kv.calls import Bounds, Call
+from flaredb.cli.kv.calls import TXN_HELP, Bounds, Call
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
+from flaredb.model.notation import shown
 
 PLAIN = "plain"
 TXN = "txn"
@@ -27,11 +28,14 @@ LOOK_S = 2.0
 def kind_options(function: Callable[..., Any]) -> Callable[..., Any]:
     """Add the options --txn and --all-kinds to a data command, which gets them as ``kinds``."""
 
-    @click.option("--txn", "is_txn", is_flag=True, help="use the data of transactions, which is separate")
+    @click.option("--txn/--no-txn", "is_txn", default=None, help=TXN_HELP)
     @click.option("--all-kinds", is_flag=True, help="use both plain and transactional data")
     @functools.wraps(function)
-    def checked(call: Call, is_txn: bool, all_kinds: bool, **options: Any) -> Any:
-        is_txn = is_txn or call.is_in_transaction
+    def checked(call: Call, is_txn: bool | None, all_kinds: bool, **options: Any) -> Any:
+        if is_txn is False and (all_kinds or call.is_in_transaction):
+            raise click.UsageError("--no-txn cannot be combined with --all-kinds, or used in a transaction")
+        if is_txn is None:
+            is_txn = call.is_in_transaction or (call.session.is_database and not all_kinds)
         if is_txn and all_kinds:
             raise click.UsageError("--all-kinds cannot be combined with --txn, or used in a transaction")
         if is_txn or all_kinds:
@@ -50,7 +54,7 @@ def check_no_family(cf: str | None) -> None:
 @contextlib.asynccontextmanager
 async def scanning(call: Call, kind: str, bounds: Bounds, **wanted: Any) -> AsyncIterator[AsyncIterator[Any]]:
     """A scan of one kind. Transactional rows are all of one moment."""
-    if kind == PLAIN or call.is_in_transaction:
+    if kind == PLAIN or call.is_txn:
         yield call.db.scan(**bounds, **wanted, **call.options)
     else:
         async with call.db.snapshot(timeout=call.timeout_s) as snapshot:
@@ -74,16 +78,52 @@ async def report_left_out(call: Call, kind: str, verb: str, bounds: Bounds, keys
     """Say on standard error if the range, or ``keys``, has data of a ``kind`` that was not ``verb`` ("counted")."""
     if call.is_in_transaction or call.cf not in (None, "default"):
         return
-    brief = Call(call.db, call.session, None, call.timeout_s or LOOK_S)
+    brief = Call(call.client, call.session, None, call.timeout_s or LOOK_S)
     advice = "use --txn or --all-kinds" if kind == TXN else "use --all-kinds"
     try:
-        if keys:
-            async with call.db.snapshot(timeout=brief.timeout_s) as snapshot:
-                found = len(await snapshot.get_dict(keys))
-        else:
-            found = await count_some(brief, kind, bounds)
+        found = len(await _present(brief, kind, keys)) if keys else await count_some(brief, kind, bounds)
     except FlareDBError as error:
         echo(f"flaredb: not {verb}: {NOUNS[kind]}s, if there are any; looking for them failed: {error}", err=True)
         return
     if found:
         echo(f"flaredb: not {verb}: {some(found, NOUNS[kind])}; {advice}", err=True)
+
+
+async def _present(call: Call, kind: str, keys: Sequence[bytes]) -> list[bytes]:
+    """Those of the keys that have a value of this kind. Pre: ``call.db`` is a client."""
+    if kind == PLAIN:
+        return list(await call.db.get_dict(keys, timeout=call.timeout_s))
+    async with call.db.snapshot(timeout=call.timeout_s) as snapshot:
+        return list(await snapshot.get_dict(keys))
+
+
+def _other_kind(call: Call, is_txn: bool) -> tuple[Call, str, str]:
+    """For a look at the kind that a command does not use: a call, that kind, and how a user gets at it."""
+    brief = Call(call.client, call.session, None, call.timeout_s or LOOK_S)
+    if not is_txn:
+        return brief, TXN, "add --txn, or name the database by --db"
+    if call.is_in_transaction:
+        return brief, PLAIN, "transactions do not see plain data"
+    return brief, PLAIN, "add --no-txn" if call.session.is_database else "leave --txn out"
+
+
+async def report_missing(call: Call, keys: Sequence[bytes]) -> None:
+    """Say on standard error that keys have no value, and which of them have one of the other kind."""
+    brief, kind, advice = _other_kind(call, call.is_txn)
+    elsewhere: set[bytes] = set()
+    if keys and call.cf in (None, "default"):
+        with contextlib.suppress(FlareDBError):  # TiKV may have no other kind
+            elsewhere = set(await _present(brief, kind, keys))
+    for key in keys:
+        echo(f"flaredb: {shown(key)} has no value", err=True)
+        if key in elsewhere:
+            echo(f"flaredb: {shown(key)} exists as a {NOUNS[kind]}; {advice}", err=True)
+
+
+async def report_empty(call: Call, is_txn: bool, bounds: Bounds) -> None:
+    """Say on standard error if a range in which nothing was found has keys of the other kind."""
+    brief, kind, advice = _other_kind(call, is_txn)
+    if call.cf in (None, "default"):
+        with contextlib.suppress(FlareDBError):
+            if found := await count_some(brief, kind, bounds):
+                echo(f"flaredb: nothing found, but the range has {some(found, NOUNS[kind])}; {advice}", err=True)

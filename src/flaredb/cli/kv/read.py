@@ -8,7 +8,7 @@ import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
-from flaredb.cli.kv.kinds import TXN, kind_options, report_left_out, scanning
+from flaredb.cli.kv.kinds import TXN, kind_options, report_empty, report_left_out, report_missing, scanning
 from flaredb.cli.notation import KEY, json_key, json_row
 from flaredb.cli.output import Column
 from flaredb.cli.terminal import echo
@@ -31,7 +31,7 @@ async def get(call: Call, keys: tuple[bytes, ...], raw: bool) -> int:
     call.session.met(key)
     value = await call.db.get(key, **call.options)
     if value is None:
-        return _missing([key])
+        return await _missing(call, [key])
     if raw and sys.stdout.isatty():
         echo(value.decode(errors="backslashreplace"), nl=False)
     elif raw:
@@ -55,12 +55,11 @@ async def _get_many(call: Call, keys: tuple[bytes, ...]) -> int:
                 missing.append(key)
             else:
                 rows.add([shown(key), shown(value)], json_row(key, value))
-    return _missing(missing)
+    return await _missing(call, missing)
 
 
-def _missing(keys: list[bytes]) -> int:
-    for key in keys:
-        echo(f"flaredb: {shown(key)} has no value", err=True)
+async def _missing(call: Call, keys: list[bytes]) -> int:
+    await report_missing(call, keys)
     return EXIT_NO if keys else EXIT_DONE
 
 
@@ -72,10 +71,11 @@ def _missing(keys: list[bytes]) -> int:
 async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, keys_only: bool) -> None:
     """Print the pairs of a range in key order, as they come; without options, all of them.
 
-    Rows are read in pages, at different moments. --timeout is for each page.
+    Plain rows are read in pages, at different moments; those of a database are of one. --timeout is for each page.
     """
     from flaredb.cli.output_rows import Rows
 
+    key = None
     with Rows(call.session.form, _PAIR[:1] if keys_only else _PAIR) as rows:
         if keys_only:
             keys = call.db.scan(**bounds, reverse=reverse, limit=limit, keys_only=True, **call.options)
@@ -87,6 +87,8 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
             async for key, value in pairs:
                 call.session.met(key)
                 rows.add([shown(key), shown(value)], json_row(key, value))
+    if key is None:
+        await report_empty(call, call.is_txn, bounds)
 
 
 @data_command("count")
@@ -107,6 +109,8 @@ async def count(call: Call, bounds: Bounds, kinds: tuple[str, ...]) -> None:
     call.session.show({"count": found}, str(found))
     if TXN not in kinds:
         await report_left_out(call, TXN, "counted", bounds)
+    elif not found and len(kinds) == 1:
+        await report_empty(call, True, bounds)
 
 
 _PAIR = [Column("key"), Column("value")]

@@ -11,42 +11,41 @@ from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.grammar import CommonCommand
 from flaredb.cli.kv.calls import Call, data_command
+from flaredb.cli.kv.kinds import report_missing
 from flaredb.cli.notation import KEY, json_key
-from flaredb.cli.terminal import echo
-from flaredb.model.notation import shown
 
 _NEGATIVE = re.compile(r"-\d+")
 
 
-@data_command("ttl")
+@data_command("ttl", has_txn=True)
 @click.argument("key", type=KEY)
 async def ttl(call: Call, key: bytes) -> int:
     """Print how many seconds a key still has its value, or "never expires". Exit status 3 if it has none."""
     _check_family(call)
     left_s = await call.db.ttl(key, timeout=call.timeout_s)
     if left_s is None:
-        return _absent(key)
+        return await _absent(call, key)
     is_lasting = left_s == math.inf
     fields = {**json_key(key), "ttl": None if is_lasting else left_s}
-    call.session.show(fields, "never expires" if is_lasting else f"{left_s:g}")
+    call.session.show(fields, "never expires" if is_lasting else f"{left_s:.3f}".rstrip("0").rstrip("."))
     return EXIT_DONE
 
 
-@data_command("expire")
+@data_command("expire", has_txn=True)
 @click.argument("key", type=KEY)
 @click.argument("after", metavar="TIME", type=SECONDS)
 async def expire(call: Call, key: bytes, after: float) -> int:
     """Let a key expire after TIME, such as 90 or 10m. Exit status 3 if it has no value."""
     _check_family(call)
-    return _told(call, key, await call.db.expire(key, after, timeout=call.timeout_s))
+    return await _told(call, key, await call.db.expire(key, after, timeout=call.timeout_s))
 
 
-@data_command("persist")
+@data_command("persist", has_txn=True)
 @click.argument("key", type=KEY)
 async def persist(call: Call, key: bytes) -> int:
     """Let a key never expire. Exit status 3 if it has no value."""
     _check_family(call)
-    return _told(call, key, await call.db.persist(key, timeout=call.timeout_s))
+    return await _told(call, key, await call.db.persist(key, timeout=call.timeout_s))
 
 
 class _TakesNegativeNumber(CommonCommand):
@@ -61,7 +60,7 @@ class _TakesNegativeNumber(CommonCommand):
         return super().parse_args(context, args)
 
 
-@data_command("increment", command_class=_TakesNegativeNumber)
+@data_command("increment", has_txn=True, creates=True, command_class=_TakesNegativeNumber)
 @click.argument("key", type=KEY)
 @click.argument("by", type=int, default=1)
 async def increment(call: Call, key: bytes, by: int) -> int:
@@ -77,13 +76,13 @@ def _check_family(call: Call) -> None:
         raise click.UsageError("only values in the column family default can expire")
 
 
-def _told(call: Call, key: bytes, has_value: bool) -> int:
+async def _told(call: Call, key: bytes, has_value: bool) -> int:
     if not has_value:
-        return _absent(key)
+        return await _absent(call, key)
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
 
 
-def _absent(key: bytes) -> int:
-    echo(f"flaredb: {shown(key)} has no value", err=True)
+async def _absent(call: Call, key: bytes) -> int:
+    await report_missing(call, [key])
     return EXIT_NO

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from flaredb.client.core.watching import Event
 
 
-@data_command("watch")
+@data_command("watch", has_txn=True)
 @range_options
 @click.option("--after", metavar="REVISION", help="go on where an earlier watch of the same range ended")
 @click.option("--old-values", is_flag=True, help="with the value before each change")
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool, limit: int | None) -> None:
     """Print the changes of a range as they happen, until Ctrl-C; without options, of all keys.
 
-    Plain data only: what transactions write is not shown.
+    Changes of a database (--db or --txn) come in the order of their commits.
 
     Each change of a key is printed once, in order. At the end, the revision from which --after goes on is printed to
     standard error. The servers keep changes for 10 minutes.
@@ -46,6 +46,8 @@ async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool,
     finally:
         sys.stdout.flush()
         echo(f"flaredb: to go on from here: --after {watched.revision}", err=True)
+        if call.is_txn:
+            watched.close()
 
 
 def _kind(event: Event) -> str:
@@ -62,9 +64,11 @@ def _line(event: Event, old_values: bool) -> str:
 
 
 def _json_line(event: Event, old_values: bool) -> str:
-    fields = {"event": _kind(event), **json_key(event.key), **_value_fields("value", event.value)}
+    fields: dict[str, object] = {"event": _kind(event), **json_key(event.key), **_value_fields("value", event.value)}
     if old_values:
         fields |= _value_fields("old_value", event.old_value)
+    if commit_ts := getattr(event, "commit_ts", 0):
+        fields["commit_ts"] = commit_ts
     return json.dumps({**fields, "revision": event.revision}, ensure_ascii=False)
 
 

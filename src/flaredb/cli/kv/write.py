@@ -18,7 +18,7 @@ from flaredb.model.errors import FlareDBError
 from flaredb.model.notation import shown
 
 
-@data_command("put", has_txn=True)
+@data_command("put", has_txn=True, creates=True)
 @click.argument("key", type=KEY)
 @click.argument("value", type=VALUE_OR_STDIN)
 @click.option("--if-absent", is_flag=True, help="only if the key has no value; else exit status 3")
@@ -35,12 +35,11 @@ async def put(call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s
             return EXIT_NO
     else:
         await call.db.put(key, value, ttl=ttl_s, **call.options)
-    await call.finish()
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
 
 
-@data_command("cas", has_txn=True)
+@data_command("cas", has_txn=True, creates=True)
 @click.argument("key", type=KEY)
 @click.argument("old", type=VALUE, required=False)
 @click.argument("new", type=VALUE, required=False)
@@ -55,7 +54,6 @@ async def cas(call: Call, key: bytes, old: bytes | None, new: bytes | None, abse
         found = "no value" if result.previous is None else shown(result.previous)
         echo(f"flaredb: {shown(key)} has {found}; nothing was written", err=True)
         return EXIT_NO
-    await call.finish()
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
 
@@ -105,13 +103,15 @@ async def delete(
     for kind in kinds:
         if kind == PLAIN or call.is_in_transaction:
             await _delete(call, keys, bounds, everything)
-        elif not keys and (in_batches or PLAIN in kinds):
+        elif keys:
+            await call.commit(operator.methodcaller("delete_many", keys))
+        elif in_batches or PLAIN in kinds:
             await _delete_in_batches(call, bounds)
         else:
-            await _delete_atomically(call, keys, bounds, everything)
+            await _delete_atomically(call, bounds, everything)
     call.session.show([{**json_key(key), "deleted": True} for key in keys] or {"deleted": what}, "OK")
-    if TXN not in kinds:
-        await report_left_out(call, TXN, "deleted", bounds, keys)
+    if TXN not in kinds or (PLAIN not in kinds and call.session.is_database):
+        await report_left_out(call, TXN if PLAIN in kinds else PLAIN, "deleted", bounds, keys)
     return EXIT_DONE
 
 
@@ -122,15 +122,15 @@ async def _delete(call: Call, keys: Sequence[bytes], bounds: Bounds, everything:
         await call.db.delete_range(**bounds, everything=everything, **call.options)
 
 
-async def _delete_atomically(call: Call, keys: Sequence[bytes], bounds: Bounds, everything: bool) -> None:
+async def _delete_atomically(call: Call, bounds: Bounds, everything: bool) -> None:
     from flaredb.cli.kv.in_txn import InTransaction
     from flaredb.errors import TransactionTooLargeError
 
     try:
         async with call.db.transaction(timeout=call.timeout_s) as txn:
-            await _delete(Call(InTransaction(txn), call.session, None, None), keys, bounds, everything)
+            await _delete(Call(InTransaction(txn, call.client), call.session, None, None), (), bounds, everything)
     except (TransactionTooLargeError, TimeoutError) as error:
-        if keys or isinstance(error, ConnectionError):
+        if isinstance(error, ConnectionError):
             raise
         raise FlareDBError(f"{error}; if the range is too large for one transaction, add --in-batches") from error
 

@@ -108,9 +108,9 @@ def caller_of(session: Session) -> ShellCaller:
 
 def open_pd(addresses: str) -> PdClient:
     """Create a PD client that is not connected yet."""
-    from flaredb.client.options import client_options, tls_of
+    from flaredb.client.options import tls_of
     from flaredb.rpc.pd import PdClient, PdClientTimes
 
     times = PdClientTimes(call_timeout_ms=2_000, retry_window_ms=3_000, connect_window_ms=3_000)
-    options = client_options(addresses, None, None, None, None)
+    options = calls.options_of(addresses)
     return PdClient(options.endpoints, times, tls=tls_of(options))

@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from flaredb.cli.grammar import RootCommand, Session, pass_session
+from flaredb.cli.grammar import RootCommand, Session, is_directory, pass_session
 
 
 @click.command("shell", cls=RootCommand)
@@ -22,7 +22,11 @@ def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> in
     from flaredb.cli.shell.caller import ShellCaller
     from flaredb.cli.shell.lines import Lines, run_all
 
-    with ShellCaller(session.addresses) as caller:
+    if is_directory(session.location):
+        from flaredb.cli.directories import served
+
+        served(session.location, create=True)
+    with ShellCaller(session.location) as caller:
         lines = Lines(session, caller)
         if execute:
             return run_all(lines, execute, stop_on_error)
@@ -32,4 +36,4 @@ def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> in
         from flaredb.cli.shell.prompt import talk
 
         greet(caller)
-        return talk(lines, session.addresses)
+        return talk(lines, session.location)

@@ -16,7 +16,8 @@ from flaredb.cli.shell.caller import caller_of
 def begin(session: Session, pessimistic: bool) -> None:
     """Begin a transaction: until commit or rollback, the data commands belong to it.
 
-    Transactions have data of their own; the other commands do not see it, unless they say --txn.
+    Transactions have data of their own; the other commands do not see it, unless they say --txn. With --db all
+    commands use that data, and transactions are serializable.
     """
     caller = caller_of(session)
     if caller.txn is not None:
@@ -24,8 +25,9 @@ def begin(session: Session, pessimistic: bool) -> None:
 
     async def open_one(db: Any) -> Any:
         from flaredb.cli.kv.in_txn import InTransaction
+        from flaredb.client.database.aio_database import Database
 
-        return InTransaction(db.transaction(pessimistic=pessimistic))
+        return InTransaction((Database(db) if session.is_database else db).transaction(pessimistic=pessimistic), db)
 
     caller.txn = caller.run(open_one, False)
     session.show({"begun": True}, "OK")

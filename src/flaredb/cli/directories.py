@@ -1,0 +1,21 @@
+"""The database directories that a command has opened. They stay open until it ends."""
+
+from __future__ import annotations
+
+from flaredb.client.directory.use import Directory, wait
+
+_opened: dict[str, Directory] = {}
+
+
+def served(path: str, create: bool = False) -> Directory:
+    """The directory, with its servers running. Errors: ConfigError, ConnectionError."""
+    if path not in _opened:
+        _opened[path] = Directory(path, create=create)
+    wait(_opened[path].starting())
+    return _opened[path]
+
+
+def close_all() -> None:
+    """Close them, and wait for servers that no other process needs to end."""
+    while _opened:
+        wait(_opened.popitem()[1].closing())
