@@ -14,6 +14,7 @@ nav:
   - FlareDB: README.md
   - Documentation: docs/index.md
   - Quickstart: docs/quickstart.md
+  - A database in a directory: docs/directory.md
   - The Python client: docs/client.md
   - Transactions: docs/transactions.md
   - Recipes: docs/recipes.md

@@ -41,7 +41,7 @@ def test_on_three_machines(tmp_path):
         read_until(first, "url")
         for name, place in (("node-2", second), ("node-3", third)):
             shutil.move(shop / name, place)
-            stack.enter_context(running("-m", "flaredb", "serve", place))
+            stack.enter_context(running("-m", "flaredb", "node", place))
         read_until(first, "Healthy")
         with flaredb.open(shop, timeout=HANG_S) as db:
             assert db.increment(b"k") == 2

@@ -1,4 +1,4 @@
-"""``flaredb grow`` and ``flaredb serve``: from a database directory to a cluster."""
+"""``flaredb grow`` and ``flaredb node``: from a database directory to a cluster."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ LOOK_S = 0.5
 @click.argument("path", metavar="DIR")
 @click.argument("hosts", metavar="[HOST HOST HOST]", nargs=-1)
 def grow(path: str, hosts: tuple[str, ...]) -> int:
-    """Make the database in DIR a cluster of three nodes, with its data in place, and run it as `flaredb serve` does.
+    """Make the database in DIR a cluster of three nodes, with its data in place, and run it as `flaredb node` does.
 
     Without hosts, all nodes are on this machine. With them, this machine is the first: move DIR/node-2 and DIR/node-3
-    to the others, and run `flaredb serve` on them there. HOST:PORT uses five ports from PORT on.
+    to the others, and run `flaredb node` on them there. HOST:PORT uses five ports from PORT on.
     """
     from flaredb.cli.startup import keep_files_private
     from flaredb.local import growing
@@ -28,13 +28,13 @@ def grow(path: str, hosts: tuple[str, ...]) -> int:
     keep_files_private()
     growing.grow(path, hosts)
     for name, host in zip(growing.NODES[1:], hosts[1:], strict=False):
-        echo(f"move {os.path.join(path, name)} to {host}, and run there: flaredb serve {name}")
+        echo(f"move {os.path.join(path, name)} to {host}, and run there: flaredb node {name}")
     return _serve(path)
 
 
 @click.command(short_help="run the nodes of a directory that has grown")
 @click.argument("path", metavar="DIR")
-def serve(path: str) -> int:
+def node(path: str) -> int:
     """Run this machine's nodes of the cluster that `flaredb grow` has made, until SIGTERM.
 
     A node is a member of PD and a store, configured by its pd.toml and store.toml. One that ends is started again.

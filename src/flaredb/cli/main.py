@@ -27,7 +27,7 @@ COMMANDS: Places = {
     "pd": ("flaredb.cli.pd_command:pd", "run one placement driver"),
     "server": ("flaredb.cli.server_command:server", "run one store"),
     "grow": ("flaredb.cli.grow_command:grow", "grow a database directory into a cluster of three"),
-    "serve": ("flaredb.cli.grow_command:serve", "run the nodes of a directory that has grown"),
+    "node": ("flaredb.cli.grow_command:node", "run the nodes of a directory that has grown"),
     "status": ("flaredb.cli.status.command:status", "show the cluster's health, and what failures it survives"),
     "top": ("flaredb.cli.top.command:top", "watch stores, regions, load and moves live"),
     "bench": ("flaredb.cli.bench.command:bench", "measure the speed of a cluster"),

@@ -23,6 +23,7 @@ from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError
 from flaredb.security import certificates
 from flaredb.server.listening import bind
+from flaredb.server.settings.memory import budget_of_each
 from flaredb.server.settings.toml_file import dump_toml
 from flaredb.status.pd_http import Pd
 
@@ -65,7 +66,7 @@ def _want_replicas(directory: Directory, locks: Locks) -> None:
     """PD keeps this setting with its data, and ignores that of its file."""
     try:
         if directory.cluster:
-            raise ConfigError(f"{directory.path} has grown already: flaredb serve starts it")
+            raise ConfigError(f"{directory.path} has grown already: flaredb node starts it")
         if locks.has_users():
             raise _in_use(directory.path)
         wait(directory.starting())
@@ -147,7 +148,8 @@ def _store_tables(node: Node, base: Path, cluster: tuple[str, ...], is_one_machi
     addresses = {"addr": str(node.store), "peer-addr": str(node.store_peer), "status-addr": str(node.status)}
     # On one machine all stores stop together, so none could take over leaders.
     more = {"graceful-shutdown-timeout": "0s"} if is_one_machine else {}
-    return {
+    shared = {"memory-usage-limit": budget_of_each(0, len(NODES))} if is_one_machine else {}
+    return shared | {
         "server": addresses | more,
         "storage": {"data-dir": str(base / layout.STORE)},
         "pd": {"endpoints": list(cluster)},

@@ -12,7 +12,9 @@ from flaredb.local.certificates import LocalCertificates
 from flaredb.local.ports import HOST
 from flaredb.server.pd.node import PdNode
 from flaredb.server.process import run_server
-from flaredb.server.settings.settings import PdSettings, StoreSettings, load_pd_settings, load_store_settings
+from flaredb.server.settings.fitting import load_fitted_settings
+from flaredb.server.settings.memory import BUDGET_BYTES_MIN
+from flaredb.server.settings.settings import PdSettings, StoreSettings, load_pd_settings
 from flaredb.server.store.node import StoreNode
 
 ANY_PORT = f"{HOST}:0"
@@ -78,10 +80,11 @@ def _pd_settings() -> PdSettings:
 
 def _store_settings(pd_address: str) -> StoreSettings:
     tables = {
+        "memory-usage-limit": BUDGET_BYTES_MIN,  # the machine is the application's
         "server": {"addr": ANY_PORT, "peer-addr": ANY_PORT, "status-addr": ANY_PORT},
         "storage": {"data-dir": layout.STORE, "replace-damaged": False},
         "pd": {"endpoints": [pd_address]},
         "coprocessor": {"region-split-size-limit": "256MiB"},
         "security": CERTIFICATES.settings("ca-path"),
     }
-    return load_store_settings(None, tables)
+    return load_fitted_settings(None, tables)
