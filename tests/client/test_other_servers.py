@@ -9,7 +9,7 @@ import pytest
 from flaredb import aio
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.watching import encode_revision
-from flaredb.errors import ConnectionError, NotSupportedError, RequestRefusedError
+from flaredb.errors import ConnectionError, NotSupportedError
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.wire import coprocessor
@@ -41,7 +41,7 @@ async def test_nothing_is_written_where_tikv_keeps_its_transactions(rig: Rig, pd
     async with aio.connect(pd.address, timeout=60) as db:
         for cf in ("lock", "write"):
             for call in (db.put(b"k", b"v", cf=cf), db.put_many({b"k": b"v"}, cf=cf), db.delete_range(b"a", cf=cf)):
-                with pytest.raises(RequestRefusedError, match="TiKV keeps its transactions"):
+                with pytest.raises(NotSupportedError, match="TiKV keeps its transactions"):
                     await call
             assert await db.get(b"k", cf=cf) is None
         await db.put(b"k", b"v")

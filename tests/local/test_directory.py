@@ -110,6 +110,28 @@ def test_nothing_runs_after_the_last_user_is_killed(shop):
     assert no_servers(shop)
 
 
+FORKING = """
+import flaredb, os, sys
+db = flaredb.open(sys.argv[1], timeout=120)
+db.put(b"n", b"0")
+if os.fork():
+    db.close()
+    sys.exit()
+for _ in sys.stdin:
+    print(db.increment(b"n"))
+"""
+
+
+@process
+def test_a_forked_child_goes_on_without_its_parent(shop):
+    with running("-c", FORKING, shop) as user:
+        assert user.wait() == 0
+        assert count(user) == 1
+        kill_servers(shop)
+        assert count(user) == 2
+    assert no_servers(shop)
+
+
 @process
 def test_calls_bring_servers_back_and_never_reach_a_copy(shop):
     copy = shop.with_name("copy")

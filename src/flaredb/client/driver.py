@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client.core.errors import BusyError, ClosedError, RequestRefusedError
+from flaredb.client.core.errors import BusyError, ClosedError, NotSupportedError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AnyOf, AskPd, AskStore, Group, Plan, Together, Wait
@@ -335,7 +335,7 @@ class Driver:
             run.end(error)
         else:
             if store.git_hash:
-                run.end(RequestRefusedError(TIKV_FAMILIES))
+                run.end(NotSupportedError(TIKV_FAMILIES))
             else:
                 self.flaredb_stores.add(store_id)
                 run.take(step)

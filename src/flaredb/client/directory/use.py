@@ -29,6 +29,9 @@ POLL_S = 0.005
 START_S = 120.0
 """After a crash, the store first reads its write-ahead log."""
 
+STARTER_S = 2.0
+"""For so long another user is left to start the servers. It may have been suspended."""
+
 STOP_S = 30.0
 RETRY_S_MIN, RETRY_S_MAX = 1.0, 30.0
 """Pause before servers that could not be started are tried again."""
@@ -91,10 +94,11 @@ class Directory:
             return
         while not take(self._share, fcntl.LOCK_SH):  # the former servers are stopping
             yield
+        patient_until_s = time.monotonic() + STARTER_S
         while not self._is_serving():
             self._check_unchanged()
             with self._locks.trying(START) as is_mine:
-                if is_mine and self._locks.is_free(SERVERS):
+                if (is_mine or time.monotonic() > patient_until_s) and self._locks.is_free(SERVERS):
                     yield from self._launching()
                     continue
             yield
