@@ -124,7 +124,7 @@ async def _timed(
     if kind == TXN and not call.is_in_transaction:
         async with call.db.snapshot(timeout=call.timeout_s) as snapshot:
             rows = snapshot.scan_with_expiry(**bounds, limit=limit)
-            yield ((key, value, at_s and round(at_s * 1000)) async for key, value, at_s in rows)
+            yield ((key, value, None if at_s is None else round(at_s * 1000)) async for key, value, at_s in rows)
         return
     async with scanning(call, kind, bounds, limit=limit) as pairs:
         yield _with_expiry(call, pairs) if asks or kind == TXN else pairs

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -34,7 +34,7 @@ async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool,
     if call.cf not in (None, "default"):
         raise click.UsageError("only the column family default can be watched: leave --cf out")
     is_json = chosen(call.session.form) in ("json", "jsonl")
-    watched = await call.db.watch(**bounds, after=after, old_values=old_values, timeout=call.timeout_s)
+    watched: Any = await call.db.watch(**bounds, after=after, old_values=old_values, timeout=call.timeout_s)
     count = 0
     try:
         async for event in watched:
