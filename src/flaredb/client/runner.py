@@ -34,6 +34,9 @@ from flaredb.client.turn_loop import READ, Bell, Events, TurnLoop, new_poll, sta
 PARK_MS = 5
 """While callers do the I/O, the background thread looks this often whether they have stopped."""
 
+RAW_PARK_MS = 100
+"""The same for a client without transactions, whose calls leave no work behind."""
+
 FRESH_S = 0.001
 """If nobody has read the sockets for so long, a caller does before it sends: a server may have closed one."""
 
@@ -340,6 +343,7 @@ class Runner:
             is_in_use, calls = calls != self._calls, self._calls
             poll, timeout_ms = parked, PARK_MS
             if is_in_use and not (self._work or self.served or self._loop.ready or self._is_closing):
+                timeout_ms = RAW_PARK_MS if self._core.txn is None else PARK_MS
                 continue
             if not self._get_turn(server):
                 self._is_turn_wanted = True

@@ -25,7 +25,7 @@ from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pulse import Pulse
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.wire.client_frames import entry, frame, frame_of_one, read_frame
+from flaredb.wire.client_frames import SHORT_IDS, entry, frame, frame_of_one, read_frame
 from flaredb.wire.http2 import Status
 from flaredb.wire.link_metadata import link_metadata
 from flaredb.wire.raw_client import RawMethod
@@ -378,8 +378,16 @@ class KvLink:
             plain = len(self._unary) - self._watches
             self._start_unary(channel, self._pending_unary, self._settings.unary_max - plain)
             self._start_unary(channel, self._pending_watches, self._settings.watches_max - self._watches)
-        while pending and stream is not None and not stream.unsent and len(sent) < self._settings.unanswered_max:
-            if (sent or self._has_waited or self._coalesce_timer) and self._should_wait():
+        if stream is None:
+            return
+        if len(pending) == 1 and not (sent or stream.unsent or pending[0].is_given_up()):  # a lone caller
+            number = self._next_id % SHORT_IDS  # ids need only differ from those without an answer
+            self._next_id = number + 1
+            call = sent[number] = pending.popleft()
+            stream.send(frame_of_one(call.method.entry_head, call.request, number))
+            return
+        while pending and not stream.unsent and len(sent) < self._settings.unanswered_max:
+            if self._should_wait():
                 return
             if data := self._next_frame():
                 stream.send(data)
@@ -405,16 +413,12 @@ class KvLink:
     def _end_wait(self) -> None:
         """Let the next frame leave. The clock is not asked, because timers of uvloop may be up to 1 ms early."""
         self._coalesce_timer = None
-        self._has_waited = True
+        self._has_waited = bool(self._pending)
         self._wake()
 
     def _next_frame(self) -> bytes:
         """The next frame; b"" if the callers of all pending requests have given up."""
         pending, sent = self._pending, self._sent
-        if len(pending) == 1 and not pending[0].is_given_up():
-            call = sent[self._next_id] = pending.popleft()
-            self._next_id += 1
-            return frame_of_one(call.method.entry_head, call.request, self._next_id - 1)
         count = min(len(pending), self._settings.frame_requests_max)
         bytes_left = self._settings.frame_bytes_max
         entries = []

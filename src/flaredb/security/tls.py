@@ -86,7 +86,7 @@ class Tls:
         return context
 
     def pem(self) -> tuple[bytes, bytes, bytes]:
-        """The contents of ca, cert and key, for the gRPC library. Errors: ConfigError."""
+        """The contents of ca, cert and key. Errors: ConfigError."""
         loaded = self._current()
         return loaded.ca, loaded.cert, loaded.key
 

@@ -14,7 +14,13 @@ from flaredb.wire.replies import member_tag, varint
 
 _ENTRY_TAG = member_tag(tikvpb_pb2.BatchCommandsRequest.DESCRIPTOR.fields_by_name["requests"].number)
 _IDS_TAG = member_tag(tikvpb_pb2.BatchCommandsRequest.DESCRIPTOR.fields_by_name["request_ids"].number)
+SHORT_IDS = 128
+"""Ids below it take one byte."""
+
 _BYTES = [bytes((number,)) for number in range(128)]
+_ENTRY_HEADS = [_ENTRY_TAG + size for size in _BYTES]
+_ONE_ID = [_IDS_TAG + b"\x01" + number for number in _BYTES]
+_SHORT_ID_OF = {encoded: number for number, encoded in enumerate(_ONE_ID)}
 
 
 def _build() -> Any:
@@ -48,12 +54,11 @@ def frame(entries: list[bytes], request_ids: Sequence[int]) -> bytes:
 
 
 def frame_of_one(head: bytes, request: bytes, request_id: int) -> bytes:
-    """The same as ``frame`` of one ``entry``, in half the time."""
-    size_bytes, number = len(request), varint(request_id)
+    """The same as ``frame`` of one ``entry``, in half the time. Pre: the id is below SHORT_IDS."""
+    size_bytes = len(request)
     if size_bytes > 120:
-        return b"".join((entry(head, request), _IDS_TAG, _BYTES[len(number)], number))
-    outer = _BYTES[len(head) + 1 + size_bytes]
-    return b"".join((_ENTRY_TAG, outer, head, _BYTES[size_bytes], request, _IDS_TAG, _BYTES[len(number)], number))
+        return entry(head, request) + _ONE_ID[request_id]
+    return b"".join((_ENTRY_HEADS[len(head) + 1 + size_bytes], head, _BYTES[size_bytes], request, _ONE_ID[request_id]))
 
 
 def read_frame(data: bytes) -> Iterable[tuple[bytes, int]]:
@@ -61,6 +66,12 @@ def read_frame(data: bytes) -> Iterable[tuple[bytes, int]]:
 
     Errors: protobuf's DecodeError; ValueError if their numbers differ.
     """
+    number, size_bytes = _SHORT_ID_OF.get(data[-3:]), len(data)
+    if number is not None and size_bytes >= 5 and data[0] == _ENTRY_TAG[0]:  # responses have the same tags
+        if data[1] == size_bytes - 5 < 128:
+            return ((data[2:-3], number),)
+        if data[1] >= 128 > data[2] and data[1] - 128 + (data[2] << 7) == size_bytes - 6:
+            return ((data[3:-3], number),)
     message = _Response.FromString(data)
     responses, ids = message.responses, message.request_ids
     count = len(ids)

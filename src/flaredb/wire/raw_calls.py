@@ -15,6 +15,7 @@ from flaredb.wire import replies, requests
 from flaredb.wire.coprocessor import encode_coprocessor, read_coprocessor
 from flaredb.wire.lazy_context import lazy
 from flaredb.wire.pb import tikvpb_pb2
+from flaredb.wire.replies import member_tag, varint
 from flaredb.wire.requests import Immediate, RequestRules, WriteParts
 from flaredb.wire.services import TIKV_METHODS
 
@@ -112,12 +113,20 @@ def _value_head(tag: bytes, size_bytes: int) -> bytes:
     return frame_entry_head(tag, len(inner) + size_bytes) + inner
 
 
+_IDS_TAG = member_tag(tikvpb_pb2.BatchCommandsResponse.DESCRIPTOR.fields_by_name["request_ids"].number)
+_IDS_HEADS = [_IDS_TAG + varint(size) for size in range(11)]
+
+
 def frame(entries: list[bytes], request_ids: list[int]) -> list[bytes]:
     """An encoded BatchCommandsResponse, in pieces. ``entries`` are in the order of the ids.
 
     The ids are encoded as a message of their own: protobuf merges encoded messages that are joined.
     """
-    entries.append(tikvpb_pb2.BatchCommandsResponse(request_ids=request_ids).SerializeToString())
+    if len(request_ids) == 1:
+        number = varint(request_ids[0])
+        entries.append(_IDS_HEADS[len(number)] + number)
+    else:
+        entries.append(tikvpb_pb2.BatchCommandsResponse(request_ids=request_ids).SerializeToString())
     return entries
 
 

@@ -91,6 +91,8 @@ def _read_varint(data: bytes, at: int) -> tuple[int, int]:
     byte = data[at]
     if byte < 0x80:
         return byte, at + 1
+    if data[at + 1] < 0x80:
+        return byte - 0x80 + (data[at + 1] << 7), at + 2
     number, shift = byte & 0x7F, 7
     while byte >= 0x80:
         at += 1

@@ -40,7 +40,7 @@ class Method:
         return "unary_stream" if self.server_streaming else "unary_unary"
 
     def on(self, channel: Any) -> Any:
-        """The method as a function of a channel of ``grpc`` or ``grpc.aio``."""
+        """The method as a function of a channel: ours (rpc/channels.py), or grpcio's."""
         make = getattr(channel, self.arity)
         return make(self.path, self.request.SerializeToString, self.response.FromString)
 

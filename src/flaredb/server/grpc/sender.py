@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from struct import Struct
 
 from flaredb.model.limits import KIB
 from flaredb.server.grpc import frames as f
@@ -16,6 +17,8 @@ _RESPONSE_FLAGS = f.END_HEADERS
 _TRAILER_FLAGS = f.END_HEADERS | f.END_STREAM
 _PIECE_BYTES = 64 * KIB
 """Small pieces of a message are joined up to about this size; large pieces are not copied."""
+_MESSAGE_HEADS = Struct(">IBIBI")
+"""The head of a DATA frame, and that of the message in it."""
 
 
 class Sender:
@@ -73,15 +76,7 @@ class Sender:
             self.finish(stream)
             return
         size = len(data) + f.MESSAGE_HEAD_BYTES
-        if (
-            size <= _PIECE_BYTES
-            and size <= self.send_window
-            and size <= stream.send_window
-            and size <= self.peer_frame_bytes_max
-            and not self._waiting
-            and not self._is_writing_paused
-            and self._output_room > 0
-        ):
+        if self._fits_now(stream, size):
             self.send_window -= size
             self._output_room -= size
             self.sent_frames += 1
@@ -102,6 +97,15 @@ class Sender:
             self._emit(f.frame(f.HEADERS, _RESPONSE_FLAGS, stream.id, f.RESPONSE_BLOCK))
         pieces = data if isinstance(data, list) else [data]
         size = sum(map(len, pieces))
+        framed = size + f.MESSAGE_HEAD_BYTES
+        if self._fits_now(stream, framed):
+            self.send_window -= framed
+            stream.send_window -= framed
+            self._output_room -= framed
+            self.sent_frames += 1
+            self._emit(_MESSAGE_HEADS.pack(framed << 8, 0, stream.id, 0, size))
+            self._out += pieces
+            return
         if not stream.unsent:
             self._waiting.append(stream)
         stream.unsent += map(memoryview, _joined([b"\0" + size.to_bytes(4, "big"), *pieces], size))
@@ -110,6 +114,18 @@ class Sender:
         self.unsent_bytes += size
         self._held.unsent_bytes += size
         self._pump()
+
+    def _fits_now(self, stream: Stream, size: int) -> bool:
+        """Whether a message of ``size`` bytes can leave at once, in one frame."""
+        return (
+            size <= _PIECE_BYTES
+            and size <= self.send_window
+            and size <= stream.send_window
+            and size <= self.peer_frame_bytes_max
+            and not self._waiting
+            and not self._is_writing_paused
+            and self._output_room > 0
+        )
 
     def finish(self, stream: Stream) -> None:
         """End the call with status OK once its messages are sent."""

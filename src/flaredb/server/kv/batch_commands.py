@@ -193,10 +193,19 @@ class BatchStream:
             self._request_ids = []
             if not self._closed:
                 self._stream.send(pieces)
-        self._take_waiting()
+        if self._waiting or self._has_ended or self._stream.is_paused or self._stream.unsent_bytes:
+            self._take_waiting()
 
     def _count_answered(self) -> None:
         """Count once per flush, not per response: counting a frame of puts costs as much as counting one put."""
+        if len(self._answered) == 1:
+            request_id, kind, region_id = self._answered.pop()
+            self._unanswered -= 1
+            self._unanswered_bytes -= kind.share_bytes
+            self._context.counts.answered(kind.call.name, kind.arrived_s, 1, region_id)
+            if not self._closed:
+                self._request_ids.append(request_id)
+            return
         ids, kinds, region_ids = zip(*self._answered, strict=True)
         self._answered = []
         count = len(kinds)
@@ -230,7 +239,8 @@ class BatchStream:
             self._unanswered += len(requests)
             self._unanswered_bytes += share_bytes * len(requests)
             self._context.submit(RequestsReceived(requests))
-        self.flush()
+        if self._entries or self._answered:
+            self.flush()
 
     def _read(self, batch: Any, share_bytes: int) -> list[Request]:
         """Return the requests that need the store, and answer the others."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from dataclasses import replace
 from functools import partial
@@ -166,7 +167,7 @@ class Forwarding:
         """Use a connection for no further call."""
         if self._channels.get(address) is channel:
             del self._channels[address]
-            self._background.run("closing a connection", channel.close(CALL_SECONDS_MAX))
+            self._background.run("closing a connection", channel.close(math.inf))  # its calls have deadlines
 
     @staticmethod
     def _metadata(stream: Stream) -> tuple[tuple[str, str], ...]:
