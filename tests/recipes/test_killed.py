@@ -38,15 +38,15 @@ class Fenced:
 class Crew:
     """Threads, each with a client of its own, that run until ``stop`` is set."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
+    def __init__(self, cluster: Cluster, connect=flaredb.connect) -> None:
+        self.connect = lambda **options: connect(cluster.url, **options)
         self.stop = threading.Event()
         self.errors: list[BaseException] = []
         self.threads: list[threading.Thread] = []
 
     def add(self, count: int, work: Callable[[flaredb.Client], None]) -> None:
         def run() -> None:
-            with self.cluster.connect() as db:
+            with self.connect() as db:
                 while not self.stop.is_set():
                     try:
                         work(db)
@@ -78,8 +78,9 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.mark.process
 @pytest.mark.thorough
-def test_locks_queues_and_counters_through_a_killed_store(cluster: Cluster) -> None:
-    crew = Crew(cluster)
+@pytest.mark.parametrize("connect", [flaredb.connect, flaredb.open])
+def test_locks_queues_and_counters_through_a_killed_store(cluster: Cluster, connect) -> None:
+    crew = Crew(cluster, connect)
     resource = Fenced()
     done, given_up = set[bytes](), set[bytes]()
     added = {"sure": 0, "perhaps": 0}
@@ -112,7 +113,7 @@ def test_locks_queues_and_counters_through_a_killed_store(cluster: Cluster) -> N
     crew.add(3, hold)
     crew.add(3, work)
     crew.add(1, count)
-    with cluster.connect(options=ClientOptions(timeout_ms=60_000)) as db:
+    with crew.connect(options=ClientOptions(timeout_ms=60_000)) as db:
         queue = Queue(db, b"queue/")
         with crew:
             for number in range(JOBS):

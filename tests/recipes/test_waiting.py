@@ -109,11 +109,13 @@ async def test_a_dead_holder_and_a_dead_waiter_are_passed(db):
 
 @ALL
 @in_loop
-async def test_a_waiter_that_was_passed_lines_up_again(db):
+async def test_a_waiter_that_was_passed_gets_its_place_back(db):
     slow, quick = (Line(db, b"l", [b"l"], LONG_S) for _ in range(2))
     slow._ticket = await db.increment(b"l/line/last")
     assert await quick._stand() is None
-    assert await slow._stand() == quick._key(quick._ticket)
+    assert await slow._stand() is None
+    await quick._leave()
+    assert await Lock(db, b"l").acquire(0) is None
 
 
 @ALL

@@ -118,22 +118,17 @@ class Line:
 
     async def _stand(self) -> bytes | None:
         """Enter the line or stay in it. Returns the key of the waiter before this one; None if there is none."""
-        while True:
-            if not self._ticket:
-                self._ticket = await self._db.increment(self._last, **repeatable(self._db))
-                self._renew_s = 0.0
-            if monotonic() >= self._renew_s:
-                self._is_first, renew_s = False, monotonic() + self._ttl / 3
-                await self._db.put(self._key(self._ticket), b"waits", ttl=self._ttl, **repeatable(self._db))
-                self._renew_s = renew_s
-            if self._is_first:
-                return None
-            first = int(await self._db.get(self._first) or 0)
-            if first <= self._ticket:
-                break
-            # This waiter was too slow and has been passed. Nobody looks for its ticket any more.
-            await self._leave()
-            await self._db.maximum(self._last, first - 1)
+        if not self._ticket:
+            self._ticket = await self._db.increment(self._last, **repeatable(self._db))
+        if monotonic() >= self._renew_s:
+            self._is_first, renew_s = False, monotonic() + self._ttl / 3
+            await self._db.put(self._key(self._ticket), b"waits", ttl=self._ttl, **repeatable(self._db))
+            self._renew_s = renew_s
+        first = int(await self._db.get(self._first) or 0)
+        if first > self._ticket:  # others have passed this ticket before its key was written
+            first = await self._db.minimum(self._first, self._ticket)
+        if self._is_first:
+            return None
         ahead = await self._last_before(first, self._ticket)
         if ahead is None and first < self._ticket:
             await self._db.maximum(self._first, self._ticket)
