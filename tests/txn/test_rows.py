@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flaredb.model.commands import TXN_HISTORY
+from flaredb.model.keys import split_point
 from flaredb.txn import rows
 from flaredb.txn.commands import MAX_TS, Op
 
@@ -26,6 +27,8 @@ def test_rows_of_a_key_lie_before_the_next_key(one: bytes, other: bytes, ts: int
     low, high = sorted((one, other))
     encoded = rows.encode_key(low)
     places = [encoded, rows.version_key(encoded, ts), rows.value_key(encoded, ts), rows.rollback_key(encoded, ts)]
+    places.append(rows.expiry_key(encoded, ts >> 18))
+    assert {split_point(place) for place in places} == {encoded}, "no region begins between them"
     assert all(before < after for before, after in pairwise(places))
     if low < high:
         assert places[-1] < rows.encode_key(high)

@@ -212,7 +212,7 @@ def whole_key(key: bytes) -> bytes:
     return key
 
 
-_BEHIND_TXN_ROWS = b"\x03"
+_BEHIND_TXN_ROWS = b"\x04"
 """The rows of a transactional key are its encoding, alone or followed by a lower byte (``flaredb.txn.rows``)."""
 
 
