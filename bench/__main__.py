@@ -28,6 +28,7 @@ MEASUREMENTS = {
     "store_core": "the store cores alone: CPU time of a put",
     "raft_core": "the Raft core alone: entries per second, memory of a group",
     "pd_regions": "time until a new PD leader knows all regions",
+    "pd_scale": "PD's core with 100 stores and 100,000 regions, by simulation",
     "ab": "two versions of FlareDB against each other",
     "cold_start": "what a cold command of the command line costs",
     "sim": "the simulator: simulated cluster-hours per minute",

@@ -126,6 +126,20 @@ def test_doctor_of_a_whole_cluster(cluster: Cluster) -> None:
     told_at_last(cluster, is_well, "doctor")
 
 
+def test_compact_gives_space_back_at_once(cluster: Cluster) -> None:
+    with cluster.connect(timeout=HANG_S, idempotent=True) as db:
+        db.put(b"large", os.urandom(3_000_000))
+        db.delete(b"large")
+
+    def is_small(code: int, stores: Any) -> bool:
+        return code == 0 and len(stores) == 3 and all(store["bytes_after"] < 2_000_000 for store in stores)
+
+    told_at_last(cluster, is_small, "ctl", "compact")  # the Raft log keeps the value for some seconds
+    code, _, error = run(cluster, "ctl", "compact", "999")
+    assert code != 0
+    assert "999" in error
+
+
 def test_a_store_that_was_killed_is_told_at_once(cluster: Cluster) -> None:
     cluster.kill(3)
     gone = cluster.store_id(3)

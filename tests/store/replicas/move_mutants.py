@@ -95,8 +95,8 @@ def apply_while_filling() -> AbstractContextManager[Any]:
 def install_without_mark() -> AbstractContextManager[Any]:
     whole = install.begin_install
 
-    def begin(peer: Peer, snapshot: Snapshot, batch: WriteBatch) -> install.InstallBegun:
-        begun = whole(peer, snapshot, batch)
+    def begin(peer: Peer, snapshot: Snapshot, engine: Any, batch: WriteBatch) -> install.InstallBegun:
+        begun = whole(peer, snapshot, engine, batch)
         batch.delete(CF_META, install.install_key(peer.region.id))
         return begun
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from flaredb.engine.base import Pressure
 from flaredb.model.commands import DELETE, Get, Write
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import PeerId, StoreId
@@ -24,6 +25,7 @@ from flaredb.raft import (
 from flaredb.store.messages import RaftReceived, SendSnapshot, SnapshotReceived, SnapshotSent
 from flaredb.store.outcomes import SNAPSHOT_LOST
 from flaredb.store.replication.roles import conf_state_of
+from flaredb.store.snapshots.install import FLUSH_WAIT_MS_MAX
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.snapshots import encode_chunk
 from flaredb.wire.states import encode_hard_state, encode_region
@@ -85,6 +87,19 @@ def test_a_large_snapshot_is_taken_in_as_a_whole_and_a_small_one_in_batches() ->
         assert bool(made.rows(4)) == bool(half_way)
         made.await_caught_up(1, NEW)
         assert made.rows(4) == made.rows(made.await_leader(1).id)
+
+
+@pytest.mark.parametrize("flush_ends", [True, False])
+def test_table_files_wait_for_a_flush_without_work_but_not_for_ever(flush_ends: bool) -> None:
+    made = cluster(install_slice_bytes=200, bulk_load_bytes_min=0)
+    node = begin_fill(made)
+    node.engine.backlog = Pressure(unflushed_memtables=1)
+    made.run_for(1_000)
+    assert (node.store.applying_snapshots, node.store.installer.has_work(), made.rows(4)) == (1, False, [])
+    if flush_ends:
+        node.engine.backlog = Pressure()
+    made.run_until(lambda: made.rows(4), 200 if flush_ends else FLUSH_WAIT_MS_MAX)
+    assert made.rows(4) == made.rows(made.await_leader(1).id)
 
 
 def test_a_replica_removed_while_it_is_loaded_leaves_no_row() -> None:

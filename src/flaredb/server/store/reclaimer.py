@@ -61,6 +61,8 @@ class Reclaimer:
         self._thread = ThreadPoolExecutor(1, "flaredb-reclaim")
         self._alive: dict[str, tuple[int, float]] = {}
         """Files that were counted and are mostly alive: how many of their ends were deleted then, and when that was."""
+        self._written_s = 0.0
+        """When a look last found that something was written."""
         self._reading_s = 0.0
         self._is_forced = False
 
@@ -89,7 +91,8 @@ class Reclaimer:
             await asyncio.sleep(pause_s)
             log_bytes = self._engine.stats()["wal_bytes"]
             calm_s = calm_s + pause_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
-            is_due, seen_bytes = is_due or log_bytes != seen_bytes, log_bytes
+            if log_bytes != seen_bytes:
+                is_due, seen_bytes, self._written_s = True, log_bytes, time.monotonic()
             if self._is_forced:
                 continue
             if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN:
@@ -98,7 +101,8 @@ class Reclaimer:
                 continue
             self._reading_s = 0.0
             worked_bytes, freed_bytes = await self._reclaim(is_calm=calm_s > 0)
-            is_due = bool(worked_bytes or self._alive) or not calm_s
+            is_outdated = any(counted_s < self._written_s for _, counted_s in self._alive.values())
+            is_due = bool(worked_bytes) or is_outdated or not calm_s
             if not worked_bytes:
                 pause_s = min(max(self._look_s, PAUSE_PER_READING * self._reading_s), PAUSE_SECONDS_MAX)
             elif freed_bytes * 10 < worked_bytes:  # a snapshot, such as a backup's, still needs the rows
@@ -140,7 +144,10 @@ class Reclaimer:
         with suppress(EngineCorrupted):  # the checks of replicas deal with damage
             ends = deleted_ends(self._engine, table)
             known_ends, counted_s = self._alive.get(table.name, (0, 0.0))
-            if ends and (ends != known_ends or time.monotonic() >= counted_s + RECOUNT_SECONDS):
+            is_outdated = counted_s < min(self._written_s, time.monotonic() - RECOUNT_SECONDS)
+            if ends != known_ends or is_outdated:
+                self._alive.pop(table.name, None)
+            if ends and table.name not in self._alive:
                 counting = is_wasteful(self._engine, table)
                 try:
                     while True:
