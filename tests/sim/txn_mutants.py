@@ -86,10 +86,15 @@ def _commits_not_awaited() -> Patches:
 
 
 def _pushes_forgotten() -> Patches:
+    """Reads that wait in the store seldom push a transaction. Here they all do."""
+    from flaredb.store.txn import waiting
     from flaredb.txn import finishing
 
     true = finishing.decode_lock
-    return [(finishing, "decode_lock", lambda row: with_fields(true(row), min_commit_ts=0))]
+    return [
+        (finishing, "decode_lock", lambda row: with_fields(true(row), min_commit_ts=0)),
+        (waiting, "READ_WAIT_MS", 0),
+    ]
 
 
 def _own_commit_not_recognised() -> Patches:

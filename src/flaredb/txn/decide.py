@@ -92,7 +92,10 @@ def ts_read(command: ReadCommand | WriteCommand) -> int:
     if isinstance(command, ScanLock):
         return command.max_version if command.max_version != MAX_TS else 0
     if isinstance(command, Prewrite):
-        return command.start_ts if any(each.op in _CHECKS_EXISTENCE for each in command.mutations) else 0
+        for mutation in command.mutations:
+            if mutation.op in _CHECKS_EXISTENCE:
+                return command.start_ts
+        return 0
     if isinstance(command, PessimisticLock):
         reads = command.return_values or command.check_existence
         reads = reads or any(each.assertion == Assertion.NOT_EXIST for each in command.mutations)

@@ -25,7 +25,7 @@ from flaredb.txn.rows import (
     version_key,
 )
 
-_KINDS = {Op.PUT: PUT, Op.DELETE: DELETE, Op.LOCK: LOCK}
+_KINDS: dict[int, int] = {Op.PUT: PUT, Op.DELETE: DELETE, Op.LOCK: LOCK}
 
 
 def put_lock(encoded: bytes, lock: Lock) -> Operation:
@@ -52,7 +52,7 @@ def commit(encoded: bytes, lock: Lock, latest: bytes | None, commit_ts: int) -> 
 
     Does not remove the lock. A value that is stored apart stays where it is.
     """
-    kind = _KINDS[Op(lock.op)]
+    kind = _KINDS[lock.op]
     body = lock.value or b""
     if kind == PUT and lock.expires_ms:
         kind = PUT_LONG_EXPIRING if lock.value is None else PUT_EXPIRING
@@ -62,23 +62,26 @@ def commit(encoded: bytes, lock: Lock, latest: bytes | None, commit_ts: int) -> 
     newest = None if latest is None else decode_version(latest)
     newest_ts = commit_ts if newest is None else max(newest.newest_ts, commit_ts)
     row = encode_version(kind, commit_ts, lock.start_ts, newest_ts, body)
-    into_history: Operation = (PUT_ROW, TXN_HISTORY, version_key(encoded, commit_ts), row)
     if kind == LOCK:
         if latest is None:
             touched = encode_version(DELETE, 0, 0, newest_ts)
         else:
             touched = latest[:17] + newest_ts.to_bytes(8, "big") + latest[25:]
-        return [into_history, (PUT_ROW, TXN_LATEST, encoded, touched)]
+        return [_into_history(encoded, commit_ts, row), (PUT_ROW, TXN_LATEST, encoded, touched)]
     if newest is not None and newest.commit_ts > commit_ts:
-        return [into_history]  # only clients with wrong timestamps commit below an existing version
+        return [_into_history(encoded, commit_ts, row)]  # only wrong timestamps commit below an existing version
     operations: list[Operation] = [(PUT_ROW, TXN_LATEST, encoded, row)]
     if latest is not None and newest is not None and 0 < newest.commit_ts < commit_ts:
-        operations.append((PUT_ROW, TXN_HISTORY, version_key(encoded, newest.commit_ts), latest))
+        operations.append(_into_history(encoded, newest.commit_ts, latest))
     elif kind == DELETE and newest is None:
-        operations.append(into_history)  # garbage collection finds deleted keys by their history
+        operations.append(_into_history(encoded, commit_ts, row))  # GC finds deleted keys by their history
     if kind >= PUT_EXPIRING or (newest is not None and newest.kind >= PUT_EXPIRING):
         operations += _move_mark(encoded, expiry_of(latest), expiry_of(row))
     return operations
+
+
+def _into_history(encoded: bytes, commit_ts: int, row: bytes) -> Operation:
+    return (PUT_ROW, TXN_HISTORY, version_key(encoded, commit_ts), row)
 
 
 def _move_mark(encoded: bytes, before_ms: int, after_ms: int) -> list[Operation]:

@@ -230,7 +230,7 @@ class _Prewriting:
             if is_async:
                 lock.use_async_commit = True
                 lock.min_commit_ts = chosen_ts
-                if encoded == encode_key(command.primary):
+                if command.secondaries and encoded == encode_key(command.primary):
                     lock.secondaries = command.secondaries
             operations += store_long_value(encoded, lock)
             operations.append(put_lock(encoded, lock))

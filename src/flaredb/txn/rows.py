@@ -196,7 +196,7 @@ def encode_version(kind: int, commit_ts: int, start_ts: int, newest_ts: int, val
 
 def decode_version(row: bytes) -> Version:
     """The head of a row made by :func:`encode_version`; its value begins at HEAD_BYTES."""
-    return Version(*_HEAD.unpack_from(row))
+    return Version._make(_HEAD.unpack_from(row))
 
 
 def expiry_of(row: bytes | None) -> int:

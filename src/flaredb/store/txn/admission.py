@@ -11,6 +11,13 @@ from flaredb.txn.commands import KvGet, ReadCommand, ScanLock
 from flaredb.txn.decide import keys_of
 
 
+def txns_of(peer: Peer) -> RegionTxns:
+    """What waits in the region. It is made when it is first needed."""
+    if peer.txns is None:
+        peer.txns = RegionTxns()
+    return peer.txns
+
+
 def collect_txn(peer: Peer, request: Request, deadline_ms: int) -> None:
     """Queue a command whose request was checked. It is decided at the end of the step, or when it has its latches."""
     command = request.command
@@ -18,9 +25,7 @@ def collect_txn(peer: Peer, request: Request, deadline_ms: int) -> None:
     command.answer = None
     if not request.deadline_ms:
         request.deadline_ms = deadline_ms
-    txns = peer.txns
-    if txns is None:
-        txns = peer.txns = RegionTxns()
+    txns = txns_of(peer)
     keys = keys_of(command.command)
     if keys:
         txns.add(Pending(request, command.command, keys if len(keys) == 1 else list(dict.fromkeys(keys))))
@@ -32,9 +37,7 @@ def collect_deletion(peer: Peer, request: Request, deadline_ms: int) -> None:
     """Queue the deletion of a range."""
     if not request.deadline_ms:
         request.deadline_ms = deadline_ms
-    if peer.txns is None:
-        peer.txns = RegionTxns()
-    peer.txns.deletions.append(request)
+    txns_of(peer).deletions.append(request)
 
 
 def answer_as_read(peer: Peer, request: Request, deadline_ms: int) -> None:

@@ -34,10 +34,10 @@ def wait_for_ride(store: StoreState, peer: Peer, txns: RegionTxns) -> bool:
     ):
         txns.riders += ready
         ready.clear()
-        store.delays.riding.setdefault(peer.region.id, store.now_ms + RIDE_MS)
+        store.delays.begin_ride(peer.region.id, store.now_ms + RIDE_MS)
         return True
     txns.board()
-    store.delays.riding.pop(peer.region.id, None)
+    store.delays.end_ride(peer.region.id)
     return False
 
 
@@ -48,7 +48,7 @@ def end_rides(store: StoreState) -> None:
         region_id, until_ms = next(iter(riding.items()))
         if until_ms > store.now_ms:
             return
-        del riding[region_id]
+        store.delays.end_ride(region_id)
         peer = store.awake.get(region_id)
         if peer is not None and peer.txns is not None and peer.txns.hurry():
             store.touched.add(region_id)

@@ -13,6 +13,7 @@ from typing import Any
 
 from flaredb.model.commands import Request
 from flaredb.store.state import StoreState
+from flaredb.store.txn.admission import txns_of
 from flaredb.store.txn.deadlocks import wait_begins
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
@@ -80,7 +81,7 @@ def read_waits(store: StoreState, request: Request, answer: Any) -> bool:
     lock = next((error.lock for error in errors if type(error) is Locked), None)
     if lock is None or peer is None or not peer.is_leader:
         return False
-    txns = peer.txns = peer.txns or RegionTxns()
+    txns = txns_of(peer)
     if txns.hurry():
         store.touched.add(request.region_id)
     read = request.command.command  # type: ignore[union-attr]

@@ -64,6 +64,14 @@ class WriteDelays:
         """Let a region's transactional commands wait as long as the hold lasts."""
         self.held_txns.add(region_id)
 
+    def begin_ride(self, region_id: RegionId, until_ms: int) -> None:
+        """Let a region's commits wait for another entry, unless they do already."""
+        self.riding.setdefault(region_id, until_ms)
+
+    def end_ride(self, region_id: RegionId) -> None:
+        """They wait no longer."""
+        self.riding.pop(region_id, None)
+
     def mark_due(self, now_ms: int, touched: set[RegionId]) -> None:
         """Add the regions whose wait is over to ``touched``."""
         touched.update([region_id for region_id, delay in self.delayed.items() if delay.until_ms <= now_ms])

@@ -70,7 +70,8 @@ class Repeats:
         """Lock the keys that earlier attempts have lost on. Pre: ``txn`` has not begun. Errors: those of lock_keys."""
         txn.lock_ttl_ms = self._turn_ms
         for key in sorted(self._lost_on):  # one after the other, so that turns cannot deadlock
-            yield from lock_keys(self._core, txn, [key], False, txn.deadline_ms(self._core.now_ms()))
+            deadline_ms = min(self.until_ms, txn.deadline_ms(self._core.now_ms()))
+            yield from lock_keys(self._core, txn, [key], False, deadline_ms)
         if not txn.is_pessimistic:
             for lock in txn.locks.values():
                 lock.has_value = False  # it reads its snapshot, which holds even if the turn ends too early
