@@ -49,6 +49,7 @@ class DatabaseWatchers:
         self._cluster, self._world = cluster, cluster.world
         self._rng = cluster.world.rng("database watchers")
         self.watchers: list[_Watcher] = []
+        self._drivers: list[TxnDriver] = []
 
     def start(self) -> None:
         """Start the clients."""
@@ -66,6 +67,8 @@ class DatabaseWatchers:
         world = self._world
         for watcher in self.watchers:
             watcher.is_ending = True
+        for driver in self._drivers:
+            driver.sets_barriers = True  # or an idle watch is lost again and again if versions live for a moment only
         world.run_until(world.now_us + SETTLE_SECONDS * SECOND, lambda: all(each.has_ended for each in self.watchers))
         for watcher in self.watchers:
             if not watcher.has_ended:
@@ -74,7 +77,8 @@ class DatabaseWatchers:
     def _connect(self, name: str) -> tuple[TxnCore, TxnDriver]:
         options = ClientOptions(timeout_ms=CALL_MS, watch_wait_ms=WAIT_MS)
         core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
-        return core, TxnDriver(self._cluster, name, core)
+        self._drivers.append(TxnDriver(self._cluster, name, core))
+        return core, self._drivers[-1]
 
     def _write(self, core: TxnCore) -> Plan:
         rng = self._rng
