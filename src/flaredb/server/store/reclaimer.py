@@ -128,7 +128,7 @@ class Reclaimer:
                 await self._purge(run[0].cf, run[0].first_key, max(table.last_key for table in run))
                 freed_bytes += max(_size_bytes(now) - _size_bytes(self._engine.tables(run[0].cf)), 0)
                 await asyncio.sleep(time.monotonic() - began_s)
-        log_event(log, logging.INFO, "files with deleted rows compacted", files=len(wasteful), freed_bytes=freed_bytes)
+        log_event(log, logging.INFO, "space of deleted rows freed", count=len(wasteful), size_bytes=freed_bytes)
         return _size_bytes(wasteful), freed_bytes
 
     async def _tables(self) -> list[Table]:
