@@ -22,6 +22,7 @@ MEASUREMENTS = {
     "sick": "time without service while a store or PD is killed, frozen or has a sick disk",
     "backup": "a backup under load, against a scan",
     "tls": "what TLS costs",
+    "directory": "a database in a directory: its start, idle cost and single calls",
     "idle": "regions at rest, and a restart with a long log",
     "many": "puts over many regions, store cores alone",
     "profile": "where a store's time goes",
