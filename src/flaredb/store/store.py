@@ -88,7 +88,7 @@ from flaredb.store.replicas.lifecycle import decide_creation
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.recovery import on_admin
 from flaredb.store.replicas.removal import miss_leader, on_region_checked
-from flaredb.store.replication.compact_log import compact_logs
+from flaredb.store.replication.compact_log import compact_logs, trim_log_caches
 from flaredb.store.replication.incoming import (
     collect,
     on_snapshot_received,
@@ -147,6 +147,7 @@ class Store(StoreState):
         self._next_gc_ms = now_ms + config.raftstore.raft_log_gc_tick_interval_ms
         self._next_split_check_ms = now_ms + config.raftstore.split_region_check_tick_interval_ms
         self._ticks_to_beat = 0
+        self._untrimmed_bytes = 0
         self._lost_ms = 0
         """How far the monotonic clock has gone back in all. Added to it, so that the time of the store never does."""
         self._handled: list[RegionId] = []
@@ -543,6 +544,10 @@ class Store(StoreState):
                 self.syncs.await_readys(peer.region.id)
         size_bytes = batch.size_bytes
         step.write()
+        self._untrimmed_bytes += size_bytes
+        if self._untrimmed_bytes > self.config.log_caches_bytes_max // 2:
+            self._untrimmed_bytes = 0
+            trim_log_caches(self)
         if self._executor.empty_ranges:
             self._executor.empty_ranges.written(step.applier.rows.written)
         if self.replicas.reserved:

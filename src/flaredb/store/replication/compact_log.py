@@ -59,10 +59,15 @@ def propose_compact_log(config: StoreConfig, peer: Peer) -> bool:
 
 
 def compact_logs(store: StoreState) -> None:
-    """Propose the compactions that are due, and trim the log caches if together they exceed their limit."""
+    """Propose the compactions that are due, and trim the log caches."""
     for peer in store.awake.values():
         if propose_compact_log(store.config, peer):
             store.touched.add(peer.region.id)
+    trim_log_caches(store)
+
+
+def trim_log_caches(store: StoreState) -> None:
+    """Trim the log caches if together they exceed their limit. Pre: the step's batch is written."""
     storages = [peer.storage for peer in store.awake.values()]
     if sum([storage.cached_bytes for storage in storages]) > store.config.log_caches_bytes_max:
         for storage in storages:
