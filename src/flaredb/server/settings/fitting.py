@@ -18,6 +18,10 @@ _PROCESS_BYTES = 128 * MIB
 _MEMTABLES_BYTES_MAX = 640 * MIB
 """Larger ones gain little, and a start after a crash has to rebuild them."""
 
+_CACHE_BYTES = 256 * MIB
+"""Beyond this the block cache grows slowly with the budget. It must hold indexes and filters, but the page cache serves
+other blocks nearly as fast, in less memory."""
+
 _SPLIT_SIZE_BYTES_MAX = 256 * MIB
 _REGION_SIZES = ("region-split-size", "region-max-size", "region-split-keys", "region-max-keys")
 
@@ -25,7 +29,7 @@ _REGION_SIZES = ("region-split-size", "region-max-size", "region-split-keys", "r
 def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSettings:
     """As ``load_store_settings``, for a store that is to run on this machine.
 
-    The shares of the budget add up to 1 with the log caches' 1/24, since two count several times: while the disk is
+    The shares of the budget add up to at most 1 with the log caches' 1/24. Two count several times: while the disk is
     slow, twice as many memtables may wait for their flush, and a waiting write is both a request and a log entry.
     """
     settings = load_store_settings(path, flags)
@@ -39,7 +43,7 @@ def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSe
     fitted: dict[str, Any] = {
         "memory-usage-limit": budget_bytes,
         "rocksdb": {
-            "block-cache-size": rocks.block_cache_size_bytes or share(3),
+            "block-cache-size": rocks.block_cache_size_bytes or min(share(3), max(share(12), _CACHE_BYTES)),
             "write-buffer-size": rocks.write_buffer_size_bytes or min(share(8), _MEMTABLES_BYTES_MAX),
         },
     }

@@ -59,6 +59,10 @@ class ReadQueue:
         """Queue a read that is not confirmed yet."""
         self.waiting.append(request)
 
+    def want_lease(self, until_ms: int) -> None:
+        """Note that more reads are expected until then."""
+        self.lease_wanted_until_ms = until_ms
+
     def is_idle(self) -> bool:
         """True if no read waits."""
         return not (self.waiting or self.round or self.confirmed)

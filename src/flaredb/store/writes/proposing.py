@@ -42,8 +42,7 @@ def propose(store: StoreState) -> None:
         peer = store.awake.get(region_id)
         if peer is None:
             continue
-        log = peer.node.raft.raft_log
-        last_index = log.tail_index
+        last_index = peer.last_index if saves_beats else 0
         if peer.writes.requests and not _is_delayed(store, peer):
             _propose_writes(store, peer)
         if peer.txns is not None and peer.txns.has_work():
@@ -52,10 +51,10 @@ def propose(store: StoreState) -> None:
             else:
                 decide_txns(store, peer)
         if peer.reads.waiting:
-            peer.reads.lease_wanted_until_ms = store.now_ms + store.config.lease_kept_ms
+            peer.reads.want_lease(store.now_ms + store.config.lease_kept_ms)
             rounds.confirm_by_lease(peer)
             rounds.start_round(peer, store.now_ms)
-        elif saves_beats and log.tail_index > last_index and store.now_ms >= peer.reads.lease_wanted_until_ms:
+        elif saves_beats and peer.last_index > last_index and store.now_ms >= peer.reads.lease_wanted_until_ms:
             peer.node.postpone_heartbeat()
 
 
