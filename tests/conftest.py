@@ -14,6 +14,10 @@ from hypothesis import HealthCheck, settings
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
+# grpcio, which tests use as a foreign peer, would restart its threads in forked children and print failed handshakes.
+os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
+
 settings.register_profile("flaredb", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("flaredb")
 

@@ -302,8 +302,11 @@ class KvLink:
             await self._loop.create_future()
         except Exception as error:
             why = str(error) or type(error).__name__
-        finally:
+        except asyncio.CancelledError:
+            pass  # no finally: that would also run when the coroutine is freed at the end of the process
+        try:
             self._answer_all(why)
+        finally:
             if channel is not None:
                 channel.abort()
                 await self.pulse.stop()
