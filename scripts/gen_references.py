@@ -21,6 +21,7 @@ NOTICE = "<!-- Made by scripts/gen_references.py: change the code and run `make 
 MODULES = ["", ".aio", ".codecs", ".recipes", ".testing"]
 MODULES += [".integrations.asgi", ".integrations.django", ".integrations.opentelemetry"]
 RETURNED = ["core.watching.Event", "sync_watch.SyncWatch", "aio_watch.AsyncWatch", "aio_typed.AsyncTypedClient"]
+RETURNED += ["database.sync_watch.DatabaseWatch", "core.txn.events.CommitEvent", "core.txn.events.Committed"]
 RETURNED += ["views.sync_watch.TypedWatch", "views.events.TypedEvent", "views.events.TypedCommitted"]
 """Classes in flaredb.client that calls return, and that no public module exports."""
 

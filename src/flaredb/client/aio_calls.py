@@ -269,7 +269,7 @@ class AsyncCalls(AsyncValues, AsyncBegin, Viewing):
     ) -> AsyncWatch:
         """Begin to watch the keys of [start, end) or with a prefix, by default all, in column family default.
 
-        It sees plain data, written by put, delete and the like. It does not return what transactions write.
+        It sees plain data, written by put, delete and the like. A database's watch sees what transactions write.
 
         The result is an iterator over events: puts and deletes, in order for each key, none missing and none twice. It
         returns all writes that begin after this call has returned. ``after``: a revision of an earlier watch of the

@@ -9,8 +9,8 @@ from flaredb.model.region import FORCED_CONF_VER_STEP, RegionEpoch
 Position = tuple[int, int, int]
 """(version of the region's epoch, log index, number within the log entry) of the next change to be seen.
 
-The positions of the changes of one key only grow: within a region the index does, and a split gives all resulting
-regions a higher version. So a position stays valid for every part of its range, however often that is split.
+The positions of the changes of one key only grow: within a region the index does, and splits and merges give the
+resulting regions a higher version. So a position stays valid for every part of its range, whatever becomes of it.
 """
 
 _RECOVERY_SHIFT = 40

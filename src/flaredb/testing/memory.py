@@ -119,7 +119,8 @@ class MemoryStore:
                 for part in step.plans:
                     outcome.append((yield from self._try(core, part)))
             elif isinstance(step, AnyOf):
-                outcome = yield from self._await_any(core, step)
+                outcome = None
+                yield from self._await_any(core, step)
             elif isinstance(step, AskStore) and isinstance(step.command, Watch):
                 outcome = yield from self._watch(core, step.command, due_ms)
             elif isinstance(step, AskStore) and isinstance(step.command, AwaitCommits):
