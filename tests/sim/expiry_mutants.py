@@ -6,6 +6,7 @@ from typing import Any
 
 from flaredb.model.commands import DROP_EXPIRED
 
+from .expiring_version_mutants import EXPIRING_VERSION_MUTANTS
 from .mutants import Mutant, Patches
 from .shapes import EXPIRY
 
@@ -64,6 +65,7 @@ def _expire_is_repeated() -> Patches:
 
 
 EXPIRY_MUTANTS = (
+    *EXPIRING_VERSION_MUTANTS,
     Mutant("expiry by each replica's clock", _judged_by_the_replica, 10, "", EXPIRY, seconds=20),
     Mutant("a sweep that deletes new values", _sweep_takes_new_values, 10, "", EXPIRY, seconds=20),
     Mutant("a read of an expired value", _reads_show_expired_rows, 3, "expiring key", EXPIRY, seconds=20),

@@ -15,6 +15,7 @@ from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.modify import Action
+from flaredb.sim.expiring_versions import ExpiringVersions
 from flaredb.sim.history import Outcome
 from flaredb.sim.serializability import Observed, Writers, violations
 from flaredb.sim.transactions import SETTLE_SECONDS, STEPS_TO_DEATH
@@ -37,15 +38,20 @@ class DatabaseClients:
         self._rng = cluster.world.rng("database")
         self.observed: list[Observed] = []
         self._running = 0
+        self.expiring = ExpiringVersions(cluster, self._connect)
 
     def start(self) -> None:
         """Start the clients."""
-        for number in range(self._cluster.options.workload.serializable):
+        workload = self._cluster.options.workload
+        if workload.serializable and workload.expiring:
+            self.expiring.start()
+        for number in range(workload.serializable):
             self._think(f"d{number}", None)
 
     def check(self) -> None:
         """Await the last transactions, and read all rows. Pre: the cluster has converged. Errors: Violation."""
         world, results = self._world, list[Any]()
+        self.expiring.check()
         if not self.observed or self._cluster.drift.missed_us:
             return
         world.run_until(world.now_us + SETTLE_SECONDS * SECOND, lambda: not self._running)
