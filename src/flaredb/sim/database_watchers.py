@@ -57,7 +57,6 @@ class DatabaseWatchers:
         for number, bounds in enumerate(self._rng.sample(RANGES, min(count, len(RANGES)))):
             core, driver = self._connect(f"v{number}")
             self.watchers.append(_Watcher(self._cluster, f"v{number}", core, bounds, self._rng))
-            self._drivers.append(driver)
             driver.start(self.watchers[-1].run(), _raise)
         if count:
             core, driver = self._connect("v-writer")
@@ -66,9 +65,10 @@ class DatabaseWatchers:
     def check(self) -> None:
         """Have each watcher compare once more, and stop. Pre: the cluster has converged. Errors: Violation."""
         world = self._world
-        for watcher, driver in zip(self.watchers, self._drivers, strict=True):
-            # Without a barrier, garbage collection may overtake it again and again.
-            watcher.is_ending = driver.sets_barriers = True
+        for watcher in self.watchers:
+            watcher.is_ending = True
+        for driver in self._drivers:
+            driver.sets_barriers = True  # or an idle watch is lost again and again if versions live for a moment only
         world.run_until(world.now_us + SETTLE_SECONDS * SECOND, lambda: all(each.has_ended for each in self.watchers))
         for watcher in self.watchers:
             if not watcher.has_ended:
@@ -77,7 +77,8 @@ class DatabaseWatchers:
     def _connect(self, name: str) -> tuple[TxnCore, TxnDriver]:
         options = ClientOptions(timeout_ms=CALL_MS, watch_wait_ms=WAIT_MS)
         core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
-        return core, TxnDriver(self._cluster, name, core)
+        self._drivers.append(TxnDriver(self._cluster, name, core))
+        return core, self._drivers[-1]
 
     def _write(self, core: TxnCore) -> Plan:
         rng = self._rng
