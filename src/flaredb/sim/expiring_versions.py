@@ -150,14 +150,17 @@ class ExpiringVersions:
     def _scan(self, core: TxnCore, stem: bytes, keys: list[bytes]) -> Plan:
         snapshot = TxnOperations(core, False, None)
         cursor = snapshot.cursor(None, None, stem, self._rng.random() < 0.3, False, None)
-        found = {}
+        found: dict[bytes, tuple[bytes | None, int]] = {}
         try:
             while page := (yield from snapshot.page_with_expiry(cursor)):
                 found |= {key: (value, round((at or 0) * 1000)) for key, value, at in page}
         finally:
             snapshot.abandon()
         ts = snapshot.txn.start_ts
-        self.seen += [Seen(key, *found.get(key, (None, 0)), ts, ts) for key in keys if key.startswith(stem)]
+        for key in keys:
+            if key.startswith(stem):
+                value, expires_ms = found.get(key, (None, 0))
+                self.seen.append(Seen(key, value, expires_ms, ts, ts))
 
     def _write(self, core: TxnCore, keys: list[bytes], number: int) -> Plan:
         rng = self._rng

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import timedelta
 from functools import wraps
-from typing import Any
+from typing import Any, Protocol, runtime_checkable
 
 from flaredb.client.core.errors import KeyTooLargeError, ValueTooLargeError, shown
 from flaredb.model.commands import CLIENT_CFS, TTL_MS_MAX
@@ -16,6 +15,15 @@ from flaredb.model.modify import INTEGER_MAX
 
 Buffer = bytes | bytearray | memoryview
 """Types accepted for keys and values; bytes are used as they are, others are copied."""
+
+
+@runtime_checkable
+class Duration(Protocol):
+    """A timedelta. The core does not import its module, which has clocks."""
+
+    def total_seconds(self) -> float:
+        """Its length."""
+        ...
 
 
 class DefaultEndpoints(tuple[str, ...]):
@@ -195,7 +203,7 @@ def check_keys(given: Iterable[object], options: ClientOptions) -> list[bytes]:
     return [check_key(key, options) for key in given]
 
 
-def check_ttl(ttl: float | timedelta | None) -> int:
+def check_ttl(ttl: float | Duration | None) -> int:
     """Milliseconds of a ttl, rounded up to whole seconds, as servers count them; 0 for None.
 
     Errors: ValueError, TypeError.
@@ -203,11 +211,11 @@ def check_ttl(ttl: float | timedelta | None) -> int:
     return -(-check_exact_ttl(ttl) // 1000) * 1000
 
 
-def check_exact_ttl(ttl: float | timedelta | None) -> int:
+def check_exact_ttl(ttl: float | Duration | None) -> int:
     """Milliseconds of a ttl, rounded up; 0 for None. Errors: ValueError, TypeError."""
     if ttl is None:
         return 0
-    if isinstance(ttl, timedelta):
+    if not isinstance(ttl, int | float) and isinstance(ttl, Duration):  # the second test is slow
         ttl = ttl.total_seconds()
     if isinstance(ttl, bool) or not isinstance(ttl, int | float):
         raise TypeError(f"ttl must be a number of seconds, a timedelta or None, not {type(ttl).__name__}")

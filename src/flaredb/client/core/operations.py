@@ -6,13 +6,13 @@ The asyncio, synchronous and in-memory clients share this code and differ only i
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.batches import Batch, run_batch
 from flaredb.client.core.errors import ClientError, partial_write, shown
 from flaredb.client.core.limits import (
+    Duration,
     cf_index,
     check_deleted_range,
     check_key,
@@ -70,7 +70,7 @@ class Operations:
         self,
         key: Any,
         value: Any,
-        ttl: float | timedelta | None,
+        ttl: float | Duration | None,
         idempotent: bool | None,
         cf: str | None,
         timeout: float | None,
@@ -96,7 +96,7 @@ class Operations:
         )
 
     def compare_and_swap(
-        self, key: Any, old: Any, new: Any, ttl: float | timedelta | None, cf: str | None, timeout: float | None
+        self, key: Any, old: Any, new: Any, ttl: float | Duration | None, cf: str | None, timeout: float | None
     ) -> Plan:
         """Result: SwapResult."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
@@ -134,7 +134,7 @@ class Operations:
             return None
         return found.left_ms / 1000 if found.left_ms else inf
 
-    def set_ttl(self, key: Any, ttl: float | timedelta | None, timeout: float | None) -> Plan:
+    def set_ttl(self, key: Any, ttl: float | Duration | None, timeout: float | None) -> Plan:
         """Let a value expire after ``ttl`` seconds; None: never. Result: bool, False if the key has no value."""
         change = Change(Action.EXPIRE, check_key(key, self._options), ttl_ms=check_ttl(ttl))
         return self._set_ttl(change, self._deadline(timeout))
@@ -147,7 +147,7 @@ class Operations:
         action: Action,
         key: Any,
         operand: Any,
-        ttl: float | timedelta | None,
+        ttl: float | Duration | None,
         cf: str | None,
         timeout: float | None,
         idempotent: bool | None = None,
@@ -162,7 +162,7 @@ class Operations:
         action: Action,
         key: Any,
         number: int,
-        ttl: float | timedelta | None,
+        ttl: float | Duration | None,
         cf: str | None,
         timeout: float | None,
         idempotent: bool | None = None,
@@ -196,7 +196,7 @@ class Operations:
         return {key: value for rows in results for key, value in rows}
 
     def put_many(
-        self, pairs: Any, ttl: float | timedelta | None, idempotent: bool | None, cf: str | None, timeout: float | None
+        self, pairs: Any, ttl: float | Duration | None, idempotent: bool | None, cf: str | None, timeout: float | None
     ) -> Plan:
         """Result: None. If a key is given twice, its last value counts."""
         given = pairs.items() if isinstance(pairs, Mapping) else pairs
