@@ -21,7 +21,7 @@ from flaredb.wire.pd_states import ClusterRecord, ScheduleRecord
 
 KEPT_LEARNERS_MAX = 10_000
 
-_UNSAVED = ScheduleConfig(max_merge_region_size=0, split_merge_interval_ms=60 * 60_000)
+_UNSAVED = ScheduleConfig(store_limit=15.0, max_merge_region_size=0, split_merge_interval_ms=60 * 60_000)
 """What a saved record means by the settings that it does not name. New clusters have other defaults, and save them."""
 
 
@@ -39,7 +39,7 @@ class LiveSettings:
         self.replication = ReplicationConfig() if record.is_complete else replication
         if not record.is_complete and state.read(CLUSTER_KEY, ClusterRecord) is not None:
             # The cluster is older than these rows, so the bounds that people have set in it are not known.
-            self.schedule = _UNSAVED
+            self.schedule = replace(_UNSAVED, store_limit=schedule.store_limit)
             self._set(parsed(name, value) for name, value in _chosen(schedule, replication, ScheduleConfig()).items())
         for name, value in record.settings.items():
             with suppress(ConfigError):  # written by another version of this program

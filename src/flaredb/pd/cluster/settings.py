@@ -76,7 +76,8 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """A store with more lagging replicas than this gets no new ones meanwhile."""
 
     store_limit: Number = 240.0
-    """Peers per minute that may be added to a store; the same number may be removed from it. PD: 15."""
+    """Peers per minute that may be added to a store; the same number may be removed from it. PD, and clusters that
+    have run 0.2: 15."""
 
     max_merge_region_size: Count = 54
     """Regions of at most this many MiB, and at most a quarter of the size at which stores split, are merged into a
