@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from flaredb.model.ids import StoreId
+from flaredb.pd.schedule.filters import FILLED_REPLICAS
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import MOVES_PER_STORE, BalanceRegion
 from flaredb.pd.schedule.schedulers.evict_leader import EvictLeader
@@ -40,6 +41,15 @@ def test_a_new_store_is_filled_a_few_replicas_at_a_time_and_gets_its_leaders_the
         assert cluster.leaders()[4] == 0
         assert cluster.now_ms < 60_000
     cluster.run_until(lambda: cluster.leaders()[4] >= 6, 30_000)
+
+
+def test_a_store_whose_filling_takes_long_gets_leaders_meanwhile():
+    rig = Rig((1, 2, 3), max_replicas=2)
+    for region_id in range(1, 2 * FILLED_REPLICAS + 1):
+        rig.region(region_id, (1, 2 if region_id <= FILLED_REPLICAS else 3), size_mib=256)
+    rig.store(2, applying_snap_count=1)
+    rig.store(3, is_stopping=True)
+    assert BalanceLeader().schedule(rig.view).operators
 
 
 def test_empty_replicas_do_not_move_to_make_up_for_a_large_one():

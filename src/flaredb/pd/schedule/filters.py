@@ -24,6 +24,9 @@ REJECT_LEADER_LABEL = "reject-leader"
 LAGGING_SHARE = 0.02
 """A store catches up while more than this share of its replicas lag."""
 
+FILLED_REPLICAS = 200
+"""A store with so many replicas gets leaders while more arrive: in a large cluster that can go on for hours."""
+
 
 def is_tombstone(_view: View, store: StoreRecord) -> str:
     """The store was removed."""
@@ -95,7 +98,8 @@ def too_many_pending(view: View, store: StoreRecord) -> str:
 def is_catching_up(view: View, store: StoreRecord) -> str:
     """The store is being filled, or makes up for what it missed. Leaders there would share its loop with that."""
     tally = view.tally(store.meta.id)
-    if view.controller.adding_to(store.meta.id) or (store.stats is not None and store.stats.applying_snap_count):
+    coming = view.controller.adding_to(store.meta.id) or (store.stats is not None and store.stats.applying_snap_count)
+    if coming and tally.peer_count < FILLED_REPLICAS:
         return "it is getting replicas"
     if len(tally.pending) > LAGGING_SHARE * tally.peer_count:
         return f"it is catching up: {len(tally.pending)} of its replicas lag"
