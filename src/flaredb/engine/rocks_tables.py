@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 from flaredb.engine.base import Reader, TooManyDeleted
@@ -101,3 +102,23 @@ def in_runs(wanted: list[Table], every: list[Table], size_bytes_max: int) -> lis
         size_bytes += table.size_bytes
         before = table
     return runs
+
+
+def room_to_compact(tables: list[Table], start: bytes, end: bytes) -> int:
+    """About the most bytes that a compaction of [start, end] writes before it deletes any, if all rows are alive.
+
+    It takes one level after the other, with the files that these overlap on the next. Those of level 0 go together.
+    """
+    levels = [[table for table in tables if table.level == at] for at in sorted({table.level for table in tables})]
+    most_bytes = 0
+    for upper, lower in pairwise([*levels, []]):
+        taken = _overlapping(upper, start, end)
+        if taken:
+            taken = taken if taken[0].level else upper
+            below = _overlapping(lower, min(each.first_key for each in taken), max(each.last_key for each in taken))
+            most_bytes = max(most_bytes, sum(table.size_bytes for table in (*taken, *below)))
+    return most_bytes
+
+
+def _overlapping(tables: list[Table], start: bytes, end: bytes) -> list[Table]:
+    return [table for table in tables if table.first_key <= end and start <= table.last_key]

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from contextlib import asynccontextmanager
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
 from flaredb.engine.base import CF_DEFAULT
-from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
+from flaredb.engine.rocks_tables import Table, room_to_compact
 from flaredb.model.limits import MIB
 from flaredb.server.store.reclaimer import Reclaimer
 
@@ -106,3 +109,38 @@ async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_afte
                 await sleep(0.01)
             assert snapshot.get(CF_DEFAULT, KEYS[0])
         await shrunk(engine, MIB)
+
+
+@pytest.fixture
+def purges(engine, monkeypatch):
+    asked, purge = [], RocksEngine.purge
+    monkeypatch.setattr(RocksEngine, "purge", lambda self, *span: (asked.append(span), purge(self, *span)))
+    return asked
+
+
+async def look_once(engine):
+    reclaimer = Reclaimer(engine, pytest.fail)
+    try:
+        await reclaimer._reclaim(is_calm=True)
+    finally:
+        await reclaimer.stop()
+
+
+async def test_no_compaction_begins_that_could_fill_the_disk(engine, purges, monkeypatch):
+    """That would stop the store, and again after each restart."""
+    delete(engine, KEYS[::2] + [table.first_key for table in engine.tables(CF_DEFAULT)])
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=MIB))
+    await look_once(engine)
+    assert not purges
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=100 * MIB))
+    await look_once(engine)
+    assert engine.stats()["sst_bytes"] < 5 * MIB
+
+
+def test_a_compaction_needs_room_for_two_levels_at_a_time():
+    files = [(0, b"a", b"c", 1), (0, b"c", b"m", 2), (5, b"a", b"f", 10), (5, b"g", b"p", 20), (5, b"q", b"z", 40)]
+    files += [(6, b"a", b"b", 100), (6, b"c", b"f", 200), (6, b"g", b"z", 400)]
+    tables = [Table(CF_DEFAULT, "", *file, 1) for file in files]
+    assert room_to_compact(tables, b"a", b"b") == 310
+    assert room_to_compact(tables[:5], b"a", b"b") == 33
+    assert room_to_compact(tables[5:], b"a", b"b") == 100

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shutil
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +16,7 @@ from contextlib import suppress
 
 from flaredb.engine.base import ALL_CFS, EngineClosed, EngineCorrupted, EngineError
 from flaredb.engine.rocks import RocksEngine
-from flaredb.engine.rocks_tables import Table, deleted_ends, in_runs, is_wasteful
+from flaredb.engine.rocks_tables import Table, deleted_ends, in_runs, is_wasteful, room_to_compact
 from flaredb.model.limits import MIB
 from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event
@@ -40,6 +41,9 @@ BUSY_WASTE_SHARE_MIN = 0.1
 
 RUN_BYTES_MAX = 128 * MIB
 """Files in one compaction. Scans that need a purge, and the end of the process, wait for it."""
+
+FREE_BYTES_MIN = 32 * MIB
+"""Left to the store's writes. A compaction or flush that fills the disk would stop the store, after each start anew."""
 
 LOG_BYTES_MIN = 16 * MIB
 LOG_CALM_SECONDS = 30.0
@@ -95,7 +99,7 @@ class Reclaimer:
                 is_due, seen_bytes, self._written_s = True, log_bytes, time.monotonic()
             if self._is_forced:
                 continue
-            if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN:
+            if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN and self._room_bytes() > 0:
                 await self._flush()
             if not is_due:
                 continue
@@ -120,16 +124,27 @@ class Reclaimer:
         least = CALM_WASTE_BYTES_MIN if is_calm else max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * before_bytes)
         if _size_bytes(wasteful) < least:
             return 0, 0
-        freed_bytes = 0
-        for run in in_runs(wasteful, every, RUN_BYTES_MAX):
-            now = self._engine.tables(run[0].cf)
+        freed_bytes = left = 0
+        for run in in_runs(wasteful, every, min(RUN_BYTES_MAX, self._room_bytes() // 4)):
+            began_s = time.monotonic()
+            cf, start, end = run[0].cf, run[0].first_key, max(table.last_key for table in run)
+            now = self._engine.tables(cf)
             if not {table.name for table in run}.isdisjoint(table.name for table in now):
-                began_s = time.monotonic()
-                await self._purge(run[0].cf, run[0].first_key, max(table.last_key for table in run))
-                freed_bytes += max(_size_bytes(now) - _size_bytes(self._engine.tables(run[0].cf)), 0)
-                await asyncio.sleep(time.monotonic() - began_s)
-        log_event(log, logging.INFO, "space of deleted rows freed", count=len(wasteful), size_bytes=freed_bytes)
+                if room_to_compact(now, start, end) > self._room_bytes():
+                    left += len(run)
+                else:
+                    await self._purge(cf, start, end)
+                    freed_bytes += max(_size_bytes(now) - _size_bytes(self._engine.tables(cf)), 0)
+            await asyncio.sleep(time.monotonic() - began_s)
+        if left:
+            log_event(log, logging.WARNING, "the disk is too full to compact files with deleted rows", count=left)
+        if count := len(wasteful) - left:
+            log_event(log, logging.INFO, "space of deleted rows freed", count=count, size_bytes=freed_bytes)
         return _size_bytes(wasteful), freed_bytes
+
+    def _room_bytes(self) -> int:
+        """What a compaction may take of the disk, after the flush with which it begins."""
+        return shutil.disk_usage(self._engine.path).free - self._engine.stats()["memtable_bytes"] - FREE_BYTES_MIN
 
     async def _tables(self) -> list[Table]:
         every: list[Table] = []
