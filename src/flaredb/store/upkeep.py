@@ -53,7 +53,8 @@ def _run_split_checks(store: StoreState) -> None:
     wanted = wanted_by_check(peer, done)
     if wanted is not None:
         take_request(store, split_request(store, wanted))
-        note_pieces(store.awake[done.region.id], done)
+        if (woken := store.awake.get(done.region.id)) is not None:  # a refused request wakes no region
+            note_pieces(woken, done)
     elif done.reason == "order" and peer.is_leader:
         store.report(peer)  # PD ends its order when it hears that there are no two keys
     else:

@@ -57,3 +57,18 @@ def test_a_replica_that_makes_up_for_an_absence_is_reported_as_lagging_until_it_
     cluster.run_until(lambda: [peer.store_id for peer in reports(leader)[-1].pending_peers] == [away])
     cluster.drop = lambda _envelope: False
     cluster.run_until(lambda: not reports(leader)[-1].pending_peers)
+
+
+def test_a_count_that_finds_a_hibernated_region_too_large_may_end_while_the_store_refuses_requests():
+    cluster = Cluster([WHOLE])
+    leader = cluster.await_leader(1)
+    cluster.call(leader, WHOLE, Write([(PUT, 0, key, bytes(998)) for key in KEYS], 50_000))
+    store = leader.store
+    cluster.run_until(lambda: WHOLE.id not in store.awake)
+    store.split_checks.limits = CoprocessorConfig(region_split_size_bytes=10_000)
+    store.split_checks.start(store.peers[WHOLE.id].region)
+    store.waiting_requests += CONFIG.raftstore.max_waiting_requests
+    cluster.run_until(lambda: not store.split_checks.has_work())
+    assert store.peers[WHOLE.id].stats.keys == len(KEYS)
+    store.waiting_requests -= CONFIG.raftstore.max_waiting_requests
+    cluster.put(WHOLE, b"k", b"")
