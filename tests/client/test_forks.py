@@ -122,6 +122,18 @@ with multiprocessing.get_context("fork").Pool(2) as pool:
     pool.map(uses, [b"fork/%d" % number for number in range(6)])
 uses()
 """,
+    "a lock stays the parent's": """
+from flaredb.recipes import Lock
+lock = Lock(db, b"fork/lock", ttl=600, name="parent")
+with lock:
+    in_child(lambda: lock.__exit__(SystemExit, SystemExit(), None))
+    assert lock.holder() == "parent"
+def takes():
+    with lock:
+        pass
+in_child(takes)
+assert lock.holder() is None
+""",
     "the asyncio client": """
 from flaredb import aio
 other, loop = aio.connect(sys.argv[1], timeout=60), asyncio.new_event_loop()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import os
 import secrets
 import time
 
@@ -36,6 +37,7 @@ class Lease:
         self._until_s = 0.0
         self._may_be_ours = False
         """Whether the key may name this holder."""
+        self._pid = os.getpid()
         self._is_released = Event()
         self._renewals: Background | None = None
         self.lost = Event()
@@ -59,6 +61,7 @@ class Lease:
     def take(self) -> bool:
         """Try once to get the lease. Errors: ClientError; take again then, because it may have succeeded."""
         began_s = time.monotonic()
+        self._pid = os.getpid()
         before, self._may_be_ours = self._may_be_ours, True
         try:
             result = occupy(self._db, self._key, self._value, self._ttl)
@@ -100,7 +103,10 @@ class Lease:
                 return
 
     def release(self) -> None:
-        """Give the lease up, at the latest when it expires."""
+        """Give the lease up, at the latest when it expires. A forked child leaves it to its parent."""
+        if self._pid != os.getpid():
+            self._until_s = 0.0
+            return
         self._is_released.set()
         if self._renewals is not None:
             self._renewals.join()
