@@ -7,6 +7,7 @@ import pytest
 from flaredb.errors import ConflictError
 from flaredb.recipes import Counter, LeaseLostError, Lock, Queue, Semaphore, database_jobs
 from flaredb.testing import MemoryClient, MemoryDatabase
+from tests.patience import HANG_S
 
 KINDS = pytest.mark.parametrize("kind", [{}, {"isolation": "snapshot"}, {"pessimistic": True}], ids=str)
 
@@ -148,3 +149,33 @@ def test_only_transactions_on_the_same_data_are_joined(shop):
         Queue(shop.db, b"q/").put(b"", txn=MemoryDatabase().transaction())
     with pytest.raises(TypeError, match="not Snapshot"):
         Lock(shop.db, b"l").require(shop.db.snapshot())
+
+
+def test_a_put_that_the_head_has_passed_takes_a_new_place(shop):
+    def work(txn):
+        Queue(shop.db, b"q/").put(b"late", txn=txn)
+        if not attempts:
+            before_commit(txn, stall)
+        attempts.append(txn)
+
+    def stall():
+        shop.now_s += 20
+        assert Queue(shop.db, b"q/").claim(0) is None
+
+    attempts = []
+    shop.db.run_transaction(work, timeout=HANG_S)
+    assert (len(attempts), drain(Queue(shop.db, b"q/"))) == (2, [b"late"])
+
+
+@KINDS
+def test_a_lock_on_its_key_does_not_keep_a_lease(shop, kind):
+    lock = Lock(shop.db, b"l", ttl=100)
+    lock.acquire()
+    txn = shop.db.transaction(**kind)
+    txn.lock(b"l")  # as a transaction does that takes its turn
+    lock.require(txn)
+    txn.put(b"k", b"v")
+    before_commit(txn, lambda: setattr(shop, "now_s", shop.now_s + 101))
+    with pytest.raises(ConflictError):
+        txn.commit()
+    lock.release()

@@ -12,6 +12,7 @@ def require_value(txn: TxnState, key: bytes, value: bytes) -> None:
     """Let the commit fail unless the key has this value then. Errors: ConflictError if it has read another."""
     reads = _reads_of(txn)
     reads.note(key, value)
+    reads.required.add(key)
     if reads.keys[key] != mark_of(value):
         raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
 

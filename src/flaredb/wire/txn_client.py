@@ -296,6 +296,8 @@ def _prewrite(command: commands.Prewrite) -> _Request:
         try_one_pc=command.try_one_pc,
         max_commit_ts=command.max_commit_ts,
     )
+    for index, ts in command.for_update_ts_constraints.items():
+        request.for_update_ts_constraints.add(index=index, expected_for_update_ts=ts)
     return _PREWRITE, request, _PREWRITE_CONTEXTS[command.is_retry_request, command.may_wait]
 
 

@@ -158,7 +158,7 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
             yield from _commit_once(core, txn, deadline_ms, repeats)
             return
         except (ConflictError, DeadlockError) as error:
-            if repeats is None:
+            if repeats is None or (txn.reads is not None and txn.reads.is_outdated):  # a recipe's condition
                 raise
             yield from repeats.pause(error)
         # Its writes depend on nothing that it has read, so they may as well come after those of the other transaction.
@@ -268,6 +268,8 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
     has_all = len(mutations) == len(job.mutations)
     has_primary = any(mutation.key == job.primary for mutation in mutations)
     is_one_phase = has_all and core.options.one_phase_commit and not job.validates
+    # A lock that was lost can come back by a late request, which is forced past other commits: then its time differs.
+    locked_at = {at: txn.locks[each.key].for_update_ts for at, each in enumerate(mutations)} if txn.locks else {}
     tries = 0
 
     def make() -> Prewrite:
@@ -282,6 +284,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
             min_commit_ts=job.min_commit_ts,
             for_update_ts=txn.for_update_ts,
             pessimistic_actions=[PessimisticAction.DO_PESSIMISTIC_CHECK] * len(mutations) if txn.locks else [],
+            for_update_ts_constraints=locked_at,
             use_async_commit=job.is_async,
             secondaries=[key for key in job.mutations if key != job.primary] if job.is_async and has_primary else [],
             try_one_pc=is_one_phase,

@@ -88,7 +88,7 @@ def _lock_part(
                 txn.start_ts,
                 txn.lock_ttl_ms + core.now_ms() - txn.began_ms,
                 for_update_ts,
-                min_commit_ts=for_update_ts + 1,
+                min_commit_ts=0,  # the prewrite says whether readers may push the commit
                 return_values=True,
                 force_lock=len(keys) == 1 and not read,
                 is_first_lock=not txn.locks,

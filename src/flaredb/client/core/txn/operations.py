@@ -254,10 +254,14 @@ class TxnOperations:
     def _insert(self, key: bytes, value: bytes, expiry: Expiry | None) -> Plan:
         txn = self.txn
         yield from self._allow(expiry, key)
-        if txn.is_pessimistic and key not in txn.locks:
+        if not txn.is_pessimistic or key in txn.locks:
+            found = yield from self._get(key)  # the commit fails if another transaction has written the key since
+        elif txn.reads is not None:
+            found = yield from self._get_for_update(key)  # it may go on after the error, and rely on the value
+        else:
+            found = None
             yield from lock_keys(self.core, txn, [key], True, txn.deadline_ms(self.core.now_ms()))
-        elif (yield from self._get(key)) is not None:
-            # The commit fails if another transaction has written the key since.
+        if found is not None:
             raise key_exists(key)
         txn.write(key, value, expiry)
 

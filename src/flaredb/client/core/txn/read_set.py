@@ -74,7 +74,12 @@ class ReadSet:
     expiries: dict[bytes, int] = field(default_factory=dict)
     """Of the keys whose ttl was read: the Unix time in milliseconds at which they expire; 0: never."""
 
+    required: set[bytes] = field(default_factory=set)
+    """Keys whose values count even if the commit locks them, because their expiry is not known."""
+
     key_bytes: int = 0
+    is_outdated: bool = False
+    """A validation has found a change, so another one would too."""
 
     def note(self, key: bytes, value: bytes | None) -> None:
         """Remember the value of a key."""
@@ -94,5 +99,5 @@ class ReadSet:
         return self.key_bytes + sum(each.digest.size_bytes for each in self.ranges)
 
     def is_within(self, keys: Container[bytes]) -> bool:
-        """True if nothing but ``keys`` was read."""
-        return not self.ranges and all(key in keys for key in self.keys)
+        """True if nothing but ``keys`` was read, and their locks are enough."""
+        return not self.ranges and not self.required and all(key in keys for key in self.keys)

@@ -28,8 +28,8 @@ def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, de
     """Check that the transaction's reads hold at ``ts``. Errors: ConflictError; other ClientErrors."""
     assert txn.reads is not None
     view = ReadView(ts, SeenTxns(holder_ts=txn.start_ts, resolved={txn.start_ts}))
-    plans = [_check_range(core, view, each, deadline_ms) for each in txn.reads.ranges]
-    keys = [key for key in txn.reads.keys if key not in locked]
+    plans = [_check_range(core, view, txn.reads, each, deadline_ms) for each in txn.reads.ranges]
+    keys = [key for key in txn.reads.keys if key not in locked or key in txn.reads.required]
     if keys:
         plans.append(_check_keys(core, view, txn.reads, keys, deadline_ms))
     if len(plans) == 1:
@@ -45,10 +45,11 @@ def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes
     for key in keys:
         expires_ms = view.expiries.get(key, 0)
         if mark_of(found.get(key)) != before.keys[key] or expires_ms != before.expiries.get(key, expires_ms):
+            before.is_outdated = True
             raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
 
 
-def _check_range(core: TxnCore, view: ReadView, before: ReadRange, deadline_ms: int) -> Plan:
+def _check_range(core: TxnCore, view: ReadView, all_reads: ReadSet, before: ReadRange, deadline_ms: int) -> Plan:
     rows_max = before.digest.rows + len(before.own_keys) + 1
     low, high = before.passed()
     cursor = reads.open_cursor(low, high, rows_max, before.reverse, before.keys_only, {})
@@ -57,6 +58,7 @@ def _check_range(core: TxnCore, view: ReadView, before: ReadRange, deadline_ms: 
     while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
         now.add(rows, before.own_keys)
     if not now.matches(before.digest):
+        all_reads.is_outdated = True
         end = f"up to {shown(high)}" if high and high != BEYOND_ALL_KEYS else "on"
         raise ConflictError(
             f"the rows from {shown(low)} {end} have changed since this transaction scanned them: {AGAIN}",
