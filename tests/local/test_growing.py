@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import random
 import shutil
+import subprocess
 import sys
 
 import pytest
@@ -47,6 +48,10 @@ def test_on_three_machines(tmp_path):
             assert db.increment(b"k") == 2
         first.kill()
         assert wait_until(lambda: not servers_of(shop), HANG_S)
+        shutil.rmtree(shop / "pd")
+        again = [sys.executable, "-m", "flaredb", "pd", "--config", "pd.toml"]
+        ended = subprocess.run(again, cwd=shop, capture_output=True, text=True, timeout=HANG_S)
+        assert "If its data is lost, remove it first" in ended.stderr, "it must not begin an empty cluster"
         shutil.rmtree(shop)
         with flaredb.open(second, timeout=HANG_S) as db:
             assert db.increment(b"k") == 3

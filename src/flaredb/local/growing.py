@@ -134,8 +134,10 @@ def _write_nodes(root: Path, nodes: list[Node], is_one_machine: bool) -> None:
 
 
 def _pd_tables(number: int, node: Node, base: Path, cluster: tuple[str, ...]) -> dict[str, Any]:
-    joining = {"name": f"pd-{number}", "join": f"https://{cluster[0]}"} if number > 1 else {}
-    return joining | {
+    named = {"name": f"pd-{number}"} if number > 1 else {}
+    return named | {
+        # It counts only without data. The first member must not begin another cluster then.
+        "join": ",".join(f"https://{address}" for address in cluster if address != str(node.pd)),
         "data-dir": str(base / layout.PD),
         "client-urls": f"https://{node.pd}",
         "peer-urls": f"https://{node.pd_peer}",
