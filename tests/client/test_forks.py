@@ -106,6 +106,37 @@ for pessimistic in (False, True):
     txn.commit()
     assert db.run_transaction(lambda txn: txn.get(b"fork/open")) == b"1"
 """,
+    "locks and places stay the parent's": """
+from flaredb.recipes import LeaseLostError, Lock, Semaphore
+for data in (db, flaredb.open(sys.argv[1], timeout=60)):
+    for make in (lambda: Lock(data, b"fork/lock", ttl=60), lambda: Semaphore(data, b"fork/places", 1, ttl=60)):
+        held = make()
+        def meddle():
+            assert not getattr(held, "is_held", False)
+            if data is not db:
+                try:
+                    held.require(data.transaction())
+                except LeaseLostError:
+                    pass
+                else:
+                    assert False
+            held.release()
+        def wait():
+            assert not held.acquire(timeout=0)
+        with held:
+            in_child(meddle)
+            assert not make().acquire(timeout=0)
+            in_child(wait)
+            reader, writer = os.pipe()
+            if not (waiter := os.fork()):
+                os.close(writer)
+                os.read(reader, 1)
+                with held:
+                    pass
+                os._exit(0)
+        os.write(writer, b"!")
+        assert os.waitpid(waiter, 0)[1] == 0
+""",
     "a child that ends the ordinary way": """
 with db.transaction(pessimistic=True) as txn:
     txn.put(b"fork/open", b"2")

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import subprocess
+import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -319,3 +322,45 @@ def test_a_cache_gives_the_first_caller_what_the_others_get(rig: Rig) -> None:
     assert [unannotated() for _ in range(2)] == [[{"day": "mon", "lines": [7]}, 1]] * 2
     with pytest.raises(TypeError, match=r"the result of .*wrong cannot be cached: Expected `int`, got `str`"):
         wrong()
+
+
+def test_times_can_be_timedeltas(rig: Rig) -> None:
+    minute = timedelta(minutes=1)
+    with Lock(rig.db, b"l", ttl=minute), Semaphore(rig.db, b"s", 1, ttl=minute):
+        assert [rig.db.ttl(b"l"), rig.db.ttl(b"s/0")] == pytest.approx([60, 60], abs=1)
+    assert Election(rig.db, b"e", "a", ttl=minute).leader() is None
+    limiter = RateLimiter(rig.db, b"r/", 1, minute)
+    assert limiter.allow("a")
+    assert limiter.wait("a") == pytest.approx(60, abs=1)
+    assert Cache(rig.db, b"c/", ttl=minute)(lambda: 1)() == 1
+    assert [rig.db.ttl(key) for key in rig.db.scan(prefix=b"c/", keys_only=True)] == pytest.approx([60], abs=1)
+
+    queue = Queue(rig.db, b"q/", deadline=minute)
+    queue.put(b"job")
+    job = queue.claim(timeout=0)
+    assert job.extend(2 * minute)
+    job.retry(after=minute)
+    assert queue.claim(timeout=0) is None
+    rig.now_s += 62
+    assert queue.claim(timeout=HANG_S).tries == 2
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        Lock,
+        Queue,
+        Counter,
+        lambda db, key: Election(db, key, "a"),
+        lambda db, key: Semaphore(db, key, 1),
+        lambda db, key: RateLimiter(db, key, 1, 1),
+        lambda db, key: Cache(db, key, ttl=1),
+    ],
+)
+def test_a_key_that_is_text_is_refused_at_once(rig: Rig, make: Callable[..., object]) -> None:
+    with pytest.raises(TypeError, match="must be bytes, not str: write b'name'"):
+        make(rig.db, "name")
+
+
+def test_the_recipes_for_asyncio_need_no_import_of_their_own() -> None:
+    subprocess.run([sys.executable, "-c", "import flaredb; flaredb.recipes.aio.Lock"], check=True)

@@ -4,6 +4,9 @@ docs/recipes.md says what each guarantees, and what not. ``flaredb.recipes.aio``
 here are generated from those.
 """
 
+import importlib
+from typing import TYPE_CHECKING
+
 from flaredb.recipes.cache import Cache
 from flaredb.recipes.counter import Counter
 from flaredb.recipes.election import Election
@@ -24,3 +27,12 @@ __all__ = [
     "RateLimiter",
     "Semaphore",
 ]
+
+if TYPE_CHECKING:
+    from flaredb.recipes import aio as aio
+else:
+
+    def __getattr__(name: str) -> object:
+        if name == "aio":  # synchronous programs start without it
+            return importlib.import_module("flaredb.recipes.aio")
+        raise AttributeError(f"module 'flaredb.recipes' has no attribute {name!r}")

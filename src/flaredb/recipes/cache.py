@@ -7,13 +7,15 @@ import functools
 import logging
 import typing
 from collections.abc import Callable
+from datetime import timedelta
 from hashlib import sha256
 from typing import Any, ParamSpec, TypeVar
 
 import msgspec
 
+from flaredb.client.core.limits import as_bytes
 from flaredb.errors import ClientError
-from flaredb.recipes.arguments import check_at_least
+from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.calls import repeatable
 from flaredb.recipes.threads import Db, check_client
 
@@ -40,10 +42,11 @@ class Cache:
     and bytes that it takes from there count as arguments; other values do not.
     """
 
-    def __init__(self, db: Db, prefix: bytes, *, ttl: int, timeout: float = 0.5) -> None:
+    def __init__(self, db: Db, prefix: bytes, *, ttl: float | timedelta, timeout: float = 0.5) -> None:
+        ttl = seconds_of(ttl)
         check_at_least(1, ttl=ttl)
         self._db = check_client(db)
-        self._prefix = prefix
+        self._prefix = as_bytes(prefix, "the prefix")
         self._ttl = ttl
         self._timeout = timeout
 
@@ -54,7 +57,7 @@ class Cache:
 class Cached(typing.Generic[P, R]):
     """A function whose results are kept."""
 
-    def __init__(self, function: Callable[P, R], db: Db, prefix: bytes, ttl: int, timeout: float) -> None:
+    def __init__(self, function: Callable[P, R], db: Db, prefix: bytes, ttl: float, timeout: float) -> None:
         functools.update_wrapper(self, function)
         self._function = function
         self._db = db

@@ -100,7 +100,7 @@ class _Search:
 class DatabaseJobs:
     """See Queue."""
 
-    def __init__(self, db: Database, prefix: bytes, deadline: int, tries_max: int) -> None:
+    def __init__(self, db: Database, prefix: bytes, deadline: float, tries_max: int) -> None:
         self._db = db
         self._job, self._due, self._state, self._dead, self._head = (
             prefix + name for name in (b"job/", b"due/", b"state/", b"dead/", b"head/")
@@ -180,11 +180,11 @@ class DatabaseJobs:
         else:
             raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
 
-    def give_back(self, job_id: bytes, owner: bytes, after: int) -> None:
+    def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
         """See Queue."""
         self._reschedule(job_id, owner, after, b"")
 
-    def extend(self, job_id: bytes, owner: bytes, deadline: int) -> bool:
+    def extend(self, job_id: bytes, owner: bytes, deadline: float) -> bool:
         """See Queue."""
         return self._reschedule(job_id, owner, deadline, owner)
 
@@ -192,7 +192,7 @@ class DatabaseJobs:
         """Give a job back that no worker has seen: the try does not count."""
         self._reschedule(claim.id, claim.owner, 0, b"", more_tries=-1)
 
-    def _reschedule(self, job_id: bytes, owner: bytes, after: int, new_owner: bytes, more_tries: int = 0) -> bool:
+    def _reschedule(self, job_id: bytes, owner: bytes, after: float, new_owner: bytes, more_tries: int = 0) -> bool:
         def work(txn: Transaction) -> bool:
             state = _state_in(txn.get(self._state + job_id))
             if state.owner != owner or _ts_of(state.place) <= txn.start_ts:

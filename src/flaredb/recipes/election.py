@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import timedelta
 
 from flaredb.recipes.lock import Lock
 from flaredb.recipes.threads import Db, Event
@@ -11,7 +12,7 @@ from flaredb.recipes.threads import Db, Event
 class Election:
     """An election between all candidates that use the same ``key``. The one that has waited longest leads next."""
 
-    def __init__(self, db: Db, key: bytes, name: str, *, ttl: int = 10) -> None:
+    def __init__(self, db: Db, key: bytes, name: str, *, ttl: float | timedelta = 10) -> None:
         """``name`` is that of this candidate. A leader that has died is replaced after ``ttl`` seconds."""
         self._lock = Lock(db, key, ttl=ttl, name=name)
 

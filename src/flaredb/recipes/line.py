@@ -31,7 +31,7 @@ class Line:
     Each waiter watches the one before it, and the first watches the places.
     """
 
-    def __init__(self, db: Db, key: bytes, places: list[bytes], ttl: int) -> None:
+    def __init__(self, db: Db, key: bytes, places: list[bytes], ttl: float) -> None:
         self._db = db
         self._first, self._last, self._waiters = (key + b"/line/" + name for name in (b"first", b"last", b"wait/"))
         self._places = places

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import time
+from datetime import timedelta
 from types import TracebackType
 
+from flaredb.client.core.limits import as_bytes
+from flaredb.recipes.arguments import seconds_of
 from flaredb.recipes.calls import Txn, repeatable
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
@@ -22,19 +26,30 @@ class Lock:
     that of every earlier holder: pass it on with what you write elsewhere, and refuse smaller ones there.
     """
 
-    def __init__(self, db: Db, key: bytes, *, ttl: int = 10, name: str = "") -> None:
+    def __init__(self, db: Db, key: bytes, *, ttl: float | timedelta = 10, name: str = "") -> None:
         """``name`` is what ``holder`` returns to others."""
         self._db = check_client(db)
-        self._key = key
-        self._ttl = ttl
+        self._key = as_bytes(key, "the key")
+        self._ttl = seconds_of(ttl)
         self._name = name.encode()
-        self._lease = Lease(db, key, ttl, self._name)
-        self._turns = Turns()
-        """Taken by the caller that uses ``_lease``: from the beginning of ``acquire`` to ``release``."""
-        self._user: list[object] = []
-        """That caller, if there is one."""
+        self._lease = Lease(db, self._key, self._ttl, self._name)
+        self._callers: dict[int, tuple[Turns, list[object]]] = {}
+        """By process id: a forked child neither has nor frees the lock of its parent."""
         self.token = 0
         """The number of the last time that this object got the lock."""
+
+    @property
+    def _turns(self) -> Turns:
+        """Taken by the caller that uses ``_lease``: from the beginning of ``acquire`` to ``release``."""
+        return self._callers_here()[0]
+
+    @property
+    def _user(self) -> list[object]:
+        """That caller, if there is one."""
+        return self._callers_here()[1]
+
+    def _callers_here(self) -> tuple[Turns, list[object]]:
+        return self._callers.get(os.getpid()) or self._callers.setdefault(os.getpid(), (Turns(), []))
 
     @property
     def is_held(self) -> bool:

@@ -26,7 +26,7 @@ TRIES_KEPT_S = 7 * 24 * 3600
 class RawJobs:
     """See Queue."""
 
-    def __init__(self, db: SyncCalls, prefix: bytes, deadline: int, tries_max: int) -> None:
+    def __init__(self, db: SyncCalls, prefix: bytes, deadline: float, tries_max: int) -> None:
         self._db = db
         self._prefix = prefix
         self._jobs, self._claims, self._wake = prefix + b"job/", prefix + b"claim/", prefix + b"wake/"
@@ -55,7 +55,7 @@ class RawJobs:
             self._db.delete(self._prefix + part + job_id, idempotent=True)
         vacate(self._db, self._claims + job_id, owner)
 
-    def give_back(self, job_id: bytes, owner: bytes, after: int) -> None:
+    def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
         """See Queue."""
         if after:
             self._db.compare_and_swap(self._claims + job_id, owner, secrets.token_hex(8).encode(), ttl=after)
@@ -63,7 +63,7 @@ class RawJobs:
             vacate(self._db, self._claims + job_id, owner)
         self._hint_if_used(job_id, after)
 
-    def extend(self, job_id: bytes, owner: bytes, deadline: int) -> bool:
+    def extend(self, job_id: bytes, owner: bytes, deadline: float) -> bool:
         """See Queue."""
         if not self._db.compare_and_swap(self._claims + job_id, owner, owner, ttl=deadline):
             return False
@@ -180,11 +180,11 @@ class RawJobs:
 
     # ------------------------------------------------ hints
 
-    def _hint_if_used(self, job_id: bytes, after: int) -> None:
+    def _hint_if_used(self, job_id: bytes, after: float) -> None:
         if self._db.get(self._prefix + b"seen") is not None:
             self._hint(job_id, after)
 
-    def _hint(self, job_id: bytes, after: int) -> None:
+    def _hint(self, job_id: bytes, after: float) -> None:
         key = self._wake_key(int(time.time() + after)) + job_id
         self._db.put(key, b"due", ttl=after + HINTS_KEPT_S, idempotent=True)
 

@@ -37,7 +37,7 @@ def transaction_of(db: Db, txn: Txn) -> Transaction:
     return found
 
 
-async def occupy(db: Db, key: bytes, owner: bytes, ttl: int) -> SwapResult:
+async def occupy(db: Db, key: bytes, owner: bytes, ttl: float) -> SwapResult:
     """Write ``owner`` if the key is free."""
     result = await db.compare_and_swap(key, None, owner, ttl=ttl)
     if result.previous == FREE:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from flaredb.client.core.limits import as_bytes
 from flaredb.errors import NotSupportedError
 from flaredb.recipes.aio.calls import Txn, transaction_of
 from flaredb.recipes.aio.tasks import Db, check_client
@@ -12,7 +13,7 @@ class Counter:
 
     def __init__(self, db: Db, key: bytes) -> None:
         self._db = check_client(db)
-        self._key = key
+        self._key = as_bytes(key, "the key")
 
     @property
     async def value(self) -> int:

@@ -108,7 +108,7 @@ class _Search:
 class DatabaseJobs:
     """See Queue."""
 
-    def __init__(self, db: Database, prefix: bytes, deadline: int, tries_max: int) -> None:
+    def __init__(self, db: Database, prefix: bytes, deadline: float, tries_max: int) -> None:
         self._db = db
         self._job, self._due, self._state, self._dead, self._head = (
             prefix + name for name in (b"job/", b"due/", b"state/", b"dead/", b"head/")
@@ -188,11 +188,11 @@ class DatabaseJobs:
         else:
             raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
 
-    async def give_back(self, job_id: bytes, owner: bytes, after: int) -> None:
+    async def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
         """See Queue."""
         await self._reschedule(job_id, owner, after, b"")
 
-    async def extend(self, job_id: bytes, owner: bytes, deadline: int) -> bool:
+    async def extend(self, job_id: bytes, owner: bytes, deadline: float) -> bool:
         """See Queue."""
         return await self._reschedule(job_id, owner, deadline, owner)
 
@@ -200,7 +200,9 @@ class DatabaseJobs:
         """Give a job back that no worker has seen: the try does not count."""
         await self._reschedule(claim.id, claim.owner, 0, b"", more_tries=-1)
 
-    async def _reschedule(self, job_id: bytes, owner: bytes, after: int, new_owner: bytes, more_tries: int = 0) -> bool:
+    async def _reschedule(
+        self, job_id: bytes, owner: bytes, after: float, new_owner: bytes, more_tries: int = 0
+    ) -> bool:
         async def work(txn: Transaction) -> bool:
             state = _state_in(await txn.get(self._state + job_id))
             if state.owner != owner or _ts_of(state.place) <= txn.start_ts:

@@ -28,12 +28,13 @@ class Lease:
     Invariant: while ``is_held``, the key has expired only if clocks are wrong (docs/recipes.md).
     """
 
-    def __init__(self, db: Db, key: bytes, ttl: int, name: bytes = b"") -> None:
+    def __init__(self, db: Db, key: bytes, ttl: float, name: bytes = b"") -> None:
         check_at_least(1, ttl=ttl)
         self._db = check_client(db)
         self._key = key
         self._ttl = ttl
         self._value = secrets.token_hex(16).encode() + name
+        self._pid = os.getpid()
         self._until_s = 0.0
         self._may_be_ours = False
         """Whether the key may name this holder."""
@@ -49,9 +50,15 @@ class Lease:
         return value[32:]
 
     @property
+    def is_inherited(self) -> bool:
+        """True in a forked child: the lease is its parent's."""
+        return self._pid != os.getpid()
+
+    @property
     def is_held(self) -> bool:
         """Whether the holder may still rely on the lease."""
-        return not self._is_released.is_set() and not self.lost.is_set() and time.monotonic() < self._until_s
+        is_over = self._is_released.is_set() or self.lost.is_set() or self.is_inherited
+        return not is_over and time.monotonic() < self._until_s
 
     @property
     def is_in_doubt(self) -> bool:

@@ -6,14 +6,16 @@ import contextlib
 import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+from datetime import timedelta
 
+from flaredb.client.core.limits import as_bytes
 from flaredb.client.database.aio_database import Database
 from flaredb.errors import ClientError
 from flaredb.recipes.aio.calls import Txn, transaction_of
 from flaredb.recipes.aio.database_jobs import DatabaseJobs
 from flaredb.recipes.aio.raw_jobs import RawJobs
 from flaredb.recipes.aio.tasks import Counted, Db, check_client, whole
-from flaredb.recipes.arguments import check_at_least
+from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.claims import Claim
 
 
@@ -37,11 +39,11 @@ class Job:
         """
         await self._queue.finish(self.id, self._owner, txn=txn)
 
-    async def retry(self, after: int = 0) -> None:
+    async def retry(self, after: float | timedelta = 0) -> None:
         """Give the job back. Another worker can claim it after ``after`` seconds."""
         await self._queue.give_back(self.id, self._owner, after)
 
-    async def extend(self, deadline: int) -> bool:
+    async def extend(self, deadline: float | timedelta) -> bool:
         """Keep the job for ``deadline`` seconds from now. False if the claim has expired: another may work on it."""
         return await self._queue.extend(self.id, self._owner, deadline)
 
@@ -49,10 +51,11 @@ class Job:
 class Queue(Counted):
     """A queue below ``prefix``. Threads or tasks may share an object; one that is kept finds jobs with less work."""
 
-    def __init__(self, db: Db, prefix: bytes, *, deadline: int = 60, tries_max: int = 5) -> None:
+    def __init__(self, db: Db, prefix: bytes, *, deadline: float | timedelta = 60, tries_max: int = 5) -> None:
         """``deadline``: seconds until a claimed job goes to another worker. ``tries_max``: a job that was claimed so
         often and not done becomes a dead letter.
         """
+        prefix, deadline = as_bytes(prefix, "the prefix"), seconds_of(deadline)
         check_at_least(1, deadline=deadline, tries_max=tries_max)
         self._db = check_client(db)
         self._prefix = prefix
@@ -110,13 +113,15 @@ class Queue(Counted):
         assert isinstance(self._jobs, DatabaseJobs)
         await self._jobs.finish_in(joined, job_id, owner)
 
-    async def give_back(self, job_id: bytes, owner: bytes, after: int) -> None:
+    async def give_back(self, job_id: bytes, owner: bytes, after: float | timedelta) -> None:
         """End a claim at once, or after ``after`` seconds."""
+        after = seconds_of(after)
         check_at_least(0, after=after)
         await whole(self._jobs.give_back(job_id, owner, after))
 
-    async def extend(self, job_id: bytes, owner: bytes, deadline: int) -> bool:
+    async def extend(self, job_id: bytes, owner: bytes, deadline: float | timedelta) -> bool:
         """Prolong a claim. False if it has expired."""
+        deadline = seconds_of(deadline)
         if not deadline > 0:
             raise ValueError(f"deadline must be above 0, not {deadline}")
         return await self._jobs.extend(job_id, owner, deadline)

@@ -35,7 +35,7 @@ TRIES_KEPT_S = 7 * 24 * 3600
 class RawJobs:
     """See Queue."""
 
-    def __init__(self, db: AsyncCalls, prefix: bytes, deadline: int, tries_max: int) -> None:
+    def __init__(self, db: AsyncCalls, prefix: bytes, deadline: float, tries_max: int) -> None:
         self._db = db
         self._prefix = prefix
         self._jobs, self._claims, self._wake = prefix + b"job/", prefix + b"claim/", prefix + b"wake/"
@@ -64,7 +64,7 @@ class RawJobs:
             await self._db.delete(self._prefix + part + job_id, idempotent=True)
         await vacate(self._db, self._claims + job_id, owner)
 
-    async def give_back(self, job_id: bytes, owner: bytes, after: int) -> None:
+    async def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
         """See Queue."""
         if after:
             await self._db.compare_and_swap(self._claims + job_id, owner, secrets.token_hex(8).encode(), ttl=after)
@@ -72,7 +72,7 @@ class RawJobs:
             await vacate(self._db, self._claims + job_id, owner)
         await self._hint_if_used(job_id, after)
 
-    async def extend(self, job_id: bytes, owner: bytes, deadline: int) -> bool:
+    async def extend(self, job_id: bytes, owner: bytes, deadline: float) -> bool:
         """See Queue."""
         if not await self._db.compare_and_swap(self._claims + job_id, owner, owner, ttl=deadline):
             return False
@@ -189,11 +189,11 @@ class RawJobs:
 
     # ------------------------------------------------ hints
 
-    async def _hint_if_used(self, job_id: bytes, after: int) -> None:
+    async def _hint_if_used(self, job_id: bytes, after: float) -> None:
         if await self._db.get(self._prefix + b"seen") is not None:
             await self._hint(job_id, after)
 
-    async def _hint(self, job_id: bytes, after: int) -> None:
+    async def _hint(self, job_id: bytes, after: float) -> None:
         key = self._wake_key(int(time.time() + after)) + job_id
         await self._db.put(key, b"due", ttl=after + HINTS_KEPT_S, idempotent=True)
 

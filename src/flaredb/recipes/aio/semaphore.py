@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import threading
+from datetime import timedelta
 from types import TracebackType
 
+from flaredb.client.core.limits import as_bytes
 from flaredb.recipes.aio.calls import Txn
 from flaredb.recipes.aio.lease import Lease
 from flaredb.recipes.aio.line import Line
 from flaredb.recipes.aio.tasks import Db, Event, check_client, whole
-from flaredb.recipes.arguments import check_at_least
+from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.errors import LeaseLostError
 
 
@@ -22,15 +25,21 @@ class Semaphore:
     Each object is one holder: make one for each thread or task. A holder that dies makes room after ``ttl`` seconds.
     """
 
-    def __init__(self, db: Db, key: bytes, count: int, *, ttl: int = 10) -> None:
+    def __init__(self, db: Db, key: bytes, count: int, *, ttl: float | timedelta = 10) -> None:
+        key, ttl = as_bytes(key, "the key"), seconds_of(ttl)
         check_at_least(1, count=count, ttl=ttl)
         self._db = check_client(db)
         self._key = key
         self._places = [key + b"/%d" % number for number in range(count)]
         self._ttl = ttl
         self._lease: Lease | None = None
-        self._in_use = threading.Lock()
+        self._uses: dict[int, threading.Lock] = {}
+        """By process id: a forked child neither has nor frees the place of its parent."""
+
+    @property
+    def _in_use(self) -> threading.Lock:
         """Held from the beginning of ``acquire`` to ``release``. Nobody waits for it."""
+        return self._uses.setdefault(os.getpid(), threading.Lock())
 
     @property
     def lost(self) -> Event:
@@ -75,7 +84,7 @@ class Semaphore:
     async def release(self) -> None:
         """Give the place up."""
         lease, self._lease = self._lease, None
-        if lease is not None:
+        if lease is not None and not lease.is_inherited:
             try:
                 await whole(lease.release())
             finally:
