@@ -11,7 +11,8 @@ import pytest
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AnyOf, AskPd, AskStore, AskTimestamp, AskTxnStore, Background, Plan, Together
 from flaredb.client.txn.upkeep import finish_old_locks
-from flaredb.testing import AsyncMemoryClient, MemoryClient
+from flaredb.model.modify import Action
+from flaredb.testing import AsyncMemoryClient, MemoryClient, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.txn.commands import PessimisticRollback, ResolveLock
 
@@ -131,3 +132,20 @@ def test_the_locks_of_a_large_dead_transaction_are_removed_together(pessimistic:
         writer.put_many(values)
     assert any(isinstance(command, ResolveLock | PessimisticRollback) for command in commands)
     assert len(commands) < 30
+
+
+def test_a_single_call_that_stops_with_its_lock_holds_others_up_for_less_than_their_timeout() -> None:
+    clock = Clock()
+    db = MemoryDatabase(MemoryStore(clock))
+    other = MemoryDatabase(db.store)
+    sums = []
+
+    def increment(operations):
+        total = yield from operations.count_with(Action.INCREMENT, b"k", 1)
+        if len(sums) < 2:  # the first attempt loses; the second has the lock, and stops
+            clock.ahead_s += 4 * len(sums)
+            sums.append(other.increment(b"k"))
+        return total
+
+    assert db._repeated(increment, 60) == b"3"
+    assert sums == [1, 2]

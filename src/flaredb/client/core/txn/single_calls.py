@@ -100,6 +100,7 @@ def repeated(core: TxnCore, call: Call, timeout: float | None, then_locks: bool 
 
     def attempt(is_pessimistic: bool) -> Plan:
         operations = TxnOperations(core, is_pessimistic, timeout, repeats.until_ms, is_serializable=True)
+        operations.txn.lock_ttl_ms = commit.TTL_MS_MIN  # if the caller dies, others wait for less than their timeout
         return _attempt(operations, call(operations))
 
     def attempts(plan: Plan) -> Plan:
