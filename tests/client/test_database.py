@@ -232,3 +232,43 @@ def test_importing_everything_leaves_the_built_in_open():
     names = {}
     exec("from flaredb import *\nfrom flaredb.aio import *", names)
     assert "open" not in names
+
+
+@pytest.mark.parametrize("kind", [MemoryDatabase, MemoryClient])
+def test_work_that_would_never_run_is_refused(kind):
+    async def work(txn):
+        txn.put(b"k", b"v")
+
+    with kind() as db:
+        for runner in (db, db.view(b"view/")):
+            with pytest.raises(TypeError, match="not awaited"):
+                runner.run_transaction(work)
+
+
+def test_asyncio_refuses_work_that_returns_a_call_which_it_has_not_awaited():
+    async def work(txn):
+        await txn.put(b"a", b"v")
+        return txn.put(b"b", b"v")
+
+    async def main():
+        async with AsyncMemoryDatabase() as db:
+            with pytest.raises(TypeError, match="not awaited"):
+                await db.run_transaction(work)
+            assert await db.count() == 0
+
+    asyncio.run(main())
+
+
+def test_errors_lead_to_the_same_kind_of_data():
+    with MemoryDatabase() as db:
+        pass
+    with pytest.raises(ClosedError, match=r"flaredb\.open"):
+        db.get(b"k")
+    with pytest.raises(flaredb.ConfigError, match=r"flaredb\.open"):
+        flaredb.connect("./shop")
+
+
+@pytest.mark.parametrize("location", [b"./shop", 5])
+def test_open_says_what_a_location_is(location):
+    with pytest.raises(TypeError, match="a path or a URL"):
+        flaredb.open(location)

@@ -378,7 +378,7 @@ def _is_ours(error: Exception) -> bool:
 
 def closed_error() -> ClosedError:
     """The error for any use after close."""
-    return ClosedError("this client is closed; open a new one with flaredb.connect() or flaredb.aio.connect()")
+    return ClosedError("this client is closed; get a new one as before, by flaredb.open() or flaredb.connect()")
 
 
 def no_copy_error() -> TypeError:

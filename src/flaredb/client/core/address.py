@@ -63,6 +63,8 @@ def read_addresses(given: str | Iterable[str] | None, options: ClientOptions) ->
         raise TypeError(f'addresses are text, or a list of texts, such as "{EXAMPLE}" or ["host1:2379", "host2:2379"]')
     endpoints: list[str] = []
     for text in texts:
+        if text.startswith((".", "~")):
+            raise ConfigError(f"{text!r} is no address of PD: a database in a directory is opened by flaredb.open")
         hosts, _, query = _without_scheme(text).partition("?")
         endpoints += [_endpoint(part) for part in hosts.strip("/ ").split(",") if part.strip()]
         options = _with_parameters(options, query)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterable
 
 from flaredb.client.core.address import URL_VARIABLE
 from flaredb.client.core.limits import ClientOptions, DefaultEndpoints
@@ -32,6 +33,8 @@ def path_of(given: object, options: ClientOptions | None = None) -> str | None:
         if _URL_AS_PATH.match(path):
             raise ConfigError(f"{path} looks like a URL that was made a path: pass a URL as a str")
         return path
+    if given is not None and (isinstance(given, bytes) or not isinstance(given, Iterable)):
+        raise TypeError(f"a database is named by a path or a URL, as a str or Path, not by {type(given).__name__}")
     if not isinstance(given, str):
         return None
     if is_spelled_as_path(given):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from datetime import datetime, timedelta
-from types import TracebackType
+from types import CoroutineType, TracebackType
 from typing import Any, Literal, TypeVar, overload
 
 from flaredb.client.aio_scan import AsyncScan
@@ -326,7 +326,18 @@ async def run(
             async with Transaction(client, pessimistic, None, repeats.until_ms, serializable) as txn:
                 if repeats.needs_turn:
                     await client._run(repeats.take_turn(txn._operations.txn))
-                return await work(txn)
+                return _finished(await work(txn))
         except TransactionError as error:
             failure = error
         await client._run(repeats.pause(failure))
+
+
+def _finished(result: T) -> T:
+    """Errors: TypeError for a coroutine, whose writes the commit would lack."""
+    if isinstance(result, CoroutineType):
+        result.close()
+        raise TypeError(
+            f"the work of this transaction returned {result.__qualname__}(), which was not awaited: nothing was "
+            "applied; coroutines need flaredb.aio, and have to be awaited inside the work"
+        )
+    return result
