@@ -15,8 +15,8 @@ nav:
   - Documentation: docs/index.md
   - Quickstart: docs/quickstart.md
   - A database in a directory: docs/directory.md
-  - The Python client: docs/client.md
-  - Transactions: docs/transactions.md
+  - The database and its transactions: docs/transactions.md
+  - The Python client and raw data: docs/client.md
   - Recipes: docs/recipes.md
   - The command line: docs/cli.md
   - A cluster on three machines: docs/deploy.md

@@ -12,6 +12,7 @@ from types import ModuleType
 
 import pytest
 
+import flaredb
 from flaredb.integrations.opentelemetry import FlareDBInstrumentor
 from flaredb.testing import Cluster
 from tests.tidy.sources import ROOT
@@ -34,10 +35,14 @@ GUIDES = [
 
 
 @pytest.mark.parametrize("document", GUIDES, ids=lambda path: path.name)
-def test_the_code_runs(document: Path, shared_cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_code_runs(
+    document: Path, shared_cluster: Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     shared_cluster.heal()
-    with shared_cluster.connect() as db:
-        db.delete_range(everything=True, timeout=30)
+    for db in (shared_cluster.connect(), flaredb.open(shared_cluster.url)):
+        with db:
+            db.delete_range(everything=True, timeout=30)
+    monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FLAREDB_URL", shared_cluster.url)
     module = ModuleType(document.name)
     monkeypatch.setitem(sys.modules, document.name, module)  # where dataclasses look for their annotations
