@@ -26,7 +26,8 @@ process = pytest.mark.process
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds processes in /proc")
 
 USER = """
-import flaredb, sys
+import flaredb, signal, sys
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job inherits that it is ignored
 db = flaredb.open(sys.argv[1], timeout=120)
 for _ in sys.stdin:
     print(db.increment(b"n"))

@@ -45,7 +45,7 @@ def test_what_is_no_result() -> None:
         ({"data": b"\x00\x03" + bytes(8)}, "column family 3"),
         ({"data": b"\x00\x01" + bytes(7) + b"\x01"}, "can have a ttl"),
         ({"ranges": [pb.KeyRange(start_key=b"k" * 9_000)]}, "too long"),
-        ({"copr_name": "other"}, "no coprocessor plugin 'other'; this store has flaredb.modify, flaredb.watch"),
+        ({"copr_name": "other"}, "no coprocessor plugin 'other'; this store has flaredb.commits, flaredb.modify"),
     ],
 )
 def test_bad_requests_are_refused(change: dict[str, Any], text: str) -> None:

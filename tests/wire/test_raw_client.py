@@ -127,15 +127,15 @@ def test_answers_come_back(method: raw_client.RawMethod, results: list[Any]) -> 
     for result, expected in [(item, item) for item in results] + [(error, Refusal(Cause.NOT_LEADER, str(error), PEER))]:
         assert method.decode(call.answer(result)) == expected
         if method.in_frames:
-            responses, ids = client_frames.read_frame(b"".join(frame([call.answer_in_frame(result)], [77])))
-            assert list(ids) == [77]
-            assert method.decode_entry(responses[0]) == expected
+            ((response, request_id),) = client_frames.read_frame(b"".join(frame([call.answer_in_frame(result)], [77])))
+            assert request_id == 77
+            assert method.decode_entry(response) == expected
     assert method.decode(call.refuse("it cannot be")) == Rejected("it cannot be")
 
 
 def test_a_command_that_the_store_does_not_know() -> None:
-    responses, _ = client_frames.read_frame(b"".join(frame([EMPTY_ENTRY], [1])))
-    outcome = raw_client.GET.decode_entry(responses[0])
+    ((response, _),) = client_frames.read_frame(b"".join(frame([EMPTY_ENTRY], [1])))
+    outcome = raw_client.GET.decode_entry(response)
     assert isinstance(outcome, Rejected)
     assert outcome.message.startswith("UNIMPLEMENTED")
 
