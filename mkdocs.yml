@@ -20,6 +20,7 @@ nav:
   - Recipes: docs/recipes.md
   - The command line: docs/cli.md
   - A cluster on three machines: docs/deploy.md
+  - Sizing: docs/sizing.md
   - The console: docs/console.md
   - Containers: docs/containers.md
   - Operations: docs/operations.md
