@@ -34,7 +34,6 @@ class Lease:
         self._key = key
         self._ttl = ttl
         self._value = secrets.token_hex(16).encode() + name
-        self._pid = os.getpid()
         self._until_s = 0.0
         self._may_be_ours = False
         """Whether the key may name this holder."""
@@ -68,7 +67,6 @@ class Lease:
     def take(self) -> bool:
         """Try once to get the lease. Errors: ClientError; take again then, because it may have succeeded."""
         began_s = time.monotonic()
-        self._pid = os.getpid()
         before, self._may_be_ours = self._may_be_ours, True
         try:
             result = occupy(self._db, self._key, self._value, self._ttl)
@@ -111,8 +109,7 @@ class Lease:
 
     def release(self) -> None:
         """Give the lease up, at the latest when it expires. A forked child leaves it to its parent."""
-        if self._pid != os.getpid():
-            self._until_s = 0.0
+        if self.is_inherited:
             return
         self._is_released.set()
         if self._renewals is not None:
