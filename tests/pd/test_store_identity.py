@@ -187,3 +187,22 @@ def test_a_registration_that_pd_forgot_is_taken_from_the_heartbeat() -> None:
     register(driver, 4, 11)
     assert not isinstance(report(driver, 7, 22), Exception)
     assert status(driver, 3).meta.process == StoreProcess(7, 22)
+
+
+@pytest.mark.parametrize("by_heartbeat", [True, False])
+def test_stores_of_0_2_are_refused_once_a_value_can_expire(by_heartbeat: bool) -> None:
+    driver = living_cluster()
+    for store_id in (1, 2, 3):
+        assert driver.ask(PutStore(store(store_id, "6.5.1"), process=StoreProcess(1, 7))) is None
+    for version in ("6.5.0", "6.5.1"):
+        assert driver.ask(PutStore(store(2, version))) is None, "going back is possible"
+    process = StoreProcess(1, 7, has_expiring=True)
+    if by_heartbeat:
+        driver.ask(ReportStore(StoreStats(StoreId(1)), process))
+    else:
+        driver.ask(PutStore(store(1, "6.5.1"), process=process))
+    driver = driver.restart()
+    for store_id in (2, 9):
+        assert "start FlareDB 0.3 or newer" in driver.ask(PutStore(store(store_id))).message
+    assert driver.ask(ReportStore(StoreStats(STORE_3))).cluster_version == "6.5.1"
+    assert driver.ask(PutStore(store(9, "6.5.1"))) is None

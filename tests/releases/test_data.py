@@ -1,5 +1,6 @@
 """What a release stored opens whole. Each archive is the directory that its ``flaredb demo --data-dir`` left."""
 
+import math
 import re
 import tarfile
 
@@ -8,6 +9,8 @@ import pytest
 import flaredb
 from flaredb.local.ports import PortPicker
 from flaredb.recipes import Queue
+from flaredb.server.data_format import check_format
+from flaredb.testing import Cluster
 from tests.integration.test_demo import demo
 from tests.patience import HANG_S
 from tests.releases.test_surface import HERE, RECORDED
@@ -36,3 +39,14 @@ def test_the_demo_of_a_release_goes_on(tmp_path, release):
         db.run_transaction(lambda txn: txn.put(b"today", b"1"), timeout=HANG_S)
         with db.snapshot() as snapshot:
             assert dict(snapshot.scan()) == {**committed, b"today": b"1"}
+
+
+def test_a_store_of_format_3_goes_on(tmp_path):
+    """PD and one store, whose directory got the format by these values. They expire after 50 years or 1 ms."""
+    with tarfile.open(HERE / "recorded" / "format-3.tar.xz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    with Cluster(1, directory=tmp_path) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
+        assert dict(db.scan()) == {b"lasting": b"1", b"long": b"long" * 100, b"plain": b"2"}
+        assert all(0 < db.ttl(key) < 50 * 365 * 86_400 for key in (b"lasting", b"long"))
+        assert db.ttl(b"plain") == math.inf
+    assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [2, 3]

@@ -39,6 +39,9 @@ class StoreProcess:
     release: str = field(default="", compare=False)
     """Version of FlareDB that it runs; "" for versions that did not report it."""
 
+    has_expiring: bool = field(default=False, compare=False)
+    """True if its data directory has ever held a transactional value that expires. Only PD is told."""
+
 
 NO_STORE = StoreId(0)
 NO_PROCESS = StoreProcess(0, 0)

@@ -15,20 +15,26 @@ from flaredb.engine.rocks_errors import make_private, raise_open_error
 from flaredb.model.errors import ConfigError
 from flaredb.wire.records import StateCorrupted
 
-FORMAT = 2
-"""Increase it together with any change after which the previous version could misread, or not open, a directory."""
+FORMAT = 3
+"""The newest format. Increase it with any change after which the previous version could misread a directory."""
+
+PLAIN_FORMAT = 2
+"""What a directory gets at a start. FlareDB 0.2 reads it."""
+
+EXPIRING_FORMAT = 3
+"""What a store's directory gets before its first transactional value that expires."""
 
 VERSION_FILE = "VERSION"
 _CONTENT = re.compile(r"format (\d+)\nFlareDB (\S+)\n")
 
 
-def check_format(directory: str | os.PathLike[str]) -> None:
-    """Refuse a directory that a newer version has used. Errors: ConfigError; StateCorrupted; EngineError."""
+def check_format(directory: str | os.PathLike[str]) -> int:
+    """Return a directory's format. Errors: ConfigError for that of a newer version; StateCorrupted; EngineError."""
     path = Path(directory, VERSION_FILE)
     try:
         text = path.read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
-        return
+        return 1
     except OSError as error:
         raise_open_error(os.fspath(directory), error)
     content = _CONTENT.fullmatch(text)
@@ -41,19 +47,23 @@ def check_format(directory: str | os.PathLike[str]) -> None:
             f"reads formats up to {FORMAT}. Start version {release} or newer on it, or this one on an empty directory: "
             "the other stores, or members of PD, fill it"
         )
+    return number
 
 
-def claim_format(directory: str | os.PathLike[str]) -> None:
+def claim_format(directory: str | os.PathLike[str], at_least: int = PLAIN_FORMAT) -> int:
     """Check a directory, creating it where missing, and note durably that this version uses it.
+
+    Returns its format, which is never lowered.
 
     Errors: those of ``check_format``.
     """
-    check_format(directory)
+    number = max(check_format(directory), at_least)
     try:
         make_private(os.fspath(directory))
-        _write(Path(directory, VERSION_FILE), f"format {FORMAT}\nFlareDB {__version__}\n")
+        _write(Path(directory, VERSION_FILE), f"format {number}\nFlareDB {__version__}\n")
     except OSError as error:
         raise_open_error(os.fspath(directory), error)
+    return number
 
 
 def _write(path: Path, text: str) -> None:

@@ -49,6 +49,7 @@ from flaredb.store.txn.wait_graph import WaitGraph
 from flaredb.store.watches.followed import Followed
 from flaredb.store.watches.queue import Watches
 from flaredb.store.writes.delays import WriteDelays
+from flaredb.store.writes.first_expiry import FirstExpiry
 from flaredb.store.writes.flow import FlowControl
 
 LEAVING_PRIORITY = -1
@@ -116,7 +117,8 @@ class StoreState:
         self.routes = RouteCache()
         self.early = EarlyMessages()
         self.outgoing_snapshots = OutgoingSnapshots(config, engine)
-        self.installer = SnapshotInstaller(config, engine)
+        self.first_expiry = FirstExpiry()
+        self.installer = SnapshotInstaller(config, engine, self.first_expiry)
         self.split_checks = SplitChecks(config, engine)
         self.region_views = RegionViews(engine)
         self.outbox = Outbox(self.outgoing_snapshots)
@@ -164,6 +166,7 @@ class StoreState:
             RoundNames(rng.getrandbits(64)),
             self.lease_clock,
             self.read_counts,
+            self.first_expiry,
         )
         self._answers: list[tuple[Any, Any]] = []
         self._effects: list[Effect] = []

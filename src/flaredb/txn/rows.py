@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from flaredb.model.commands import TXN_HISTORY
+from flaredb.model.commands import TXN_HISTORY, TXN_LOCK
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import LockInfo
@@ -204,6 +204,16 @@ def expiry_of(row: bytes | None) -> int:
     if row is None or row[0] < PUT_EXPIRING:
         return 0
     return int.from_bytes(row[HEAD_BYTES:EXPIRING_HEAD_BYTES], "big")
+
+
+def is_expiring_row(cf: int, key: bytes, value: bytes) -> bool:
+    """Whether a row of a transactional column family is a lock or version with a value that expires."""
+    if cf == TXN_LOCK:
+        try:
+            return decode_lock(value).expires_ms > 0
+        except msgspec.DecodeError:
+            return False  # whoever reads the lock reports the damage
+    return expiry_of(value or None) > 0 and (cf != TXN_HISTORY or key[-SUFFIX_BYTES:].startswith(_VERSION))
 
 
 def has_value(row: bytes | None, ts: int) -> bool:

@@ -9,6 +9,7 @@ from flaredb.model.cluster import NO_PROCESS, StoreProcess
 
 PROCESS_KEY = "flaredb-store-process"
 RELEASE_KEY = "flaredb-release"
+EXPIRING_KEY = "flaredb-has-expiring"
 RELEASE_CHARACTERS_MAX = 64
 _NUMBER_MAX = 2**63 - 1
 
@@ -17,16 +18,18 @@ def process_metadata(process: StoreProcess) -> tuple[tuple[str, str], ...]:
     """The metadata for a call; empty for ``NO_PROCESS``."""
     if process == NO_PROCESS:
         return ()
-    return (PROCESS_KEY, f"{process.generation}/{process.token}"), (RELEASE_KEY, process.release)
+    expiring = ((EXPIRING_KEY, "1"),) if process.has_expiring else ()
+    return (PROCESS_KEY, f"{process.generation}/{process.token}"), (RELEASE_KEY, process.release), *expiring
 
 
 def process_of(metadata: Iterable[tuple[str, Any]] | None) -> StoreProcess:
     """The process in a call's metadata, or ``NO_PROCESS``. Errors: ValueError for an invalid one."""
-    given = {key: str(value) for key, value in metadata or () if key in (PROCESS_KEY, RELEASE_KEY)}
+    given = {key: str(value) for key, value in metadata or () if key in (PROCESS_KEY, RELEASE_KEY, EXPIRING_KEY)}
     if PROCESS_KEY not in given:
         return NO_PROCESS
     generation, _, token = given[PROCESS_KEY].partition("/")
-    return StoreProcess(_number(generation), _number(token), given.get(RELEASE_KEY, "")[:RELEASE_CHARACTERS_MAX])
+    release = given.get(RELEASE_KEY, "")[:RELEASE_CHARACTERS_MAX]
+    return StoreProcess(_number(generation), _number(token), release, EXPIRING_KEY in given)
 
 
 def _number(text: str) -> int:

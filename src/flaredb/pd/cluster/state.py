@@ -5,6 +5,7 @@
     10 02                  how the newest backup ended that PD has begun by itself
     10 03                  versions that restores have removed
     10 04 hash:u64be       a bound that merges spare
+    10 05                  present once a store has held a transactional value that expires
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
     13                     upper bound of the issued timestamps, unix milliseconds
@@ -36,6 +37,7 @@ LAYOUT_KEY = b"\x10\x01"
 BACKUP_KEY = b"\x10\x02"
 VERSION_GAPS_KEY = b"\x10\x03"
 _BOUND_PREFIX, _BOUNDS_END = b"\x10\x04", b"\x10\x05"
+EXPIRING_KEY = b"\x10\x05"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"
 TSO_BOUND_KEY = b"\x13"

@@ -32,7 +32,7 @@ from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.pd import PdClient, PdStoreDuplicate
 from flaredb.security.rights import Right
 from flaredb.server.admin.service import AdminService
-from flaredb.server.data_format import claim_format
+from flaredb.server.data_format import EXPIRING_FORMAT, claim_format
 from flaredb.server.descriptors import Descriptors, share_descriptors
 from flaredb.server.exit_advice import REPLACED_ADVICE, store_advice
 from flaredb.server.grpc.limits import Limits
@@ -133,7 +133,7 @@ class StoreNode:
         settings = self.settings
         self._descriptors = share_descriptors(settings.rocksdb.max_open_files)
         set_aside(settings.storage.data_dir)
-        claim_format(settings.storage.data_dir)
+        data_format = claim_format(settings.storage.data_dir)
         engine = self._engine = open_rocks(settings.storage.data_dir, _rocks_options(settings, self._descriptors))
         self._closers.append(engine.close)
         hosts = (settings.server.addr, settings.peer_addr, settings.server.status_addr)
@@ -157,6 +157,7 @@ class StoreNode:
             __version__,
             is_accepted=settings.storage.accept_older_copy,
         )
+        generation.has_expiring = data_format >= EXPIRING_FORMAT
         client.process = lambda: generation.process
         self._addresses = StoreAddresses(client.get_store, engine=engine)
 
@@ -164,6 +165,7 @@ class StoreNode:
         now_ms = monotonic_ms()
         store = Store(settings.core, self.store_id, engine, random.Random(), now_ms, snapshots.files)
         store.time.clock.machine = machine_id()
+        store.first_expiry.announce = None if generation.has_expiring else self._raise_format
         self._closers.append(store.close)
         self._syncer = Syncer(engine, measure_sync_seconds(engine) <= INLINE_SYNC_SECONDS_MAX, self.counters.append_log)
         self._closers.append(self._syncer.close)
@@ -404,6 +406,13 @@ class StoreNode:
             await asyncio.sleep(NEEDED_LOOK_SECONDS)
         await self.hand_over()
         self.fatal(reason, EXIT_STATE_CORRUPT)
+
+    def _raise_format(self) -> None:
+        """Keep FlareDB 0.2 out of the data directory, and let PD keep it out of the cluster."""
+        claim_format(self.settings.storage.data_dir, EXPIRING_FORMAT)
+        self._generation.has_expiring = True
+        self.pd_link.beat_soon()
+        log_event(log, logging.INFO, "the data directory has a new format", format=EXPIRING_FORMAT)
 
     def _on_expelled(self, reason: str) -> None:
         self._generation.take_back()

@@ -29,6 +29,7 @@ class Generation:
         self._engine = engine
         self._token = token
         self._release = release
+        self.has_expiring = False
         data = engine.get(CF_META, GENERATION_KEY)
         self._found = load_record(data, int) if data is not None else 0
         self._durable = self._written = self._found + 1
@@ -41,7 +42,7 @@ class Generation:
     @property
     def process(self) -> StoreProcess:
         """How this process identifies itself to PD and other stores."""
-        return StoreProcess(self._durable, self._token, self._release)
+        return StoreProcess(self._durable, self._token, self._release, self.has_expiring)
 
     def advance(self, syncs: int) -> None:
         """Begin the next generation if the last one is durable. ``syncs`` is how many this process has completed.

@@ -33,6 +33,7 @@ from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.rows import wipe_range
+from flaredb.store.writes.first_expiry import FirstExpiry
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import HISTORY_ROWS, decode_chunk, is_row_of
 from flaredb.wire.states import decode_install, decode_region, encode_install
@@ -113,10 +114,11 @@ class SnapshotInstaller:
     ``finished`` has the names of files to delete once the next sync is done.
     """
 
-    __slots__ = ("_chunks", "_config", "_engine", "_load", "_queue", "_read_at_ms", "finished")
+    __slots__ = ("_chunks", "_config", "_engine", "_first_expiry", "_load", "_queue", "_read_at_ms", "finished")
 
-    def __init__(self, config: StoreConfig, engine: Engine) -> None:
+    def __init__(self, config: StoreConfig, engine: Engine, first_expiry: FirstExpiry) -> None:
         self._config = config
+        self._first_expiry = first_expiry
         self._engine = engine
         self._queue: deque[Peer] = deque()
         self._chunks: Iterator[bytes] | None = None
@@ -218,6 +220,7 @@ class SnapshotInstaller:
                 for key, value in rows:
                     batch.put(CF_RAFT, key, value)
                 continue
+            self._first_expiry.check_rows(cf, rows)
             install.has_expiring |= cf == EXPIRY
             if self._load is not None:
                 self._load.add(DATA_CFS[cf], rows)
