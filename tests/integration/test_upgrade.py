@@ -5,20 +5,21 @@ from __future__ import annotations
 import io
 import subprocess
 import tarfile
-import threading
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from flaredb import __version__, errors
 from flaredb.cli.doctor.examine import examine
-from flaredb.client.core.limits import ClientOptions
-from flaredb.client.sync_client import Client
+from flaredb.local.probe import asked_again, status_json
 from flaredb.local.waiting import wait_until
-from flaredb.server.data_format import FORMAT, VERSION_FILE
+from flaredb.server.data_format import FORMAT, PLAIN_FORMAT, VERSION_FILE, check_format
+from flaredb.store.messages import INSTALLED
 from flaredb.testing import Cluster as KeptCluster
 from tests.integration.cluster import Cluster
+from tests.integration.upgrade_load import Load
 from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
@@ -41,68 +42,7 @@ def test_a_cluster_of_the_first_format_goes_on(tmp_path: Path) -> None:
         assert dict(db.scan(limit=None)) == {**kept, b"swapped": b"once", b"after": b"kill"}
         db.put(b"new", b"row", ttl=600)
         db.run_transaction(lambda txn: txn.put(b"new", b"transaction"))
-    assert f"format {FORMAT}\n" in (tmp_path / "store-2" / VERSION_FILE).read_text()
-
-
-class Load:
-    """Clients that write until the end: plain rows to both regions, and a counter by transactions."""
-
-    def __init__(self, address: str) -> None:
-        self._db = Client(address, options=ClientOptions(timeout_ms=60_000, idempotent=True))
-        self._is_over = threading.Event()
-        self.rows = 0
-        self.counted = 0
-        self.unknown = 0
-        self.failed: list[Exception] = []
-        self._threads = [threading.Thread(target=self._run, args=[work]) for work in (self._put, self._count)]
-
-    def __enter__(self) -> Load:
-        for thread in self._threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._is_over.set()
-        for thread in self._threads:
-            thread.join()
-        try:
-            assert dict(self._db.scan(prefix=b"A", limit=None)).keys() >= {b"A%06d" % row for row in range(self.rows)}
-            with self._db.snapshot() as snapshot:
-                counter = int(snapshot.get(b"counter") or b"0")
-            assert self.counted <= counter <= self.counted + self.unknown
-        finally:
-            self._db.close()
-
-    def await_progress(self) -> None:
-        """Wait until both clients have written some more."""
-        rows, counted = self.rows, self.counted
-        done = wait_until(lambda: self.failed or (self.rows > rows + 20 and self.counted > counted + 20), HANG_S)
-        assert not self.failed
-        assert done
-
-    def _run(self, work: Callable[[], None]) -> None:
-        try:
-            while not self._is_over.is_set():
-                work()
-        except Exception as error:
-            self.failed.append(error)
-
-    def _put(self) -> None:
-        for letter in (b"A", b"z"):
-            self._db.put(letter + b"%06d" % self.rows, b"1")
-        self.rows += 1
-
-    def _count(self) -> None:
-        def add(txn: object) -> None:
-            number = int(txn.get(b"counter") or b"0")  # type: ignore[attr-defined]
-            txn.put(b"counter", b"%d" % (number + 1))  # type: ignore[attr-defined]
-
-        try:
-            self._db.run_transaction(add)
-        except errors.UndeterminedError:
-            self.unknown += 1
-        else:
-            self.counted += 1
+    assert f"format {PLAIN_FORMAT}\n" in (tmp_path / "store-2" / VERSION_FILE).read_text()
 
 
 @pytest.fixture
@@ -120,24 +60,120 @@ def environment_of(commit: str, tmp_path: Path) -> dict[str, str]:
     return {"PYTHONPATH": str(tmp_path / "former" / "src")}
 
 
+SHORT_LOGS = {
+    "raftstore": {
+        "raft-log-gc-threshold": 5,
+        "raft-log-gc-count-limit": 20,
+        "raft-log-gc-tick-interval": "200ms",
+        "pd-store-heartbeat-tick-interval": "500ms",
+    }
+}
+
+
+@pytest.mark.timeout(900)
 def test_processes_are_upgraded_one_by_one_under_load(tmp_path: Path, former: dict[str, str]) -> None:
-    cluster = Cluster(tmp_path, 3)
+    cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)
     children = [cluster.pd, *(store.child for store in cluster.stores)]
     for child in children:
         child.environment = former
-    with cluster, Load(cluster.pd_address) as load:
+
+    def restart(number: int, environment: dict[str, str], *, by_snapshot: bool = False) -> None:
+        installed = cluster.log(number).count(INSTALLED)
+        cluster.stop_store(number)
+        if by_snapshot:
+            outrun(cluster, number)
+        cluster.store(number).child.environment = environment
+        cluster.restart(number)
+        if by_snapshot:
+            cluster.wait_for(lambda: cluster.log(number).count(INSTALLED) >= installed + 2)
+        load.await_progress()
+
+    def restart_pd(environment: dict[str, str]) -> None:
+        cluster.kill_pd()
+        cluster.pd.environment = environment
+        cluster.restart_pd()
+        load.await_progress()
+
+    with cluster, Load(cluster.pd_address, former) as load:
+        db = load.db
+        news = (lambda: db.put(b"brief", b"1", ttl=600), lambda: db.watch(prefix=b"hot").close())
         load.await_progress()
         assert not upgraded(tmp_path), "the former version runs"
-        cluster.kill_pd()
-        cluster.pd.environment = {}
-        cluster.restart_pd()
-        # Store 1 goes back once, as an operator would who does not like what he sees.
-        for number, environment in ((1, {}), (1, former), (1, {}), (2, {}), (3, {})):
-            cluster.stop_store(number)
-            cluster.store(number).child.environment = environment
-            cluster.restart(number)
-            load.await_progress()
+        assert all(map(is_refused, news))
+        restart_pd({})
+        restart(1, {}, by_snapshot=True)
+        restart(2, {})
+        restart(3, former, by_snapshot=True)
+        assert all(map(is_refused, news))
+        restart(3, {})
         assert upgraded(tmp_path) == len(children)
+        cluster.wait_for(lambda: not is_refused(news[1]))
+        with db.transaction() as txn:
+            cluster.wait_for(lambda: not is_refused(lambda: txn.put(b"brief", b"1", ttl=600)))
+            txn.rollback()
+        load.await_progress()
+
+        # No ttl was written, so everything can go back, under clients that have seen the new version.
+        for number in (1, 2, 3):
+            restart(number, former)
+        assert all(map(is_refused, news))
+        restart_pd(former)
+        restart_pd({})
+        for number in (1, 2, 3):
+            restart(number, {})
+        cluster.wait_for(lambda: not is_refused(news[1]))
+        assert formats(tmp_path) == [2, 2, 2, 2]
+
+        cluster.stop_store(3)
+        cluster.wait_for(lambda: not is_refused(news[0]))
+        assert 0 < db.ttl(b"brief") <= 600
+        with db.watch(prefix=b"hot") as watch:
+            first, second = (int(watch.next(HANG_S).value) for _ in range(2))
+            assert second == first + 1
+        cluster.wait_for(lambda: formats(tmp_path) == [2, 3, 3, 2])
+        outrun(cluster, 3)
+        assert "start FlareDB 0.3 or newer" in refusal(cluster, 3, former), "PD refuses what the directory allows"
+        restart(3, {}, by_snapshot=True)
+        assert formats(tmp_path) == [2, 3, 3, 3]
+        assert "has format 3" in refusal(cluster, 1, former)
+        restart(1, {})
+        assert formats(tmp_path) == [2, 3, 3, 3]
+
+
+def is_refused(call: Callable[[], object]) -> bool:
+    try:
+        call()
+    except errors.NotSupportedError:
+        return True
+    return False
+
+
+def outrun(cluster: Cluster, stopped: int) -> None:
+    """Wait until the other stores have dropped the log entries that a stopped one needs next."""
+    others = [store.ports.status_address for store in cluster.stores if store.number != stopped]
+    paths = [(address, f"/region/{region.id}") for address in others for region in cluster.probe().regions()]
+
+    def state(path: tuple[str, str]) -> Any:
+        return asked_again(lambda: status_json(*path), HANG_S)
+
+    last = {path: state(path)["raft_state"]["last_index"] for path in paths}
+    cluster.wait_for(lambda: all(state(at)["apply_state"]["truncated_index"] > last[at] for at in paths))
+
+
+def refusal(cluster: Cluster, number: int, environment: dict[str, str]) -> str:
+    """What a store says that must not start."""
+    cluster.stop_store(number)
+    child = cluster.store(number).child
+    child.environment = environment
+    child.start()
+    cluster.wait_for(lambda: not child.is_running())
+    assert child.exit_code
+    return child.log_tail()
+
+
+def formats(directory: Path) -> list[int]:
+    """Of PD and the stores."""
+    return [check_format(file.parent) for file in sorted(directory.glob(f"*/{VERSION_FILE}"))]
 
 
 def upgraded(directory: Path) -> int:

@@ -13,7 +13,10 @@ from flaredb.client.core.errors import (
 )
 from flaredb.client.core.retry import refused
 from flaredb.txn.answers import AlreadyExist, ConflictReason, Deadlock, LockNotFound, TxnKeyError, WriteConflict
-from flaredb.txn.commands import CANNOT_EXPIRE
+from flaredb.txn.commands import CANNOT_EXPIRE, EXPIRING_OP, Op
+
+_UNKNOWN_TO_0_2 = tuple(f"operation {op + EXPIRING_OP} does not exist here" for op in (Op.PUT, Op.INSERT))
+"""How a store that went back to 0.2 refuses a value that expires."""
 
 AGAIN = "nothing was applied; run the transaction again, as db.run_transaction does by itself"
 
@@ -38,7 +41,7 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     if isinstance(error, LockNotFound):
         return rolled_back(error.key or key)
     text = getattr(error, "text", "") or repr(error)
-    if text == CANNOT_EXPIRE:
+    if text == CANNOT_EXPIRE or text.startswith(_UNKNOWN_TO_0_2):
         return cannot_expire(key)
     if "GC safe point" in text:
         return SnapshotTooOldError(text, key=key)

@@ -1,0 +1,111 @@
+"""Clients of today's version and of the former one, which work on the same keys while a cluster is upgraded."""
+
+import os
+import random
+import subprocess
+import sys
+import threading
+from collections import Counter
+
+import flaredb
+from flaredb.client.core.limits import ClientOptions
+from flaredb.client.sync_client import Client
+from flaredb.errors import UndeterminedError
+from flaredb.local.waiting import wait_until
+from tests.integration import former_client
+from tests.integration.former_client import ACCOUNTS, transfer
+from tests.patience import HANG_S
+
+
+class Load:
+    """Each kind of work has a thread. At the end all that was acknowledged must be there."""
+
+    def __init__(self, address, former):
+        self.db = flaredb.open(address, timeout=HANG_S)
+        self._raw = Client(address, options=ClientOptions(timeout_ms=60_000, idempotent=True))
+        self._former = subprocess.Popen(
+            [sys.executable, "-P", former_client.__file__, address],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=os.environ | former,
+        )
+        self._rng = random.Random(1)
+        self._is_over = threading.Event()
+        self._done, self._unknown, self._failed = Counter(), Counter(), []
+        works = {
+            "raw": self._put_raw,
+            "puts": self._put_and_get,
+            "serializable": lambda: self._transfer(False),
+            "pessimistic": lambda: self._transfer(True),
+            "hot": lambda: self.db.increment(b"hot"),
+            "also hot": lambda: self.db.increment(b"hot"),
+            "sums": self._check_sum,
+        }
+        self._names = [*works, "former"]
+        self._threads = [threading.Thread(target=self._run, args=work) for work in works.items()]
+        self._threads.append(threading.Thread(target=self._follow_former))
+
+    def __enter__(self):
+        for thread in self._threads:
+            thread.start()
+        return self
+
+    def __exit__(self, kind, *_):
+        self._is_over.set()
+        with self.db, self._raw, self._former:
+            self._former.stdin.close()
+            for thread in self._threads:
+                thread.join()
+            if kind is None:
+                assert not self._failed
+                assert self._former.wait() == 0
+                self._check_all()
+
+    def await_progress(self, steps=3):
+        """Wait until each kind of work has succeeded some more times."""
+        before = self._done.copy()
+        wait_until(lambda: self._failed or all(self._done[at] >= before[at] + steps for at in self._names), HANG_S)
+        assert not self._failed
+        assert not [name for name in self._names if self._done[name] < before[name] + steps]
+
+    def _run(self, name, work):
+        while not self._is_over.wait(0.2):
+            try:
+                work()
+            except UndeterminedError:
+                self._unknown[name] += 1
+            except Exception as error:
+                self._failed.append((name, error))
+                return
+            else:
+                self._done[name] += 1
+
+    def _follow_former(self):
+        for line in self._former.stdout:
+            (self._done if line == b"done\n" else self._unknown)["former"] += 1
+        if not self._is_over.is_set():
+            self._failed.append(("former", "has ended"))
+
+    def _put_raw(self):
+        self._raw.put_many({letter + b"%06d" % self._done["raw"]: b"1" for letter in (b"A", b"z")})
+
+    def _put_and_get(self):
+        number = b"%06d" % self._done["puts"]
+        for key in (b"B" + number, b"y"):
+            self.db.put(key, number)
+            assert self.db.get(key) == number
+
+    def _transfer(self, locks):
+        self.db.run_transaction(lambda txn: transfer(txn, locks, self._rng), pessimistic=locks, timeout=HANG_S)
+
+    def _check_sum(self):
+        assert sum(int(value or b"0") for value in self.db.get_many(ACCOUNTS)) == 0
+
+    def _check_all(self):
+        self._check_sum()
+        for client, name, letter in ((self._raw, "raw", b"A"), (self._raw, "raw", b"z"), (self.db, "puts", b"B")):
+            found = dict(client.scan(prefix=letter, limit=None))
+            assert found.keys() >= {letter + b"%06d" % number for number in range(self._done[name])}
+        for key, names in ((b"hot", ["hot", "also hot"]), (b"transfers", ["serializable", "pessimistic", "former"])):
+            done, unknown = (sum(counts[name] for name in names) for counts in (self._done, self._unknown))
+            assert done <= int(self.db.get(key)) <= done + unknown
