@@ -24,7 +24,7 @@ def listen(cluster):
         def announce(at=node.id):
             heard.setdefault(at, []).append(cluster.rows(at, "txn-lock") + cluster.rows(at, "txn-latest"))
 
-        node.store.first_expiry.announce = announce
+        node.store.first_expiry.announce_to(announce)
     return heard
 
 

@@ -165,7 +165,8 @@ class StoreNode:
         now_ms = monotonic_ms()
         store = Store(settings.core, self.store_id, engine, random.Random(), now_ms, snapshots.files)
         store.time.clock.machine = machine_id()
-        store.first_expiry.announce = None if generation.has_expiring else self._raise_format
+        if not generation.has_expiring:
+            store.first_expiry.announce_to(self._raise_format)
         self._closers.append(store.close)
         self._syncer = Syncer(engine, measure_sync_seconds(engine) <= INLINE_SYNC_SECONDS_MAX, self.counters.append_log)
         self._closers.append(self._syncer.close)
@@ -412,7 +413,7 @@ class StoreNode:
         claim_format(self.settings.storage.data_dir, EXPIRING_FORMAT)
         self._generation.has_expiring = True
         self.pd_link.beat_soon()
-        log_event(log, logging.INFO, "the data directory has a new format", format=EXPIRING_FORMAT)
+        log_event(log, logging.INFO, "the data directory has format 3 now, which FlareDB 0.2 refuses")
 
     def _on_expelled(self, reason: str) -> None:
         self._generation.take_back()
