@@ -9,6 +9,7 @@ from contextlib import suppress
 import pytest
 
 import flaredb
+from flaredb.client.core.txn.events import encode_position
 from flaredb.client.txn.cores import txn_core
 from flaredb.testing import AsyncMemoryClient, AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
 from flaredb.txn import feed
@@ -127,6 +128,19 @@ class TestCluster(WatchBehaviour):
             db.delete_range(everything=True)
             yield db
             db.delete_range(everything=True)
+
+    def test_resuming_can_be_the_first_call_of_a_client(self, db, shared_cluster):
+        with db.watch() as watch:
+            db.put_many({b"a": b"1", b"b": b"2"})
+            event = watch.next(HANG_S)
+        with flaredb.open(shared_cluster.url, timeout=HANG_S) as new:
+            assert new.watch(after=event.revision).next(HANG_S).key == b"b"
+        foreign = encode_position(event.cluster_id + 1, event.position)
+        with (
+            flaredb.open(shared_cluster.url, timeout=HANG_S) as new,
+            pytest.raises(ValueError, match=f"not of {event.cluster_id}"),
+        ):
+            new.watch(after=foreign)
 
 
 async def test_with_asyncio():

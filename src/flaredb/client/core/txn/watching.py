@@ -22,6 +22,7 @@ from flaredb.client.core.errors import (
     WatchLostError,
     WrongLoopError,
 )
+from flaredb.client.core.history import History
 from flaredb.client.core.limits import check_range, check_timeout
 from flaredb.client.core.retry import Moved
 from flaredb.client.core.steps import AnyOf, Group, Plan, Together, Wait
@@ -191,6 +192,8 @@ class CommitWatching:
         """
         core = self._core
         ts = yield from core.timestamp(deadline_ms)
+        if self._after is not None and self._after[0] and not core.cluster_id:  # the first lookup tells the id
+            yield from core.locate(self._parts[0].start, deadline_ms, History(core.now_ms()))
         if self._after is None:
             self._position = self._complete = self._parts[0].reached = max(behind(ts), self._complete)
         elif self._after[0] not in (0, core.cluster_id):
