@@ -142,7 +142,17 @@ def test_bounds_of_people_survive_a_power_cut():
     driver.now_ms += 60_000
     driver.ask(AskBatchSplit(driver.core.regions.by_key(b"a").region, 1, (bound_hash(b"c"),)))
     kept = driver.restart(power_cut=True).core.scheduling.view.settings.kept_bounds
-    assert [key in kept for key in (b"c", b"d", b"m")] == [True, False, True]
+    assert [key in kept for key in (b"c", b"d")] == [True, False]
+    assert kept.is_initial(b"m")
+
+
+def test_the_first_bounds_stay_until_a_size_of_merges_is_chosen():
+    made = two_small()
+    made.settings.kept_bounds.keep_initial([b"000002"])
+    made.settings.change([("max-merge-region-size", 54)])
+    assert merges(made) == [False, False]
+    made.settings.change([("max-merge-region-size", 20)])
+    assert merges(made) == [True, True]
 
 
 @pytest.mark.parametrize(

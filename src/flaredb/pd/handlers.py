@@ -320,7 +320,7 @@ class Handlers:
         stores = [record.meta for record in self.stores if record.is_up]
         places = layout.spread(stores, self.settings.replication.location_labels)
         regions = layout.initial_regions(self._layout.split_keys, places, self.max_replicas, self.ids.take)
-        self.settings.kept_bounds.keep(self._layout.split_keys)
+        self.settings.kept_bounds.keep_initial(self._layout.split_keys)
         self._start_cluster(regions)
 
     def _start_cluster(self, regions: list[Region]) -> None:

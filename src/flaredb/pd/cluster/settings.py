@@ -81,7 +81,8 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
 
     max_merge_region_size: Count = 54
     """Regions of at most this many MiB, and at most a quarter of the size at which stores split, are merged into a
-    neighbour; 0: none are. Bounds that a person has set stay. Clusters made before 0.3: 0."""
+    neighbour; 0: none are. Bounds that a person has split at stay; those of the first regions only while this has its
+    default. Clusters made before 0.3: 0."""
 
     max_merge_region_keys: Count = 540_000
     """Regions with more keys than this are not merged."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flaredb.model.limits import MIB
 from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.merges import bound_between, merge_operator
@@ -13,6 +14,8 @@ from flaredb.pd.schedule.view import View, roles
 SIZE_FACTOR = 4
 """Both regions together may be this many times as large as a region that is merged, and no larger than the pieces into
 which stores split. Those split a region only when it is half as large again, so no merge is undone."""
+
+_DEFAULT_SIZE = ScheduleConfig().max_merge_region_size
 
 
 def check(view: View, record: RegionRecord) -> Finding | None:
@@ -52,7 +55,10 @@ def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
 
 
 def _is_spared(view: View, bound: bytes) -> bool:
-    return bound in view.settings.kept_bounds or view.splits.is_held(bound, view.now_ms)
+    kept = view.settings.kept_bounds
+    if kept.is_initial(bound) and view.config.max_merge_region_size == _DEFAULT_SIZE:
+        return True  # whoever chooses a size of their own asks for merges, also of the first regions
+    return bound in kept or view.splits.is_held(bound, view.now_ms)
 
 
 def _is_quiet(view: View, record: RegionRecord) -> bool:
