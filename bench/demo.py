@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from flaredb.local.probe import Probe
 from flaredb.status.pd_http import Pd
 
 START_SECONDS_MAX = 30
@@ -42,9 +43,11 @@ class Demo:
             pause(0.01)
         self.facts = json.loads(self._ready.read_text())
         self.pids = [store["pid"] for store in self.facts["stores"]]
+        self.probe = Probe(self.facts["pd"])
 
     def stop(self) -> None:
         """End all of its processes."""
+        self.probe.close()
         self.process.send_signal(signal.SIGTERM)
         self.process.wait(timeout=20)
 

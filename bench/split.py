@@ -24,7 +24,7 @@ import grpc
 from bench.demo import Demo, await_true, pause
 from bench.kv_load import cpu_seconds
 
-from flaredb.local.probe import Probe, ProbeFailed, status_json
+from flaredb.local.probe import ProbeFailed, status_json
 from flaredb.wire.pb import kvrpcpb_pb2, pdpb_pb2
 from flaredb.wire.services import PD_METHODS, TIKV_METHODS
 
@@ -45,7 +45,7 @@ class Cluster:
     def __init__(self, demo: Demo) -> None:
         self.demo = demo
         self.pd_address: str = demo.facts["pd"]
-        self.probe = Probe(self.pd_address)
+        self.probe = demo.probe
 
     def split(self, keys: list[bytes]) -> None:
         """Split the region of the first key at all of these keys by its leader's SplitRegion. Errors: SystemExit."""

@@ -142,7 +142,7 @@ def test_figures_of_splits_are_printed(capsys: pytest.CaptureFixture[str], monke
 
 def test_regions_are_spread_over_the_keys_of_the_load(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     facts = {"pd": cluster.pd_address, "stores": [{"status_address": s.ports.status_address} for s in cluster.stores]}
-    laid_out = PatientCluster(SimpleNamespace(facts=facts))  # type: ignore[arg-type]
+    laid_out = PatientCluster(SimpleNamespace(facts=facts, probe=cluster.probe()))  # type: ignore[arg-type]
     laid_out.split([b"key-000000000100", b"key-000000000200"])
     laid_out.await_regions(5)
     line = load(cluster, capsys, "--mode", "batch", "--op", "put")

@@ -86,12 +86,21 @@ def _commits_not_awaited() -> Patches:
 
 
 def _pushes_forgotten() -> Patches:
-    """Reads that wait in the store seldom push a transaction. Here they all do."""
+    """Reads that wait in the store seldom push a transaction. Here they all do, and commits are slow."""
+    from flaredb.client.core.steps import Wait
+    from flaredb.client.core.txn import commit
     from flaredb.store.txn import waiting
     from flaredb.txn import finishing
 
-    true = finishing.decode_lock
+    true, timestamp = finishing.decode_lock, commit._commit_timestamp
+
+    def commit_timestamp(*arguments: Any) -> Any:
+        ts = yield from timestamp(*arguments)
+        yield Wait(100)
+        return ts
+
     return [
+        (commit, "_commit_timestamp", commit_timestamp),
         (finishing, "decode_lock", lambda row: with_fields(true(row), min_commit_ts=0)),
         (waiting, "READ_WAIT_MS", 0),
     ]
@@ -226,7 +235,7 @@ TXN_MUTANTS = (
     Mutant("a read of a version newer than its snapshot", _newest_version_read, 5, "", CALM, seconds=10),
     Mutant("a decision on rows that are not there yet", _decided_too_early, 20, "", ELECTIONS, seconds=10),
     Mutant("a read beside the commit that it should see", _commits_not_awaited, 5, "", CALM, seconds=10),
-    Mutant("a commit below a read that pushed it", _pushes_forgotten, 20, "", READERS, seconds=10, first_seed=3),
+    Mutant("a commit below a read that pushed it", _pushes_forgotten, 20, "", READERS, seconds=10),
     Mutant(
         "a repeated request that does not know its own commit",
         _own_commit_not_recognised,
