@@ -374,3 +374,27 @@ def test_no_merge_begins_while_a_store_of_the_regions_is_down() -> None:
     assert [role_on(cluster, store_id, 2) for store_id in (1, 2)] == [None, None]
     reasons = [dict(note.fields).get("reason", "") for node in cluster.live() for note in node.notes]
     assert any("store 3, which has replicas of them, does not answer" in reason for reason in reasons)
+
+
+def test_a_write_behind_the_closing_entry_is_refused_and_not_left_in_doubt():
+    cluster = two_regions()
+    leader = cluster.await_leader(1)
+    source = leader.store.peers[RegionId(1)]
+    before = source.last_index
+    cluster.drop = lambda envelope: envelope.region_id == 1 and any(e.index > before for e in envelope.message.entries)
+    for _ in range(20):
+        if source.last_index == before:
+            cluster.order(1, MergeInto(now(cluster, 2)))
+            cluster.run_for(20)
+    token = cluster.send(leader, LEFT, put(b"b", b"late"))
+    cluster.run_until(lambda: source.last_index == before + 2)
+
+    def without_the_write(envelope):
+        if envelope.region_id == 1 and envelope.message.entries:
+            envelope.message.entries = [e for e in envelope.message.entries if e.index <= before + 1]
+        return False
+
+    cluster.drop = without_the_write
+    merged_everywhere(cluster, 2)
+    assert isinstance(leader.answers[token], EpochNotMatch)
+    assert cluster.rows(leader.id) == ROWS
