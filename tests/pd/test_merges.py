@@ -12,6 +12,7 @@ from flaredb.model.bounds import bound_hash
 from flaredb.model.cluster import StoreHealth, StoreProcess
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import MergeInto, SplitPolicy, TransferLeader
+from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import AskBatchSplit, PdError
 from flaredb.pd.cluster.schedule_messages import MergeRegionOp, OperatorStatus
@@ -23,6 +24,7 @@ from flaredb.pd.schedule.checkers import check_region
 from flaredb.pd.schedule.merges import merge_operator
 from flaredb.pd.schedule.operator import Operator, Priority
 from flaredb.pd.schedule.splitter import split_operator
+from flaredb.pd.schedule.steps import MergeRegion
 from flaredb.wire.pd_states import ClusterRecord, ScheduleRecord
 from tests.pd.helpers import cluster_of
 from tests.pd.rig import MIB, NOW_MS, Rig
@@ -266,3 +268,13 @@ def test_no_merge_begins_while_a_store_of_the_regions_is_silent():
     made.stores.get(StoreId(3)).heard_at_ms = NOW_MS - 30_000
     with pytest.raises(BuildError, match="store 3, which does not answer"):
         merge_operator(made.view, source, target, Priority.ADMIN)
+
+
+def test_a_merge_lets_go_of_a_target_that_is_left_in_a_joint_state():
+    made = two_small()
+    source, target = (made.regions.by_id(RegionId(number)) for number in (1, 2))
+    step = MergeRegion(RegionId(2), made.regions)
+    assert step.problem(source) == ""
+    first, *others = target.region.peers
+    target.region = replace(target.region, peers=(replace(first, role=PeerRole.INCOMING_VOTER), *others))
+    assert "changing its members" in step.problem(source)

@@ -384,12 +384,14 @@ class MergeRegion:
         return 0
 
     def problem(self, record: RegionRecord, /) -> str:
-        """The neighbour has gone, or moved."""
+        """The neighbour has gone or moved, or is in a joint state, which nothing ends while the merge holds it."""
         target = self.regions.by_id(self.target_id)
         if target is None:
             return f"region {self.target_id} is gone"
         if {peer.store_id for peer in target.region.peers} != {peer.store_id for peer in record.region.peers}:
             return f"region {self.target_id} is not on the same stores any more"
+        if any(peer.role in (PeerRole.INCOMING_VOTER, PeerRole.DEMOTING_VOTER) for peer in target.region.peers):
+            return f"region {self.target_id} is changing its members"
         return "" if adjoin(target.region, record.region) else f"region {self.target_id} does not adjoin it any more"
 
     def order(self) -> Order:
