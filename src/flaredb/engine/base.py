@@ -75,7 +75,7 @@ class Pressure:
     """Full memtables that wait for their flush; the highest number of any column family."""
 
     level0_files: int = 0
-    """Table files on level 0, all of which a read may have to search; the highest number of any column family."""
+    """Table files on level 0 that one read may have to search; the highest number of any column family."""
 
     pending_compaction_bytes: int = 0
     """Bytes that compactions still have to rewrite, in all column families."""

@@ -16,6 +16,8 @@ What the library does that this file works around (rocksdict 0.3.29):
 - `close()` flushes, raises if that fails, and then holds the directory until the last reference is gone.
 - `write` holds the interpreter lock, `flush_wal` releases it. Hence unsynced writes plus `flush_wal(True)`, and a log
   that is written to the file by `flush_wal` only.
+- Releasing an iterator deletes the files that only it needed, with the interpreter lock held. Hence
+  `avoid_unnecessary_blocking_io`.
 - It has no setters for some options, but it reads RocksDB's options files.
 """
 
@@ -62,7 +64,7 @@ from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_range import RocksRangeReader
 from flaredb.engine.rocks_scan import ByName, Reader
 from flaredb.engine.rocks_size import Span, size_in_range
-from flaredb.engine.rocks_tables import Table, tables_of
+from flaredb.engine.rocks_tables import Level0, Table, level0_files, tables_of
 from flaredb.model.limits import MIB
 
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
@@ -84,6 +86,7 @@ _LOG_OPTIONS = """\
 [DBOptions]
   track_and_verify_wals_in_manifest=true
   manual_wal_flush=true
+  avoid_unnecessary_blocking_io=true
 [CFOptions "default"]
 """
 _FILE_BUFFER_BYTES_MAX = 16 * MIB
@@ -243,6 +246,7 @@ class RocksEngine(Reader):
         "_failure_kind",
         "_family_options",
         "_handles",
+        "_level0",
         "_mark",
         "_memtables",
         "_purge_lock",
@@ -260,6 +264,7 @@ class RocksEngine(Reader):
         self._family_options = ByName(family_options)
         self._table_size_bytes = options.sst_file_size_bytes
         self._memtables = Memtables(options)
+        self._level0 = Level0()
         self._handles = ByName((cf, database.get_column_family_handle(cf)) for cf in ALL_CFS)
         self._snapshots: WeakSet[RocksSnapshot | RocksRangeReader] = WeakSet()
         self._failure = ""
@@ -416,7 +421,7 @@ class RocksEngine(Reader):
             "sst_bytes": self._family_sum("rocksdb.live-sst-files-size"),
             "memtable_bytes": self._family_sum("rocksdb.size-all-mem-tables"),
             "pending_compaction_bytes": self._family_sum("rocksdb.estimate-pending-compaction-bytes"),
-            "level0_files_max": max(_level0_files(family) for family in self._sources.values()),
+            "level0_files_max": max(level0_files(family) for family in self._sources.values()),
             "running_compactions": _property(self._sources[CF_DEFAULT], "rocksdb.num-running-compactions"),
         }
         assert tuple(sizes) == STATS_KEYS
@@ -424,10 +429,9 @@ class RocksEngine(Reader):
 
     def pressure(self) -> Pressure:
         self._check_usable()
-        families = self._sources.values()
         return Pressure(
             self._memtables.unflushed(self._sources),
-            max(_level0_files(family) for family in families),
+            max(self._level0.depth(cf, family) for cf, family in self._sources.items()),
             self._family_sum("rocksdb.estimate-pending-compaction-bytes"),
         )
 
@@ -503,10 +507,6 @@ class RocksEngine(Reader):
 
 def _property(family: Any, name: str) -> int:
     return family.property_int_value(name) or 0
-
-
-def _level0_files(family: Any) -> int:
-    return int(family.property_value("rocksdb.num-files-at-level0") or 0)
 
 
 def _options_for_logs(directory: str) -> Any:

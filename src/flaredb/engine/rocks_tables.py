@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from typing import Any
 
 from flaredb.engine.base import Reader, TooManyDeleted
@@ -17,6 +17,10 @@ from flaredb.engine.rocks_size import file_numbers
 
 ALIVE_SHARE_MIN = 2 / 3
 """A file of which less is alive is worth a compaction."""
+
+_LEVEL0_FILES_FEW = 8
+_SIDE_BY_SIDE_FILES_MAX = 160
+"""Further files on level 0 count in full, because RocksDB's own brake counts all."""
 
 _SLICE_ROWS = 256
 _SLICE_BYTES = 256 * 1024
@@ -50,6 +54,39 @@ def tables_of(cf: str, family: Any) -> list[Table]:
         for file in family.live_files()
         if int(file["name"].strip("/").removesuffix(".sst")) in numbers
     ]
+
+
+def level0_files(family: Any) -> int:
+    """The number of a column family's files on level 0."""
+    return int(family.property_value("rocksdb.num-files-at-level0") or 0)
+
+
+def level0_depth(tables: list[Table]) -> int:
+    """The most files on level 0 that can hold one key. Those of a snapshot lie side by side, and count as one."""
+    upper = [table for table in tables if table.level == 0]
+    edges = sorted([(table.first_key, -1) for table in upper] + [(table.last_key, 1) for table in upper])
+    depth = max(accumulate(-step for _, step in edges), default=0)
+    return max(depth, len(upper) - _SIDE_BY_SIDE_FILES_MAX)
+
+
+class Level0:
+    """Measures level 0 for flow control. Files are listed only if there are many, and once after each change."""
+
+    __slots__ = ("_known",)
+
+    def __init__(self) -> None:
+        self._known: dict[str, tuple[int, int]] = {}
+        """By column family: the version of its set of files, and the depth."""
+
+    def depth(self, cf: str, family: Any) -> int:
+        """``level0_depth`` of a column family, or the number of its files on level 0 if they are few."""
+        count = level0_files(family)
+        if count <= _LEVEL0_FILES_FEW:
+            return count
+        version = family.property_int_value("rocksdb.current-super-version-number")
+        if cf not in self._known or self._known[cf][0] != version:
+            self._known[cf] = version, level0_depth(tables_of(cf, family))
+        return self._known[cf][1]
 
 
 def deleted_ends(reader: Reader, table: Table) -> int:

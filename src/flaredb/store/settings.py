@@ -275,7 +275,7 @@ class FlowControlConfig(Section, frozen=True, kw_only=True):
     """Full memtables that wait to be flushed. Half of RocksDB's own brake at most."""
 
     l0_files_threshold: Positive = 20
-    """Table files on level 0, of the column family that has most."""
+    """Table files on level 0 that overlap, of the column family that has most."""
 
     soft_pending_compaction_bytes_limit_bytes: Positive = 16 * GIB
     """Bytes that wait to be compacted. TiKV: 192GiB."""
