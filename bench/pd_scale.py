@@ -3,6 +3,8 @@
 The core is the real one, on an engine in memory and in virtual time. Stores and regions are a model that obeys every
 order in the next tick, and needs COPY_MS for a snapshot. So the figures are CPU time of the core alone, without gRPC,
 protobuf and PD's own replication.
+
+A store that joins gets four replicas per COPY_MS, so its share of 100,000 regions takes 100 virtual minutes.
 """
 
 from __future__ import annotations
@@ -144,7 +146,7 @@ class Model:
             count = self.operators()
             self.run(STORE_BEAT_MS)
             last_ms = self.now_ms if self.operators() > count else last_ms
-        end = "even" if self.now_ms - last_ms >= 60_000 else "NOT EVEN YET"
+        end = "even" if self.now_ms - last_ms >= 60_000 else "NOT EVEN within --cpu-seconds,"
         minutes, count = (last_ms - began_ms) / 60_000, self.operators() - before
         return f"{end} after {minutes:.1f} min and {count} operators; {self.cost(began_ms)}"
 

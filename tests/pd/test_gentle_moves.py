@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -69,3 +70,15 @@ def test_empty_replicas_that_will_be_merged_do_not_move():
     assert not BalanceRegion().schedule(rig.view).operators
     rig.settings.kept_bounds.keep(b"%06d" % region_id for region_id in range(1, 9))
     assert BalanceRegion().schedule(rig.view).operators
+
+
+@pytest.mark.parametrize("seed", [0, 1, 3])
+def test_no_replica_moves_twice_when_a_store_joins(seed):
+    rng = Random(seed)
+    cluster = cluster_with(3, [rng.randrange(130, 420) for _ in range(37)])
+    cluster.copy_ms = 4_000
+    cluster.run(2_000)
+    cluster.add_store(1000)
+    cluster.run_until(lambda: cluster.quiet_for(6_000))
+    assert cluster.core.scheduling.controller.events["balance-region", "create"] == len(cluster.peers_on(1000)) >= 26
+    assert max(cluster.leaders().values()) - min(cluster.leaders().values()) <= 1

@@ -98,7 +98,7 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """A store whose disk is fuller than this gets no new replicas."""
 
     tolerant_size_ratio: Number = 0.0
-    """Difference in size between stores that balance tolerates, in average regions; 0: only what no move can reduce."""
+    """Difference in size between stores that balance tolerates, in average regions; 0: two."""
 
     patrol_region_interval_ms: Annotated[int, msgspec.Meta(ge=1, le=60_000)] = 10
     """Pause after each batch of regions that the checkers go through."""

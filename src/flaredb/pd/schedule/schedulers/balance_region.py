@@ -22,6 +22,10 @@ DESC = "balance-region"
 MOVES_PER_STORE = 4
 """Replicas on their way to one store: those whose snapshots it receives at once, and one that waits."""
 
+TOLERATED_REGIONS = 2
+"""By so many average regions stores may differ, unless tolerant-size-ratio is set. Stores that give away replicas of
+different sizes end up nearly that far apart, and would otherwise take small ones back from each other."""
+
 
 class BalanceRegion:
     """Moves a replica only if the old store still holds at least as much as the new one afterwards, so moves end."""
@@ -58,7 +62,7 @@ class _Run:
         self._coming = coming
         total_mib = sum(view.tally(store_id).peer_mib for store_id in scores)
         peers = sum(view.tally(store_id).peer_count for store_id in scores)
-        tolerated_mib = view.config.tolerant_size_ratio * total_mib / max(1, peers)
+        tolerated_mib = (view.config.tolerant_size_ratio or TOLERATED_REGIONS) * total_mib / max(1, peers)
         self._margin_mib = max(1.0, TOLERANCE * total_mib / len(scores) / 2, tolerated_mib / 2)
         """The least by which a move must even out each of its two stores."""
         self._targets = sorted(scores, key=lambda store_id: (scores[store_id], store_id))
