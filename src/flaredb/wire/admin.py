@@ -144,6 +144,9 @@ class Compaction(msgspec.Struct, frozen=True):
     size_bytes: int
     """Table files and write-ahead log."""
 
+    lacking_bytes: int = 0
+    """If the last compaction left files out because the disk was too full: how much more room it needed."""
+
 
 class RowsSum(msgspec.Struct, frozen=True):
     """The sum of a replica's rows."""

@@ -15,7 +15,7 @@ from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_tables import Table, room_to_compact
 from flaredb.model.limits import MIB
-from flaredb.server.store.reclaimer import Reclaimer
+from flaredb.server.store.reclaimer import FREE_BYTES_MIN, Reclaimer
 
 KEYS = [b"%04d" % number for number in range(400)]
 OPTIONS = RocksOptions(sst_file_size_bytes=MIB)
@@ -135,6 +135,34 @@ async def test_no_compaction_begins_that_could_fill_the_disk(engine, purges, mon
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=100 * MIB))
     await look_once(engine)
     assert engine.stats()["sst_bytes"] < 5 * MIB
+
+
+async def forced(engine):
+    reclaimer = Reclaimer(engine, pytest.fail)
+    try:
+        reclaimer.compact(begin=True)
+        while (state := reclaimer.compact(begin=False)).is_running:
+            await asyncio.sleep(0.01)
+        return state
+    finally:
+        await reclaimer.stop()
+
+
+@pytest.mark.parametrize("room_bytes", [-MIB, MIB // 2], ids=["not even for a flush", "not for a file"])
+async def test_a_forced_compaction_does_not_fill_the_disk_and_says_so(engine, purges, monkeypatch, room_bytes):
+    tables = engine.tables(CF_DEFAULT)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=FREE_BYTES_MIN + room_bytes))
+    assert MIB // 2 < (await forced(engine)).lacking_bytes < 4 * MIB
+    assert set(tables[:-1]) <= set(engine.tables(CF_DEFAULT))
+    assert bool(purges) == (room_bytes > 0)
+
+
+async def test_a_forced_compaction_goes_file_by_file_on_a_nearly_full_disk(engine, purges, monkeypatch):
+    tables = engine.tables(CF_DEFAULT)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=FREE_BYTES_MIN + 4 * MIB))
+    assert not (await forced(engine)).lacking_bytes
+    assert set(tables).isdisjoint(engine.tables(CF_DEFAULT))
+    assert sum(end != b"" for _, _, end in purges) == len(tables)
 
 
 def test_a_compaction_needs_room_for_two_levels_at_a_time():

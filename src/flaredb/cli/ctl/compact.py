@@ -24,8 +24,9 @@ LOOK_SECONDS = 0.2
 def compact(session: Session, store_ids: tuple[int, ...]) -> int:
     """Rewrite all files of these stores, or of all, one store after the other; exit status 1 if one fails.
 
-    Stores do this by themselves for files of which a third is deleted. They serve meanwhile. Old versions of
-    transactional data stay until gc-life-time has passed. Ctrl-C does not stop the store that has begun.
+    Stores do this by themselves for files of which a third is deleted. They serve meanwhile, and leave out files for
+    which the disk has no room. Old versions of transactional data stay until gc-life-time has passed. Ctrl-C does not
+    stop the store that has begun.
     """
     named = [session.pd.store(store_id) for store_id in dict.fromkeys(store_ids)]
     stores = named or [store for store in session.pd.stores() if store.state != "Tombstone"]
@@ -33,7 +34,9 @@ def compact(session: Session, store_ids: tuple[int, ...]) -> int:
     table = Table([Column("store", True), Column("MiB before", True), Column("MiB after", True), Column("error")])
     shown = []
     for store, (before, after, error) in zip(stores, results, strict=True):
-        table.rows.append([str(store.id), *("" if error else str(size // MIB) for size in (before, after)), error])
+        table.rows.append(
+            [str(store.id), *(str(size // MIB) if before or not error else "" for size in (before, after)), error]
+        )
         shown.append({"store_id": store.id, "bytes_before": before, "bytes_after": after, "error": error})
     session.show(shown, table)
     return 1 if any(error for _, _, error in results) else 0
@@ -51,4 +54,5 @@ async def _compact(store: Store, tls: Tls) -> tuple[int, int, str]:
                 last = await admin.call(Compact(begin=False))
     except FlareDBError as error:
         return 0, 0, "it runs a version before 0.3" if NO_COMMAND in str(error) else str(error)
-    return first.size_bytes, last.size_bytes, ""
+    full = f"its disk is too full to rewrite all files: free {-(-last.lacking_bytes // MIB)} MiB more"
+    return first.size_bytes, last.size_bytes, full if last.lacking_bytes else ""

@@ -69,6 +69,8 @@ class Reclaimer:
         """When a look last found that something was written."""
         self._reading_s = 0.0
         self._is_forced = False
+        self._lacking_bytes = 0
+        """Room that the last forced compaction lacked."""
 
     def start(self) -> None:
         """Begin to look for wasted space."""
@@ -85,7 +87,7 @@ class Reclaimer:
             self._is_forced = True
             self._background.run("compacting all files", self._compact_all())
         sizes = self._engine.stats()
-        return Compaction(self._is_forced, sizes["sst_bytes"] + sizes["wal_bytes"])
+        return Compaction(self._is_forced, sizes["sst_bytes"] + sizes["wal_bytes"], self._lacking_bytes)
 
     # ------------------------------------------------ by itself
 
@@ -186,17 +188,41 @@ class Reclaimer:
     # ------------------------------------------------ compactions
 
     async def _compact_all(self) -> None:
+        """Rewrite all files, range by range. Those without room are tried again after the others have made some."""
         try:
+            self._lacking_bytes = max(-self._room_bytes(), 0)
+            if self._lacking_bytes:
+                return
             await self._flush()
-            for cf in ALL_CFS:
-                tables = self._engine.tables(cf)
-                deepest = max((table.level for table in tables), default=0)
-                runs = in_runs([table for table in tables if table.level == deepest], tables, RUN_BYTES_MAX)
-                starts = [b"", *(run[0].first_key for run in runs[1:])]
-                for start, end in zip(starts, [*starts[1:], None], strict=True):
-                    await self._purge(cf, start, end)
+            left = [(cf, *span) for cf in ALL_CFS for span in self._spans(cf)]
+            while left:
+                lacking = {span: await self._compact_if_room(*span) for span in left}
+                left = [span for span in left if lacking[span]]
+                self._lacking_bytes = max(lacking.values())
+                if len(left) == len(lacking):
+                    return
         finally:
             self._is_forced = False
+
+    def _spans(self, cf: str) -> list[tuple[bytes, bytes | None]]:
+        """All keys of a column family that has files, cut so that each piece is a short compaction."""
+        tables = self._engine.tables(cf)
+        if not tables:
+            return []
+        deepest = max(table.level for table in tables)
+        run_bytes = min(RUN_BYTES_MAX, self._room_bytes() // 4)
+        runs = in_runs([table for table in tables if table.level == deepest], tables, run_bytes)
+        starts = [b"", *(run[0].first_key for run in runs[1:])]
+        return list(zip(starts, [*starts[1:], None], strict=True))
+
+    async def _compact_if_room(self, cf: str, start: bytes, end: bytes | None) -> int:
+        """Returns 0, or the bytes that the disk lacks."""
+        tables = self._engine.tables(cf)
+        last_key = max((table.last_key for table in tables), default=start) if end is None else end
+        lacking_bytes = max(room_to_compact(tables, start, last_key) - self._room_bytes(), 0)
+        if not lacking_bytes:
+            await self._purge(cf, start, end)
+        return lacking_bytes
 
     async def _flush(self) -> None:
         for cf in ALL_CFS:
