@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from flaredb.txn.commands import CollectGarbage, PessimisticRollback, RangeCommand, ResolveLock
-from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, is_expiry_key, parse_history_key
+from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, parse_history_key, without_values
 from flaredb.txn.view import View
 
 KEYS_MAX = 256
@@ -28,6 +28,9 @@ class Slice:
 
     expiry_ts: int = 0
     """Of garbage collection: the earliest timestamp above the safe point at which a value here expires; 0: none."""
+
+    is_clean: bool = False
+    """Of garbage collection: these rows have nothing that could become garbage, whatever the safe point."""
 
 
 def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> Slice:
@@ -68,10 +71,9 @@ def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> S
     found: dict[bytes, int] = {}
     expiry_ts = 0
     rows = list(view.scan("txn-history", start, end or None, limit=READ_ROWS_MAX, keys_only=True))
-    for row_key, _ in rows:
+    records = without_values(rows)
+    for row_key in records:
         place = parse_history_key(row_key)
-        if place.is_value and not is_expiry_key(row_key):
-            continue
         if place.ts <= command.safe_point:
             found[place.encoded] = found.get(place.encoded, 0) + 1
         elif place.is_value:
@@ -80,5 +82,5 @@ def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> S
     if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == READ_ROWS_MAX:
         next_start = start  # one key fills the slice, and has more: all but one of these rows will be gone
     if not found:
-        return Slice(None, next_start, expiry_ts)
+        return Slice(None, next_start, expiry_ts, is_clean=not records)
     return Slice(CollectGarbage(command.safe_point, [decode_key(encoded) for encoded in found]), next_start, expiry_ts)

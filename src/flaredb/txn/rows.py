@@ -97,6 +97,12 @@ def is_expiry_key(key: bytes) -> bool:
     return key[-SUFFIX_BYTES] == _EXPIRY[0]
 
 
+def without_values(rows: Iterable[tuple[bytes, bytes]]) -> list[bytes]:
+    """The keys of those rows of ``txn-history`` that are no long values."""
+    kind = _VALUE[0]
+    return [key for key, _ in rows if key[-SUFFIX_BYTES] != kind]
+
+
 class HistoryKey(NamedTuple):
     """A key of ``txn-history``, taken apart."""
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from flaredb.store.messages import SafePointRaised
+from flaredb.store.txn import garbage
 from flaredb.txn.answers import Abort
 from flaredb.txn.commands import BatchRollback
+from flaredb.txn.ranges import next_slice
 
 from .rig import KEY, OTHER, Rig, prewrite, write
 
@@ -71,3 +73,32 @@ def test_a_new_leader_collects_what_the_old_one_has_left() -> None:
     rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
     rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
     rig.run_until(lambda: not rig.rows(rig.leader.id, "txn-history"), 15_000)
+
+
+def test_long_values_are_not_read_again_until_their_region_is_written_to(monkeypatch) -> None:
+    slices = []
+    monkeypatch.setattr(garbage, "next_slice", lambda *given: slices.append(given) or next_slice(*given))
+    rig = Rig()
+    rig.put(KEY, OTHER, value=bytes(1000))
+    raise_safe_point(rig, rig.take_ts())
+    rig.run_until(lambda: slices)
+    for _ in range(3):
+        raise_safe_point(rig, rig.take_ts())
+        rig.run_for(500)
+    assert len(slices) == 1
+    rig.put(KEY, value=bytes(2000))
+    raise_safe_point(rig, rig.take_ts())
+    rig.run_until(lambda: len(rig.rows(rig.leader.id, "txn-history")) == 2)
+    assert rig.read() == bytes(2000)
+
+
+def test_an_idle_region_is_read_again_if_its_versions_were_too_young() -> None:
+    rig = Rig()
+    early = rig.take_ts()
+    rig.put(KEY, value=b"old")
+    rig.put(KEY, value=b"new")
+    raise_safe_point(rig, early)
+    rig.run_for(500)
+    assert rig.rows(rig.leader.id, "txn-history")
+    raise_safe_point(rig, rig.take_ts())
+    rig.run_until(lambda: not rig.rows(rig.leader.id, "txn-history"))

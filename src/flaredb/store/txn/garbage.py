@@ -2,7 +2,8 @@
 
 A store reads the history of each region that it leads, a slice per step. It deletes what no read at the safe point or
 above needs. The deletions are ordinary commands, so they take turns with transactions on the same keys, and replicas
-stay equal.
+stay equal. A region without old versions is not read again until it is written to, because its long values are rows of
+the history, too.
 """
 
 from __future__ import annotations
@@ -26,11 +27,19 @@ from flaredb.txn.times import physical_ms
 WAIT_MS_MAX = 10_000
 """A deletion that was not decided within this time is given up."""
 
+_State = tuple[RegionId, int, int]
+"""A region, its version and its applied index."""
+
+
+def _state_of(peer: Peer | Hibernated) -> _State:
+    return peer.region.id, peer.region.epoch.version, peer.applied_index if isinstance(peer, Peer) else peer.last_index
+
 
 class GarbageCollection:
     """The regions to be read, one at a time."""
 
     __slots__ = (
+        "_clean",
         "_command",
         "_cursor",
         "_expiry_ts",
@@ -39,6 +48,7 @@ class GarbageCollection:
         "_queue",
         "_queued",
         "_safe_point",
+        "_unchanged",
         "_waits_until_ms",
     )
 
@@ -47,6 +57,10 @@ class GarbageCollection:
         self._queue: deque[RegionId] = deque()
         self._queued: set[tuple[RegionId, int]] = set()
         """Regions, with their versions, that were read for this safe point or are about to be."""
+        self._clean: set[_State] = set()
+        """Regions in which nothing can become garbage as long as they stay as they were."""
+        self._unchanged: _State | None = None
+        """The first region of the queue at its first slice; None once a slice was not clean."""
         self._next_look_ms = 0
         self._expiry_ts = 0
         """When the next of the values that were read expires; 0: none does."""
@@ -86,9 +100,10 @@ class GarbageCollection:
         if store.read_times.safe_point > self._safe_point:
             self._safe_point, self._queued = store.read_times.safe_point, set()
         if self._safe_point:
-            led = {(at, peer.region.epoch.version) for at, peer in store.peers.items() if peer.is_leader}
-            self._queue += sorted(at for at, _ in led - self._queued)
-            self._queued = led
+            states = {_state_of(peer) for peer in store.peers.values() if peer.is_leader}
+            self._clean &= states
+            self._queue += sorted(state[0] for state in states - self._clean if state[:2] not in self._queued)
+            self._queued = {state[:2] for state in states}
         if self._expiry_ts:
             self._announce_expiry(store)
 
@@ -121,6 +136,12 @@ class GarbageCollection:
             take_request(store, Request(None, command, region.id, version, peer.meta.id, store.store_id))
         if part.expiry_ts:
             self._expiry_ts = min(self._expiry_ts or part.expiry_ts, part.expiry_ts)
+        if self._cursor is None:
+            self._unchanged = _state_of(peer)
+        if not part.is_clean:
+            self._unchanged = None
         self._cursor = part.next_start
         if part.next_start is None:
+            if self._unchanged is not None:
+                self._clean.add(self._unchanged)
             self._finish()
