@@ -45,10 +45,16 @@ def share_descriptors(engine_files_wanted: int, limit: int | None = None) -> Des
     return Descriptors(limit, engine, limit - engine - others, limit - engine - others // 2)
 
 
+def highest_descriptor_limit() -> int:
+    """The limit that ``raise_descriptor_limit`` aims at."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return LIMIT_MAX if hard == resource.RLIM_INFINITY else min(hard, LIMIT_MAX)
+
+
 def raise_descriptor_limit() -> None:
     """Raise the soft limit to the hard one. Most systems set it to 1,024, for programs that use select()."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    highest = LIMIT_MAX if hard == resource.RLIM_INFINITY else min(hard, LIMIT_MAX)
+    highest = highest_descriptor_limit()
     for wanted in (highest, *_LOWER_LIMITS):
         if soft == resource.RLIM_INFINITY or soft >= wanted:
             return

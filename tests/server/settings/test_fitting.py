@@ -63,6 +63,21 @@ def test_what_is_set_stays(tmp_path: Path) -> None:
     assert settings.rocksdb.write_buffer_size_bytes == 16 * MIB
 
 
+@pytest.mark.parametrize(
+    ("flags", "ulimit", "files"),
+    [
+        ({"memory-usage-limit": "8GiB"}, 524_288, 32_768),
+        ({"memory-usage-limit": "8GiB"}, 20_000, 5_000),
+        ({"memory-usage-limit": "8GiB"}, 1_024, 512),
+        ({"memory-usage-limit": "256MiB"}, 524_288, 1_024),
+        ({"memory-usage-limit": "8GiB", "rocksdb": {"max-open-files": 512}}, 524_288, 512),
+    ],
+)
+def test_a_large_store_keeps_its_tables_open(monkeypatch, flags, ulimit, files) -> None:
+    monkeypatch.setattr("resource.getrlimit", lambda _: (1_024, ulimit))
+    assert load_fitted_settings(None, flags).rocksdb.max_open_files == files
+
+
 def test_stores_of_a_machine_share_the_budget() -> None:
     assert budget_of_each(3 * GIB, 4) == 768 * MIB
     assert budget_of_each(0, 2) == max(default_budget_bytes() // 2 // MIB * MIB, 256 * MIB)

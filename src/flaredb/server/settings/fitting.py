@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from flaredb.model.limits import MIB
+from flaredb.model.limits import KIB, MIB
+from flaredb.server.descriptors import highest_descriptor_limit
 from flaredb.server.settings.memory import default_budget_bytes
 from flaredb.server.settings.profiles import profile_tables
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
@@ -21,6 +22,9 @@ _MEMTABLES_BYTES_MAX = 640 * MIB
 _CACHE_BYTES = 256 * MIB
 """Beyond this the block cache grows slowly with the budget. It must hold indexes and filters, but the page cache serves
 other blocks nearly as fast, in less memory."""
+
+_BYTES_PER_OPEN_FILE = 256 * KIB
+"""An open table file takes a few kilobytes. A read from a closed one has to open it, and load its index and filter."""
 
 _SPLIT_SIZE_BYTES_MAX = 256 * MIB
 _REGION_SIZES = ("region-split-size", "region-max-size", "region-split-keys", "region-max-keys")
@@ -47,6 +51,9 @@ def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSe
             "write-buffer-size": rocks.write_buffer_size_bytes or min(share(8), _MEMTABLES_BYTES_MAX),
         },
     }
+    if "max-open-files" not in given.get("rocksdb", {}):
+        files = min(budget_bytes // _BYTES_PER_OPEN_FILE, highest_descriptor_limit() // 4)
+        fitted["rocksdb"]["max-open-files"] = max(files, rocks.max_open_files)
     if "max-answers-size" not in given.get("server", {}):
         fitted["server"] = {"max-answers-size": min(share(8), settings.server.max_answers_size_bytes)}
     if "max-waiting-writes-size" not in given.get("raftstore", {}):

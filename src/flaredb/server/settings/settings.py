@@ -154,7 +154,8 @@ class RocksSettings(Section, frozen=True, kw_only=True):
     """RocksDB's threads for flushes and compactions."""
 
     max_open_files: Annotated[int, msgspec.Meta(ge=-1)] = 512
-    """Table files that RocksDB keeps open, at most half of the process's limit (ulimit -n). -1: that half."""
+    """Table files that RocksDB keeps open, at most half of the process's limit (ulimit -n). -1: that half. If it
+    is not set, it rises to four for each MiB of memory-usage-limit, but not above a quarter of that limit."""
 
     write_buffer_size_bytes: Count = 0
     """Largest size of all memtables together; above 64MiB they grow with the store's data. 0: about an eighth of
