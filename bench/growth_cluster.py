@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -34,6 +35,19 @@ class Servers:
         """What a server has written to its disk, on average."""
         return sum(self._facts("io", "write_bytes")) // len(self.children)
 
+    def read_bytes(self) -> int:
+        """What all have read from their disks."""
+        return sum(self._facts("io", "read_bytes"))
+
+    def fill_page_cache(self) -> bool:
+        """Read all data files once. False, and nothing is read, if the free memory could not hold them."""
+        if sum(self.disk_mib()) << 20 > _available_bytes():
+            return False
+        files = [path for child in self.children for path in (self.directory / child.name).rglob("*") if path.is_file()]
+        with ThreadPoolExecutor(4) as threads:
+            list(threads.map(_read_file, files))
+        return True
+
     def disk_mib(self) -> list[int]:
         """Of each."""
         return [_disk_bytes(self.directory / child.name) >> 20 for child in self.children]
@@ -45,6 +59,17 @@ class Servers:
     def _facts(self, file: str, name: str) -> list[int]:
         texts = (Path(f"/proc/{child.pid}/{file}").read_text() for child in self.children if child.is_running())
         return [int(text.split(f"\n{name}:")[1].split()[0]) for text in texts]
+
+
+def _available_bytes() -> int:
+    return int(Path("/proc/meminfo").read_text().split("MemAvailable:")[1].split()[0]) << 10
+
+
+def _read_file(path: Path) -> None:
+    buffer = bytearray(1 << 20)
+    with suppress(FileNotFoundError), open(path, "rb", buffering=0) as file:
+        while file.readinto(buffer):
+            pass
 
 
 def _disk_bytes(directory: Path) -> int:
@@ -61,6 +86,7 @@ class GrowingCluster(Servers):
 
     def __init__(self, directory: Path, processes: Processes, store_tables: Mapping[str, Any]) -> None:
         super().__init__(directory, [])
+        directory.mkdir(exist_ok=True)
         self._processes = processes
         self._picker = PortPicker()
         self._config = directory / "store.toml"

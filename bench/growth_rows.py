@@ -138,7 +138,7 @@ async def call_until(rows: Rows, what: str, callers: int, wait: Callable[[], obj
             try:
                 await operation(random.randrange(rows.count))
             except FAILURES as error:
-                calls.errors[type(error).__name__] += 1
+                calls.errors[f"{type(error).__name__}: {str(error)[:120]}"] += 1
             else:
                 calls.took.append(time.monotonic() - sent)
 
