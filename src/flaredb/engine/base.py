@@ -11,6 +11,7 @@ Contract, held by every implementation and checked by `tests/engine/contract.py`
 4. A read, a scan and a snapshot see the state at the moment of the call, whatever is written later.
 5. One thread owns the engine: it alone writes, takes snapshots and closes. `sync` and `purge` may each run in one
    other thread at the same time. A snapshot may be handed to one other thread, which alone reads and closes it.
+   Any threads may call `multi_get` before `close` begins; they may see a part of a batch.
 6. After one failed `write` or `sync` the outcome of everything unsynced is unknown. The engine then refuses
    every call with `EngineFailed`, or with `EngineCorrupted` if damaged data was the cause (a compaction met it);
    the process must stop and never retry (a retried fsync can report success for data that the kernel has dropped).

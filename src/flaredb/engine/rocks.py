@@ -18,6 +18,7 @@ What the library does that this file works around (rocksdict 0.3.29):
   that is written to the file by `flush_wal` only.
 - Releasing an iterator deletes the files that only it needed, with the interpreter lock held. Hence
   `avoid_unnecessary_blocking_io`.
+- A `get` of one key holds that lock while it waits for the disk; one of a list releases it.
 - It has no setters for some options, but it reads RocksDB's options files.
 """
 

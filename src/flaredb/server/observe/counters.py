@@ -93,6 +93,9 @@ class Counters:
     replica_checks: dict[str, int] = field(default_factory=dict)
     """Regions led here whose replicas were compared, by result (server/store/replica_checks.py)."""
 
+    keys_prefetched: int = 0
+    """Keys that threads have looked up before the store needed them (server/store/prefetch.py)."""
+
     keys_moved: dict[str, int] = field(default_factory=dict)
     """Keys read and written in regions led here, since the start. Updated at each scrape."""
 

@@ -96,6 +96,9 @@ def store_metrics(
             int(not store.lease_clock.is_trusted),
         ),
         plain("flaredb_lease_suspensions_total", "counter", "Suspensions of leases", store.lease_suspensions),
+        plain(
+            "flaredb_prefetched_keys_total", "counter", "Keys read from the disk in threads", counters.keys_prefetched
+        ),
         plain("flaredb_idle_poll_seconds_total", "counter", "Time spent in idle polling", loop.idle_poll.polled_s),
         plain("flaredb_raft_messages_refused_total", "counter", "Raft messages refused", store.dropped.refused),
         gauge(

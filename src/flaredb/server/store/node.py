@@ -61,6 +61,7 @@ from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
 from flaredb.server.store.metrics import store_metrics
 from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.server.store.pd_members import remember_members
+from flaredb.server.store.prefetch import Prefetcher
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.reclaimer import Reclaimer
 from flaredb.server.store.replica_checks import ReplicaChecks
@@ -174,6 +175,8 @@ class StoreNode:
         self._closers.append(self._purger.close)
         self.loop = StoreLoop(store, self._syncer, self, self.counters.step, _loop_settings(settings))
         self._closers.append(self.loop.stop)
+        self._prefetcher = Prefetcher(engine, self.loop.submit, self.counters)
+        self._closers.append(self._prefetcher.close)
         self._reclaimer = Reclaimer(engine, self.loop.submit)
         self._closers.append(self._reclaimer.stop)
 
@@ -270,7 +273,7 @@ class StoreNode:
         referrals = Referrals(self.loop.submit, self._pd_client, self._security.outgoing)
         self._closers.append(referrals.stop)
         service = KvService(
-            self.loop.submit,
+            self._prefetcher.submit,
             cluster_id,
             self.store_id,
             service_settings,

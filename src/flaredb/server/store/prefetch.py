@@ -1,0 +1,236 @@
+"""Reads rows from the disk in threads before the store needs them (docs/adr/0063).
+
+The core reads one row after the other, and while it waits for the disk nothing else happens in the store. So as long as
+reads go to the disk, requests that look up keys are held here while threads look up the same keys, many at once. What
+the threads find is dropped: it only fills the engine's cache. For the core this is a delay in the network, so no result
+depends on it.
+
+Invariants: every request is passed on exactly once, unless the store stops; writes of transactions keep their order.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import resource
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from queue import SimpleQueue
+from threading import Thread
+
+from flaredb.engine.base import Reader
+from flaredb.model.commands import Request, TxnDelete, TxnWrite
+from flaredb.model.limits import KIB, MIB
+from flaredb.server.observe.counters import Counters
+from flaredb.store.messages import Input, RequestsReceived
+from flaredb.store.reads.lookups import Lookup, look_up, lookup_of
+
+THREADS = 16
+"""Reads that the disk has at once."""
+
+JOB_KEYS_MAX = 8
+JOB_BYTES = 256 * KIB
+"""A thread takes as many keys at once as had values of about this size."""
+
+HELD_KEYS_MAX = 4096
+HELD_BYTES_MAX = 16 * MIB
+"""Beyond these all held requests go on, and meet the limits of the store."""
+
+LOOK_SECONDS = 0.05
+KEYS_PER_PAGE_MAX = 16
+"""Threads are used while at least one page is read from the disk for so many keys."""
+
+_BLOCKS_PER_PAGE = 8
+
+
+def pages_read() -> int:
+    """Pages of 4 KiB that the calling thread has read from a disk; always 0 where the system does not count them."""
+    thread = getattr(resource, "RUSAGE_THREAD", None)
+    return 0 if thread is None else resource.getrusage(thread).ru_inblock // _BLOCKS_PER_PAGE
+
+
+@dataclass(slots=True, eq=False)
+class _Held:
+    """Requests that came together, and go on together."""
+
+    requests: list[Request]
+    keys: int
+    size_bytes: int
+    jobs_left: int = 0
+    """0: they need not wait any longer."""
+
+
+@dataclass(slots=True)
+class _Job:
+    """The work of one thread, and what it has noticed."""
+
+    held: _Held
+    lookup: Lookup
+    keys: list[bytes]
+    pages: int = 0
+    largest_bytes: int = 0
+
+
+class Prefetcher:
+    """Stands before ``submit``. Use it on the event loop's thread. The threads start when they are first needed."""
+
+    def __init__(
+        self,
+        engine: Reader,
+        submit: Callable[[Input], None],
+        counters: Counters,
+        count_pages: Callable[[], int] = pages_read,
+    ) -> None:
+        self.is_on = False
+        self._counters = counters
+        self._engine = engine
+        self._submit = submit
+        self._count_pages = count_pages
+        self._loop = asyncio.get_running_loop()
+        self._threads: list[Thread] = []
+        self._jobs: SimpleQueue[_Job | None] = SimpleQueue()
+        self._done: deque[_Job] = deque()
+        self._is_told = False
+        """The event loop is going to look at ``_done``."""
+        self._is_closed = False
+        self._reads: dict[_Held, None] = {}
+        self._writes: deque[_Held] = deque()
+        self._held_keys = 0
+        self._held_bytes = 0
+        self._job_keys = 1
+        self._next_look_s = 0.0
+        self._own_pages = count_pages()
+        self._pages = 0
+        self._keys = 0
+        """Pages that threads have read since the last look, and keys that were requested."""
+
+    def submit(self, item: Input) -> None:
+        """Give an input to the store, now or when its rows are in the cache. Never waits."""
+        if type(item) is not RequestsReceived or self._is_closed:
+            self._submit(item)
+            return
+        if (now_s := self._loop.time()) >= self._next_look_s:
+            self._look(now_s)
+        is_alone = len(item.requests) == 1 and not self._reads
+        if self._writes or (self.is_on and not (is_alone and _has_one_key(item.requests[0]))):
+            self._sort(item.requests)
+        else:
+            self._keys += len(item.requests)
+            self._submit(item)
+
+    def close(self) -> None:
+        """Pass on what is held, and wait for the running lookups."""
+        self._is_closed = True
+        self._release_all()
+        for _ in self._threads:
+            self._jobs.put(None)
+        while self._threads:
+            self._threads.pop().join()
+
+    def _look(self, now_s: float) -> None:
+        own_pages = self._count_pages()
+        pages = self._pages + own_pages - self._own_pages
+        if pages or not self._held_keys:  # otherwise the disk has not answered yet
+            self.is_on = pages * KEYS_PER_PAGE_MAX > self._keys
+            self._own_pages, self._pages, self._keys = own_pages, 0, 0
+        self._next_look_s = now_s + LOOK_SECONDS
+
+    def _sort(self, requests: list[Request]) -> None:
+        reads: list[Request] = []
+        writes: list[Request] = []
+        others: list[Request] = []
+        read_keys: dict[Lookup, list[bytes]] = {}
+        write_keys: dict[Lookup, list[bytes]] = {}
+        for request in requests:
+            found = lookup_of(request.command) if self.is_on else None
+            if isinstance(request.command, TxnWrite | TxnDelete):
+                writes.append(request)
+                if found is not None:
+                    write_keys.setdefault(found[0], []).extend(found[1])
+            elif found is not None:
+                reads.append(request)
+                read_keys.setdefault(found[0], []).extend(found[1])
+            else:
+                others.append(request)
+        if others:
+            self._keys += len(others)
+            self._submit(RequestsReceived(others))
+        if reads:
+            self._reads[self._hold(reads, read_keys, 0)] = None
+        if writes:
+            size_bytes = sum(write.command.size_bytes for write in writes if type(write.command) is TxnWrite)
+            self._writes.append(self._hold(writes, write_keys, size_bytes))
+            self._release_writes()
+        if self._held_keys > HELD_KEYS_MAX or self._held_bytes > HELD_BYTES_MAX:
+            self._release_all()
+
+    def _hold(self, requests: list[Request], wanted: dict[Lookup, list[bytes]], size_bytes: int) -> _Held:
+        held = _Held(requests, max(sum(map(len, wanted.values())), len(requests)), size_bytes)
+        self._keys += held.keys
+        self._held_keys += held.keys
+        self._held_bytes += size_bytes
+        if not self._threads:
+            self._threads = [Thread(target=self._serve, name="flaredb-prefetch") for _ in range(THREADS)]
+            for thread in self._threads:
+                thread.start()
+        size = self._job_keys
+        jobs = [
+            _Job(held, lookup, keys[at : at + size])
+            for lookup, keys in wanted.items()
+            for at in range(0, len(keys), size)
+        ]
+        held.jobs_left = len(jobs)
+        for job in jobs:
+            self._jobs.put(job)
+        return held
+
+    def _serve(self) -> None:
+        """Body of a thread. The core meets an error again, and knows what to do about it."""
+        while (job := self._jobs.get()) is not None:
+            if not job.held.jobs_left:
+                continue
+            pages = self._count_pages()
+            with suppress(Exception):
+                job.largest_bytes = look_up(self._engine, job.lookup, job.keys)
+            job.pages = self._count_pages() - pages
+            self._done.append(job)
+            if not self._is_told:
+                self._is_told = True
+                with suppress(RuntimeError):  # the loop may have been closed meanwhile
+                    self._loop.call_soon_threadsafe(self._take_done)
+
+    def _take_done(self) -> None:
+        self._is_told = False
+        while self._done:
+            job = self._done.popleft()
+            self._counters.keys_prefetched += len(job.keys)
+            self._pages += job.pages
+            self._job_keys = max(min(self._job_keys + 1, JOB_KEYS_MAX, JOB_BYTES // (job.largest_bytes + 1)), 1)
+            held = job.held
+            if held.jobs_left:
+                held.jobs_left -= 1
+                if not held.jobs_left and held in self._reads:
+                    del self._reads[held]
+                    self._release(held)
+        self._release_writes()
+
+    def _release_writes(self) -> None:
+        while self._writes and not self._writes[0].jobs_left:
+            self._release(self._writes.popleft())
+
+    def _release_all(self) -> None:
+        every, self._reads, self._writes = [*self._writes, *self._reads], {}, deque()
+        for held in every:
+            self._release(held)
+
+    def _release(self, held: _Held) -> None:
+        held.jobs_left = 0
+        self._held_keys -= held.keys
+        self._held_bytes -= held.size_bytes
+        self._submit(RequestsReceived(held.requests))
+
+
+def _has_one_key(request: Request) -> bool:
+    found = lookup_of(request.command)
+    return found is None or len(found[1]) == 1
