@@ -113,7 +113,7 @@ soak: $(DEV) ## long randomised runs, then the simulator's many: make soak SECON
 seeds: $(RUN) ## many runs of the simulator, on two cores: make seeds SEED=1 RUNS=10000 SIM_SECONDS=20
 	@$(BIN)/flaredb sim --seed $(SEED) --runs $(RUNS) --seconds $(SIM_SECONDS) --jobs 2
 
-interop: $(RUN) ## TiKV's official Go, Java and Rust clients against a demo cluster, as far as their tools are there
+interop: $(RUN) ## official Go, Java and Rust clients, and JuiceFS, against a demo cluster, as far as they are installed
 	@VENV=$(VENV) scripts/interop.sh
 
 clean: ## remove the virtual environment and caches

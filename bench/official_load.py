@@ -1,7 +1,6 @@
 """Many official clients that write without pause, and how long the acknowledged writes of a range ever paused.
 
-    python -m bench.official_load --pd 127.0.0.1:2379 --clients 64 --seconds 5 --border 5 --prefix load/
-
+The benchmarks split and moves start it as a process of its own.
 Each client is a tikv_client.RawClient of its own that puts new keys, prefix + nine random digits, one after another.
 Prints "writing" once all of them write, and at the end one JSON line: acknowledged writes, errors that reached a user,
 writes that a final scan did not find, for each side of the border the longest gap between two acknowledged writes, and
