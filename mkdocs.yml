@@ -12,7 +12,6 @@ plugins:
   - search
 nav:
   - FlareDB: README.md
-  - Documentation: docs/index.md
   - Quickstart: docs/quickstart.md
   - A database in a directory: docs/directory.md
   - The database and its transactions: docs/transactions.md
