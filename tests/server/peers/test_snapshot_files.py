@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import threading
 import time
 import zlib
 from pathlib import Path
@@ -10,7 +11,13 @@ from pathlib import Path
 import pytest
 
 from flaredb.model.ids import RegionId
-from flaredb.server.peers.snapshot_files import MAGIC, UNUSED_SECONDS_MAX, DiskSnapshotFiles, SnapshotFile
+from flaredb.server.peers.snapshot_files import (
+    MAGIC,
+    SYNC_EVERY_BYTES,
+    UNUSED_SECONDS_MAX,
+    DiskSnapshotFiles,
+    SnapshotFile,
+)
 from flaredb.wire.frames import FrameError
 from flaredb.wire.records import StateCorrupted
 
@@ -83,6 +90,21 @@ def test_a_sweep_keeps_what_the_core_names_and_what_is_young_enough(files: DiskS
     assert files.sweep({wanted}, UNUSED_SECONDS_MAX) == [old]
     assert files.sweep({wanted}) == [young]
     assert names(files) == sorted([wanted, "notes.txt"])
+
+
+@pytest.mark.parametrize("is_linked", [False, True])
+def test_a_large_file_is_freed_in_steps_unless_it_has_another_name(files: DiskSnapshotFiles, is_linked: bool) -> None:
+    path = files.directory / write(files).name
+    os.truncate(path, 4 * SYNC_EVERY_BYTES)
+    if is_linked:
+        os.link(path, files.directory.parent / "copy")
+    with path.open("rb") as kept:
+        files.discard(path.name)
+        assert names(files) == []
+        for thread in threading.enumerate():
+            if thread.name == "flaredb-snapshot-delete":
+                thread.join()
+        assert os.fstat(kept.fileno()).st_size == (4 if is_linked else 1) * SYNC_EVERY_BYTES
 
 
 def test_a_damaged_chunk_is_not_taken(files: DiskSnapshotFiles) -> None:

@@ -18,7 +18,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from threading import Thread
+from threading import Event, Thread
 from typing import IO
 
 from flaredb.model.ids import RegionId
@@ -36,6 +36,9 @@ UNUSED_SECONDS_MAX = 4 * 3600
 
 SYNC_EVERY_BYTES = 8 * MIB
 """Sync the file after this many bytes, so that the last sync is short and does not delay syncs of the WAL."""
+
+FREE_PAUSE_SECONDS = 0.02
+"""A deleted file shrinks by SYNC_EVERY_BYTES at this interval. Syncs of the WAL wait while a disk discards blocks."""
 
 _RECORD = struct.Struct(">II")
 
@@ -216,16 +219,28 @@ class SnapshotFile:
 
 
 def _delete(path: Path) -> None:
-    """Remove the name at once. A large file stays open, and a thread closes it: freeing its blocks takes long."""
+    """Remove the name at once. A large file stays open, and a thread frees its blocks."""
     with suppress(FileNotFoundError):
         if path.stat().st_size < SYNC_EVERY_BYTES:
             path.unlink()
             return
-        descriptor = os.open(path, os.O_RDONLY)
+        descriptor = os.open(path, os.O_WRONLY)
         try:
             path.unlink()
         finally:
-            Thread(target=os.close, args=(descriptor,), name="flaredb-snapshot-delete").start()
+            Thread(target=_free, args=(descriptor,), name="flaredb-snapshot-delete", daemon=True).start()
+
+
+def _free(descriptor: int) -> None:
+    """Shrink a file in steps, unless it still has a name somewhere, and close it."""
+    try:
+        with suppress(OSError):
+            facts = os.fstat(descriptor)
+            for size_bytes in range(0 if facts.st_nlink else facts.st_size - SYNC_EVERY_BYTES, 0, -SYNC_EVERY_BYTES):
+                os.ftruncate(descriptor, size_bytes)
+                Event().wait(FREE_PAUSE_SECONDS)
+    finally:
+        os.close(descriptor)
 
 
 def _write_all(file: IO[bytes], data: bytes | memoryview) -> None:
