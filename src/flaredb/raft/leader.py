@@ -57,6 +57,10 @@ def tick_heartbeat(r: Raft) -> bool:
         if r.state is _LEADER and r.lead_transferee is not None:
             abort_leader_transfer(r)
             busy = True
+    if r.lead_transferee is not None and r.prs.progress[r.lead_transferee].matched == r.raft_log.tail_index:
+        # The request may be lost, or was ignored because a configuration change was not applied yet.
+        _send_timeout_now(r, r.lead_transferee)
+        busy = True
     if r.state is _LEADER and r.heartbeat_elapsed >= r.heartbeat_timeout:
         r.heartbeat_elapsed = 0
         busy = True
