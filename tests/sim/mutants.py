@@ -89,7 +89,14 @@ def _answer_before_sync() -> Patches:
         peer.node.on_persist_ready(ready.number)
         self._outbox.add(peer, ready.persisted_messages)
 
-    return [(ReadyStep, "_await_sync", _await_sync)]
+    true = ReadyStep.stage_steady
+
+    def stage_steady(self: Any, peer: Any) -> bool:
+        is_steady = true(self, peer)
+        self.on_synced(peer, self.sequence)
+        return is_steady
+
+    return [(ReadyStep, "_await_sync", _await_sync), (ReadyStep, "stage_steady", stage_steady)]
 
 
 def _vote_not_persisted() -> Patches:

@@ -29,8 +29,9 @@ WRITERS = {
     "replicas/removal.py": "asked_pd_ms by_member_tick by_pd_tick merged_into",
     "replication/incoming.py": "heard_conf_ver",
     "replication/leadership.py": "eager leader_id transfer_was_running",
+    "replication/steady.py": "small_writes_until",
     "snapshots/install.py": "install received_snapshot replaced",
-    "store.py": "by_store is_closing is_leaving is_started now_ms safe_point sizes snapshots wall_ms",
+    "store.py": "by_store is_closing is_leaving is_started now_ms safe_point snapshots wall_ms",
     "txn/admission.py": "txns",
     "watches/commits.py": "awaiting feeds next_tick_ms next_tidy_ms purged_until_ms regions scanning",
     "watches/applying.py": "gaps",
@@ -44,12 +45,17 @@ WRITERS = {
 
 SHARED = {
     "touched": "the step's work list: whoever gives a region something to do adds it",
+    "appended": "a second work list, for followers that only store an entry",
+    "with_deadlines": "whoever lets a request wait in a region that the step does not handle adds it",
 }
 
 OTHER_OBJECTS = {"_pending", "install", "last", "pending", "round", "txns"}
 """Names of objects that are not checked, but have fields with the same names."""
 
-READ_RAFT_DIRECTLY = {"store.py": "the tick loop", "replicas/peer.py": "role and term, which every request reads"}
+READ_RAFT_DIRECTLY = {
+    "replication/ticks.py": "the tick loop",
+    "replicas/peer.py": "role and term, which every request reads",
+}
 
 CHANGING = {"add", "append", "appendleft", "clear", "discard", "extend", "insert"}
 CHANGING |= {"pop", "popitem", "popleft", "remove", "setdefault", "update"}

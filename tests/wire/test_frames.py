@@ -15,7 +15,7 @@ from flaredb.raft.types import (
     Snapshot,
     SnapshotMetadata,
 )
-from flaredb.wire.envelopes import NUMBER_MAX, Beat, RaftEnvelope
+from flaredb.wire.envelopes import NUMBER_MAX, Beat, Flat, RaftEnvelope
 from flaredb.wire.frames import (
     ENVELOPES_VERSION,
     FrameError,
@@ -60,11 +60,16 @@ def heartbeat() -> RaftEnvelope:
     return RaftEnvelope(RegionId(10), PeerId(11), StoreId(1), PeerId(12), StoreId(2), 1, 1, message)
 
 
+def expanded(batch: list[RaftEnvelope]) -> list[RaftEnvelope]:
+    return [each.expanded() if type(each) is Flat else each for each in batch]
+
+
 @settings(max_examples=150, deadline=None)
 @given(st.lists(envelopes, max_size=4))
 def test_every_field_survives_the_round_trip(batch: list[RaftEnvelope]) -> None:
     decoded = decode_envelopes(encode_envelopes(batch))
-    assert decoded == batch
+    assert expanded(decoded) == batch
+    assert encode_envelopes(decoded) == encode_envelopes(batch)
     for envelope in decoded:
         assert type(envelope.message.msg_type) is MessageType
         assert all(type(entry.entry_type) is EntryType for entry in envelope.message.entries)
@@ -112,11 +117,20 @@ def test_a_beat_keeps_its_hibernate_flag_which_those_of_earlier_releases_do_not_
     assert decode_envelopes(bytes([ENVELOPES_VERSION]) + older) == [beat()]
 
 
+def test_a_flat_append_is_the_envelope_of_its_message() -> None:
+    whole = heartbeat()
+    whole.message = Message(MessageType.MsgAppend, 12, 11, 7, 6, 40, [Entry(term=7, index=41, data=b"x")], 39)
+    [flat] = decode_envelopes(encode_envelopes([whole]))
+    assert type(flat) is Flat
+    for name in RaftEnvelope.__slots__:
+        assert getattr(flat, name) == getattr(whole, name), name
+
+
 def test_the_order_is_kept_but_beats_come_last() -> None:
     append = heartbeat()
     append.message = Message(MessageType.MsgAppend, to=12, from_=11, term=7)
     batch = [beat(), heartbeat(), beat(True), append]
-    assert decode_envelopes(encode_envelopes(batch)) == [heartbeat(), append, beat(), beat(True)]
+    assert expanded(decode_envelopes(encode_envelopes(batch))) == [heartbeat(), append, beat(), beat(True)]
 
 
 def test_a_head_stays_in_front() -> None:

@@ -54,7 +54,7 @@ class Inflights:
 
         Pre: not full.
         """
-        if self.full():
+        if len(self._indexes) >= self.capacity or self.used_bytes >= self.capacity_bytes:
             raise RaftInvariantError("message added to a full window")
         self._indexes.append(last_index)
         self._sizes.append(size_bytes)

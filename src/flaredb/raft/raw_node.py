@@ -20,10 +20,9 @@ from . import leader, quiet
 from .confchange_codec import encode
 from .config import Config
 from .errors import RaftInvariantError, StepLocalMsg, StepPeerNotFound
-from .node_view import NodeView
-from .progress import ProgressState
 from .quiet import Rest
 from .raft import Raft
+from .steady import SteadyNode
 from .storage import Storage
 from .tracker import ProgressTracker
 from .types import (
@@ -43,9 +42,7 @@ from .types import (
 )
 
 _LEADER: Final = StateRole.Leader
-_FOLLOWER: Final = StateRole.Follower
 _NORMAL: Final = EntryType.EntryNormal
-_REPLICATE: Final = ProgressState.Replicate
 
 _LOCAL: Final = frozenset(
     {
@@ -121,37 +118,16 @@ class Status:
     """The members' progress; leaders only. Live, not a copy."""
 
 
-@dataclass(slots=True)
-class _ReadyRecord:
-    """What a Ready that is not persisted yet holds. last_index and snap_index are 0 for none."""
-
-    number: int
-    last_index: int
-    last_term: int
-    snap_index: int
-
-
-class RawNode(NodeView):
+class RawNode(SteadyNode):
     """One replica of one group. Not thread-safe; call nothing between `ready()` and its `advance*` but
     `apply_conf_change`.
 
     Invariants: _records are the Readys not persisted yet, by ascending number; _advanced is the last Ready given back;
     _since_index is the last entry handed out for applying and never decreases; _unsynced_vote is the youngest
-    unpersisted Ready that holds a term or vote.
+    unpersisted Ready that holds a term or vote; _ack is set only while entries or a snapshot are unstable.
     """
 
-    __slots__ = (
-        "_advanced",
-        "_number",
-        "_prev_commit",
-        "_prev_leader",
-        "_prev_state",
-        "_prev_term",
-        "_prev_vote",
-        "_records",
-        "_since_index",
-        "_unsynced_vote",
-    )
+    __slots__ = ()
 
     def __init__(
         self, config: Config, storage: Storage, rng: Random, trace: Callable[[str], None] | None = None
@@ -164,7 +140,8 @@ class RawNode(NodeView):
         raft = self.raft = Raft(config, storage, rng, trace)
         self._number = 0
         self._advanced = 0
-        self._records: list[_ReadyRecord] = []
+        self._records = []
+        self._ack = None
         self._since_index = max(config.applied, raft.raft_log.applied)
         self._unsynced_vote = 0
         self._prev_term = raft.term
@@ -255,44 +232,6 @@ class RawNode(NodeView):
         if kind in _RESPONSES and m.from_ not in raft.prs.progress:
             raise StepPeerNotFound(f"{kind.name} from {m.from_}, which is not a member")
         raft.step(m)
-
-    def hear_leader(self, from_: int, term: int, commit: int) -> int | None:
-        """Handle a heartbeat that changes nothing and confirms no read.
-
-        Returns the commit index for the response, or None if the message needs ``step``.
-        """
-        raft = self.raft
-        committed = raft.raft_log.committed
-        if (
-            raft.state is not _FOLLOWER
-            or term != raft.term
-            or term != self._prev_term
-            or from_ != raft.leader_id
-            or commit > committed
-            or self._records
-            or raft.vote != self._prev_vote
-            or raft.pending_request_snapshot
-        ):
-            return None
-        raft.election_elapsed = 0
-        raft.ticks_since_leader = 0
-        return committed
-
-    def hear_follower(self, from_: int, term: int, tick: int) -> bool:
-        """Handle the heartbeat response of a member that has the whole log. False if the message needs ``step``.
-
-        ``tick``: the leader's time when it sent that heartbeat.
-        """
-        raft = self.raft
-        if raft.state is not _LEADER or term != raft.term:
-            return False
-        pr = raft.prs.progress.get(from_)
-        if pr is None or pr.state is not _REPLICATE or pr.matched < raft.raft_log.tail_index:
-            return False
-        if pr.pending_request_snapshot or pr.ins.count():
-            return False
-        leader.hear(raft, pr, tick)
-        return True
 
     def is_settled(self) -> bool:
         """True when this replica leads or knows its leader, and has nothing to do until the next request or message."""
@@ -406,10 +345,13 @@ class RawNode(NodeView):
         if entries:
             must_sync = True
             last_index, last_term = log.tail_index, log.tail_term
-        self._records.append(_ReadyRecord(number, last_index, last_term, snap_index))
-        committed = self._take_committed() if commit > self._since_index else []
+        self._records.append((number, last_index, last_term, snap_index))
+        committed = self.take_committed()
         read_states, raft.read_states = raft.read_states, []
         messages, raft.msgs = raft.msgs, []
+        if self._ack is not None:
+            (to, ack_term, index, ack_commit), self._ack = self._ack, None
+            messages.append(Message(MessageType.MsgAppendResponse, to, raft.id, ack_term, 0, index, [], ack_commit))
         persisted_messages: list[Message] = []
         if messages and self._must_wait():
             persisted_messages, messages = messages, persisted_messages
@@ -423,31 +365,23 @@ class RawNode(NodeView):
         """
         return self.raft.state is not _LEADER or self._unsynced_vote > 0
 
-    def _take_committed(self) -> list[Entry]:
-        raft = self.raft
-        entries = raft.raft_log.next_entries_since(self._since_index, raft.max_committed_size_per_ready)
-        if entries:
-            self._since_index = entries[-1].index
-            leader.reduce_uncommitted_size(raft, entries)
-        return entries
-
     def advance_append_async(self, rd: Ready) -> None:
         """The Ready's contents are in the storage: no longer unstable, though they may not survive a crash yet;
         on_persist_ready follows.
         """
-        record = self._records[-1] if self._records else None
-        if record is None or record.number != rd.number:
-            raise RaftInvariantError(f"Ready {rd.number} advanced, but {record and record.number} is the last")
+        number, last_index, last_term, snap_index = self._records[-1] if self._records else (None, 0, 0, 0)
+        if number != rd.number:
+            raise RaftInvariantError(f"Ready {rd.number} advanced, but {number} is the last")
         self._advanced = rd.number
         if rd.ss is not None:
             self._prev_leader, self._prev_state = rd.ss.leader_id, rd.ss.raft_state
         if rd.hs is not None:
             self._prev_term, self._prev_vote, self._prev_commit = rd.hs.term, rd.hs.vote, rd.hs.commit
         unstable = self.raft.raft_log.unstable
-        if record.snap_index:
-            unstable.stable_snap(record.snap_index)
-        if record.last_index:
-            unstable.stable_entries(record.last_index, record.last_term)
+        if snap_index:
+            unstable.stable_snap(snap_index)
+        if last_index:
+            unstable.stable_entries(last_index, last_term)
 
     def on_persist_ready(self, number: int) -> None:
         """The Ready of this number, and so every earlier one, survives a crash. Ask `has_ready()` afterwards."""
@@ -455,14 +389,14 @@ class RawNode(NodeView):
             raise RaftInvariantError(f"Ready {number} reported persisted, advanced is {self._advanced}")
         records = self._records
         count = snap_index = index = term = 0
-        for record in records:
-            if record.number > number:
+        for its_number, last_index, last_term, its_snap_index in records:
+            if its_number > number:
                 break
             count += 1
-            if record.snap_index:
-                snap_index, index, term = record.snap_index, 0, 0
-            if record.last_index:
-                index, term = record.last_index, record.last_term
+            if its_snap_index:
+                snap_index, index, term = its_snap_index, 0, 0
+            if last_index:
+                index, term = last_index, last_term
         del records[:count]
         if number >= self._unsynced_vote:
             self._unsynced_vote = 0
@@ -476,7 +410,7 @@ class RawNode(NodeView):
         self.advance_append_async(rd)
         self.on_persist_ready(rd.number)
         raft = self.raft
-        committed = self._take_committed()
+        committed = self.take_committed()
         messages: list[Message] = []
         # A node that has lost leadership meanwhile, by a change that removed it, has its messages in the next Ready.
         if raft.msgs and raft.state is _LEADER and raft.term == self._prev_term and raft.vote == self._prev_vote:

@@ -259,7 +259,7 @@ def refuse_held(store: StoreState) -> None:
 
 def may_expire(peer: Peer) -> bool:
     """True if something that has a deadline waits at this replica."""
-    return bool(peer.proposals or peer.parked or peer.split or peer.txns) or not peer.reads.is_idle()
+    return bool(peer.proposals.by_index or peer.parked or peer.split or peer.txns) or not peer.reads.is_idle()
 
 
 def expire(store: StoreState, peer: Peer) -> None:

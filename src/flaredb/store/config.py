@@ -44,6 +44,10 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     """With at least this many awake regions, appends replace the heartbeats of those that are not read
     (proposing.py)."""
 
+    applied_together_max: int = 8
+    """With that many awake regions, a follower also collects so many small writes before it applies them
+    (replication/steady.py)."""
+
     lease_kept_ms: int = 2_000
     """For this long after a read, a region sends all heartbeats, which renew its lease."""
 

@@ -18,6 +18,7 @@ def check_store(store: StoreState) -> None:
     known = {peer.region.id: peer.region for peer in store.peers.values() if peer.is_initialised}
     assert {region.id: region for region in regions} == known, "region map and peers disagree"
     assert not store.early.released, "messages for new peers were not delivered"
+    assert not store.appended, "entries were not staged"
     assert not store.replicas.reserved, "a range is reserved beyond its step"
     assert store.waiting_requests >= 0, "more answers than requests"
     assert store.waiting_write_bytes >= 0, "more write bytes answered than taken"
@@ -35,8 +36,15 @@ def check_store(store: StoreState) -> None:
             continue
         kept = replica.region.id in store.touched or replica.region.id in store.delays.delayed
         assert not replica.writes.requests or kept, f"region {replica.region.id}: writes left over"
+        if replica.region.id not in store.with_deadlines and replica.region.id not in store.touched:
+            assert _has_no_requests(replica), f"region {replica.region.id}: a deadline that nobody looks at"
         check_peer(replica)
         check_members(replica)
+
+
+def _has_no_requests(peer: Peer) -> bool:
+    has_txns = peer.txns is not None and not peer.txns.is_idle()
+    return not (peer.proposals or peer.parked or peer.split or has_txns) and peer.reads.is_idle()
 
 
 def check_hibernated(replica: Hibernated) -> None:

@@ -91,13 +91,33 @@ class ReadyStep:
             if peer.is_destroyed:
                 return False
         node = peer.node
+        if self.stage_steady(peer):
+            committed = node.take_committed()
+            if not committed:
+                return peer.blocked_until > 0 and peer.install is None
+            self._apply(peer, committed)
         for _ in range(READYS_PER_STEP_MAX):
+            if peer.is_destroyed:
+                return False
             if not node.has_ready():
                 return peer.blocked_until > 0 and peer.install is None
             self._handle_one(peer, node.ready())
-            if peer.is_destroyed:
-                return False
-        return node.has_ready() or (peer.blocked_until > 0 and peer.install is None)
+        return not peer.is_destroyed and (node.has_ready() or (peer.blocked_until > 0 and peer.install is None))
+
+    def stage_steady(self, peer: Peer) -> bool:
+        """Stage the new entries, if any, of a peer that has nothing else to store or send. False if it has."""
+        steady = peer.node.take_steady()
+        if steady is None:
+            return False
+        number, entries, ack, commit = steady
+        storage = peer.storage
+        storage.set_commit(commit)
+        if entries:
+            storage.append(entries, self._batch)
+            self._appended.append(storage)
+            self.must_sync = True
+            peer.unsynced.append(Unsynced(self.sequence, number, peer.applied_index, [], ack, True))
+        return True
 
     def _apply_held(self, peer: Peer) -> None:
         """Apply, a slice per step, what was committed earlier and had to wait."""
@@ -154,16 +174,18 @@ class ReadyStep:
         last.ready_number, last.applied_index = ready.number, peer.applied_index
         last.messages += ready.persisted_messages
 
-    def on_synced(self, peer: Peer, sequence: int) -> None:
-        """Send the messages of all Readys up to ``sequence``, which are durable now."""
-        last = 0
+    def on_synced(self, peer: Peer, sequence: int) -> bool:
+        """Send the messages of all Readys up to ``sequence``, which are durable now. True: handle the peer."""
+        last, is_steady = 0, True
         unsynced = peer.unsynced
         while unsynced and unsynced[0].sequence <= sequence:
-            done = unsynced.popleft()
+            done = unsynced.pop(0)
             last = done.ready_number
+            is_steady &= done.is_steady
             if done.applied_index > peer.synced_applied_index:
                 peer.synced_applied_index = done.applied_index
-            if done.messages:
-                self._outbox.add(peer, done.messages)
+            if done.ack is not None or done.messages:
+                self._outbox.release(peer, done)
         if last:
             peer.node.on_persist_ready(last)
+        return not is_steady or peer.node.has_ready()

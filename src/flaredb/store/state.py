@@ -153,6 +153,10 @@ class StoreState:
         """Requests that arrived before this store knew its regions."""
         self.touched: set[RegionId] = set()
         """Regions with something to handle in this step, or left over for the next."""
+        self.appended: list[RegionId] = []
+        """Followers that have a new entry to store in this step, and may have nothing else (replication/steady.py)."""
+        self.with_deadlines: set[RegionId] = set()
+        """Regions in which something may wait with a deadline, besides the touched ones. Only these are looked at."""
         self.is_closing = False
         self.is_leaving = False
         """True once the process is about to stop: leaderships are transferred to other stores."""

@@ -16,9 +16,7 @@ from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region
-from flaredb.raft import StateRole
 from flaredb.store.admission import (
-    admit_held,
     admit_unstarted,
     expire,
     expire_held,
@@ -32,7 +30,6 @@ from flaredb.store.config import StoreConfig
 from flaredb.store.health.slow_disks import SlowDisks, steps_aside
 from flaredb.store.hibernation.sleep import (
     check_membership,
-    count_idle,
     report_all,
     report_hibernated,
     tick_liveness,
@@ -73,7 +70,6 @@ from flaredb.store.messages import (
 )
 from flaredb.store.outcomes import continue_installs, finish, report_synced_changes, resume_install
 from flaredb.store.placement import orders
-from flaredb.store.placement.heartbeat import pending_peers
 from flaredb.store.ranges.merging import take_source
 from flaredb.store.ranges.split import on_split_ids, split_request
 from flaredb.store.ranges.split_check import outgrown
@@ -85,12 +81,10 @@ from flaredb.store.ready import ReadyStep
 from flaredb.store.replicas import bootstrap
 from flaredb.store.replicas.comparison import on_rows_checked
 from flaredb.store.replicas.lifecycle import decide_creation
-from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.recovery import on_admin
-from flaredb.store.replicas.removal import miss_leader, on_region_checked
+from flaredb.store.replicas.removal import on_region_checked
 from flaredb.store.replication.compact_log import compact_logs, trim_log_caches
 from flaredb.store.replication.incoming import (
-    collect,
     on_snapshot_received,
     on_snapshot_sent,
     snapshot_refusal,
@@ -101,10 +95,10 @@ from flaredb.store.replication.leadership import (
     let_first_members_campaign,
     on_reached,
     on_soft_state,
-    on_transfer_changed,
     on_unreached,
 )
-from flaredb.store.snapshots.install import ask_again, unfinished_installs
+from flaredb.store.replication.ticks import tick_replicas
+from flaredb.store.snapshots.install import unfinished_installs
 from flaredb.store.state import LEAVING_PRIORITY, StoreState
 from flaredb.store.txn.deciding import settle
 from flaredb.store.txn.riding import end_rides
@@ -115,7 +109,6 @@ from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.records import StateCorrupted
 
-_LEADER = StateRole.Leader
 EXPIRY_INTERVAL_MS = 50
 
 
@@ -154,9 +147,6 @@ class Store(StoreState):
         self._next_expiry_ms = now_ms
         heartbeat_ms = config.raftstore.raft_heartbeat_ticks * config.raftstore.raft_base_tick_interval_ms
         self._round_patience_ms = min(2 * heartbeat_ms, config.read_timeout_ms // 4)
-        self._leader_missing_ticks = max(
-            config.raftstore.abnormal_leader_missing_duration_ms // config.raftstore.raft_base_tick_interval_ms, 1
-        )
         self._executor = ReadExecutor(engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes)
         self._upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
         self._slow_disks = SlowDisks()
@@ -228,8 +218,7 @@ class Store(StoreState):
             for waiting in peer.unsynced:
                 if waiting.sequence > sequence:
                     break
-                messages, waiting.messages = waiting.messages, []
-                self.outbox.add(peer, messages)
+                self.outbox.release(peer, waiting)
         self._send()
         return self.take_effects()
 
@@ -431,8 +420,7 @@ class Store(StoreState):
         """
         self._next_tick_ms = self.now_ms + self.config.raftstore.raft_base_tick_interval_ms
         self._tick_stores()
-        for peer in list(self.awake.values()):
-            self._tick(peer)
+        tick_replicas(self)
         if self.is_leaving:
             orders.hand_over(self)
         if self.now_ms >= self._next_gc_ms:
@@ -468,41 +456,13 @@ class Store(StoreState):
         report_hibernated(self)
         check_membership(self)
 
-    def _tick(self, peer: Peer) -> None:
-        """Tick one replica. While it installs a snapshot it does not start elections, because it could not serve.
-
-        This runs for every awake replica at every tick, so it does as little as possible.
-        """
-        raft = peer.node.raft
-        if peer.install is not None:
-            raft.tick_without_election()
-            if peer.install.file is None:
-                ask_again(peer)
-                collect(self, peer)
-        elif raft.tick():
-            collect(self, peer)
-        if raft.state is _LEADER:
-            self._tick_leader(peer)
-        elif peer.parked and peer.hears_leader():
-            admit_held(self, peer)
-        elif raft.ticks_since_leader >= self._leader_missing_ticks:
-            miss_leader(self, peer)
-        if peer.transfer_was_running is (raft.lead_transferee is None):
-            on_transfer_changed(self, peer)
-
-    def _tick_leader(self, peer: Peer) -> None:
-        self.outgoing_snapshots.sizes[peer.region.id] = peer.stats.size_bytes
-        is_news = peer.reports.has_pending and pending_peers(peer) != peer.reports.pending
-        if is_news or self.now_ms >= peer.reports.next_ms:
-            self.report(peer)
-        if self.config.raftstore.hibernate_regions:
-            count_idle(self, peer)
-
     def _expire(self) -> None:
         """Refuse requests that have waited too long. Runs every EXPIRY_INTERVAL_MS while any request waits."""
         self._next_expiry_ms = self.now_ms + EXPIRY_INTERVAL_MS
-        for peer in self.awake.values():
-            if not may_expire(peer):
+        for region_id in sorted(self.with_deadlines):
+            peer = self.awake.get(region_id)
+            if peer is None or not may_expire(peer):
+                self.with_deadlines.remove(region_id)
                 continue
             expire(self, peer)
             if rounds.repeat_lost_round(peer, self.now_ms, self._round_patience_ms):
@@ -514,7 +474,7 @@ class Store(StoreState):
     # ------------------------------------------------ raft
 
     def _handle_readys(self) -> None:
-        if not self.touched and self.syncs.done is None and not self.syncs.is_wanted:
+        if not self.touched and not self.appended and self.syncs.done is None and not self.syncs.is_wanted:
             self._handled = []  # nothing but heartbeats, which do not go through a Ready
             self._send()
             return
@@ -533,7 +493,10 @@ class Store(StoreState):
         )
         if self.syncs.done is not None:
             self._take_synced(step, touched, self.syncs.done)
+        if self.appended:
+            self._stage_appended(step, touched)
         self._handled = sorted(touched & self.awake.keys())
+        self.with_deadlines.update(self._handled)
         handled = [self.awake[region_id] for region_id in self._handled]
         for peer in handled:
             if peer.idle.ticks:
@@ -568,19 +531,32 @@ class Store(StoreState):
             self.emit(self.syncs.begin(size_bytes, self.installer.take_finished()))
 
     def _take_synced(self, step: ReadyStep, touched: set[RegionId], synced: int) -> None:
-        waited = self.syncs.finish(synced)
-        for region_id in waited:
-            step.on_synced(self.awake[region_id], synced)
-        touched.update(waited)
+        for region_id in self.syncs.finish(synced):
+            peer = self.awake[region_id]
+            if step.on_synced(peer, synced):
+                touched.add(region_id)
+            elif peer.unsynced:
+                self.syncs.await_readys(region_id)
         if self.syncs.unsaved_changes:
             report_synced_changes(self, synced)
+
+    def _stage_appended(self, step: ReadyStep, touched: set[RegionId]) -> None:
+        for region_id in self.appended:
+            peer = self.awake.get(region_id)
+            if peer is None or region_id in touched:
+                continue
+            if step.stage_steady(peer):
+                self.syncs.await_readys(region_id)
+            else:
+                touched.add(region_id)
+        self.appended.clear()
 
     def _send(self) -> None:
         outbox = self.outbox
         if outbox.by_store:
-            by_store, outbox.by_store = outbox.by_store, {}
-            for store_id, envelopes in by_store.items():
+            for store_id, envelopes in outbox.by_store.items():
                 self.emit(SendRaft(store_id, envelopes))
+            outbox.by_store.clear()
         if outbox.snapshots:
             snapshots, outbox.snapshots = outbox.snapshots, []
             for snapshot in snapshots:

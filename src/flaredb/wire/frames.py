@@ -9,53 +9,23 @@ MessagePack instead of protobuf, because these bytes are encoded and decoded for
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Any
 
 import msgspec
 
 from flaredb.model.errors import FlareDBError
-from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.raft.types import ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata
-from flaredb.wire.envelopes import NUMBER_MAX, Beat, RaftEnvelope
+from flaredb.raft.types import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
+from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope, SnapshotTuple, TailTuple
 
 ENVELOPES_VERSION = 3
 """First byte of a batch of envelopes. A store refuses other versions."""
 
 _VERSION_BYTE = bytes([ENVELOPES_VERSION])
 
-_COUNT = msgspec.Meta(ge=0, le=NUMBER_MAX)
-_Count = Annotated[int, _COUNT]
-_Ids = list[_Count]
-_EntryTuple = tuple[EntryType, _Count, _Count, bytes, bytes]
-_ConfStateTuple = tuple[_Ids, _Ids, _Ids, _Ids, bool]
-_SnapshotTuple = tuple[bytes, _ConfStateTuple, _Count, _Count]
-_TailTuple = tuple[_SnapshotTuple | None, bool, _Count, bytes, _Count, int]
-_LifecycleTuple = tuple[tuple[bytes, bytes] | None, bool]
-_RegionId = Annotated[RegionId, _COUNT]
-_PeerId = Annotated[PeerId, _COUNT]
-_StoreId = Annotated[StoreId, _COUNT]
-_EnvelopeTuple = tuple[
-    _RegionId,  # region_id
-    _PeerId,  # from_peer
-    _StoreId,  # from_store
-    _PeerId,  # to_peer
-    _StoreId,  # to_store
-    _Count,  # conf_ver
-    _Count,  # version
-    MessageType,
-    _Count,  # to
-    _Count,  # from_
-    _Count,  # term
-    _Count,  # log_term
-    _Count,  # index
-    list[_EntryTuple],
-    _Count,  # commit
-    _TailTuple | None,
-    _LifecycleTuple | None,
-]
+_FLAT = frozenset({MessageType.MsgAppend, MessageType.MsgAppendResponse})
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder = msgspec.msgpack.Decoder(tuple[list[_EnvelopeTuple], list[Beat]])
+_decoder = msgspec.msgpack.Decoder(tuple[list[Flat], list[Beat]])
 
 
 class FrameError(FlareDBError):
@@ -71,7 +41,7 @@ def encode_envelopes_after(head: bytes, envelopes: list[RaftEnvelope]) -> bytear
     """Encode a batch behind ``head`` in one buffer, so that adding a frame's header needs no copy."""
     buffer = bytearray(head + _VERSION_BYTE)
     beats = [envelope for envelope in envelopes if type(envelope) is Beat]
-    full = [_envelope_tuple(envelope) for envelope in envelopes if type(envelope) is not Beat]
+    full = [each if type(each) is Flat else _envelope_tuple(each) for each in envelopes if type(each) is not Beat]
     _encoder.encode_into((full, beats), buffer, len(buffer))
     return buffer
 
@@ -88,7 +58,12 @@ def decode_envelopes(data: bytes | bytearray | memoryview) -> list[RaftEnvelope]
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise FrameError(f"a batch of Raft messages of {len(data)} bytes cannot be read: {error}") from error
     full, beats = decoded
-    return [*map(_envelope, full), *beats]
+    envelopes: list[RaftEnvelope] = [
+        each if each.msg_type in _FLAT and each.tail is None and each.lifecycle is None else _envelope(each)
+        for each in full
+    ]
+    envelopes += beats
+    return envelopes
 
 
 def _unknown_version_text(data: bytes | bytearray | memoryview) -> str:
@@ -158,25 +133,21 @@ def _snapshot_tuple(snapshot: Snapshot) -> tuple[Any, ...]:
     return (snapshot.data, conf_tuple, metadata.index, metadata.term)
 
 
-def _envelope(fields: _EnvelopeTuple) -> RaftEnvelope:
-    region_id, from_peer, from_store, to_peer, to_store, conf_ver, version = fields[:7]
-    kind, to, from_, term, log_term, index, entry_tuples, commit, tail, lifecycle = fields[7:]
-    entries = [Entry(*entry) for entry in entry_tuples] if entry_tuples else []
-    message = Message(kind, to, from_, term, log_term, index, entries, commit)
-    if tail is not None:
-        _add_tail(message, tail)
-    envelope = RaftEnvelope(region_id, from_peer, from_store, to_peer, to_store, conf_ver, version, message)
-    if lifecycle is not None:
-        envelope.sender_range, envelope.is_tombstone = lifecycle
+def _envelope(flat: Flat) -> RaftEnvelope:
+    envelope = flat.expanded()
+    if flat.tail is not None:
+        _add_tail(envelope.message, flat.tail)
+    if flat.lifecycle is not None:
+        envelope.sender_range, envelope.is_tombstone = flat.lifecycle
     return envelope
 
 
-def _add_tail(message: Message, tail: _TailTuple) -> None:
+def _add_tail(message: Message, tail: TailTuple) -> None:
     snapshot, message.reject, message.reject_hint, message.context, message.request_snapshot, message.priority = tail
     if snapshot is not None:
         message.snapshot = _snapshot(snapshot)
 
 
-def _snapshot(fields: _SnapshotTuple) -> Snapshot:
+def _snapshot(fields: SnapshotTuple) -> Snapshot:
     data, conf_fields, index, term = fields
     return Snapshot(data, SnapshotMetadata(ConfState(*conf_fields), index, term))

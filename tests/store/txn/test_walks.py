@@ -21,6 +21,7 @@ def test_success_is_not_reported_after_a_part_that_raft_dropped(monkeypatch):
         monkeypatch.undo()
         raise ProposalDropped("leadership is being transferred")
 
+    monkeypatch.setattr(RawNode, "propose_steady", lambda *_: None)
     monkeypatch.setattr(RawNode, "propose", drop_once)
     resolve = ResolveLock({ts: rig.take_ts()}, [])
     assert isinstance(rig.do(write(resolve)), NotLeader), "its client repeats it"

@@ -90,7 +90,7 @@ from flaredb.store.placement.split_sizes import with_split_sizes
 from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.store import Store
-from flaredb.wire.envelopes import Beat, RaftEnvelope
+from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
 
 STORE_VERSION = "6.5.1"
 """Version reported to PD and clients: that of the TiKV whose protocol this store speaks (wire facts 4.2).
@@ -358,7 +358,9 @@ class StoreNode:
         sent = self.counters.raft_sent
         beats = answers = 0
         for envelope in envelopes:
-            if type(envelope) is not Beat:
+            if type(envelope) is Flat:
+                add(sent, RAFT_MESSAGE_TYPES[envelope.msg_type])
+            elif type(envelope) is not Beat:
                 add(sent, RAFT_MESSAGE_TYPES[envelope.message.msg_type])
             elif envelope.is_answer:
                 answers += 1

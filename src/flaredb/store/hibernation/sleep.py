@@ -37,10 +37,10 @@ from flaredb.wire.envelopes import Beat
 # ------------------------------------------------ begin
 
 
-def count_idle(store: StoreState, peer: Peer) -> None:
-    """Count a tick in which this leader had nothing to do."""
+def count_idle(store: StoreState, peer: Peer, ticks_max: int) -> None:
+    """Count a tick in which this leader had nothing to do. After ``ticks_max`` it tries to hibernate."""
     peer.idle.ticks += 1
-    if peer.idle.ticks >= store.config.idle_elections * store.config.raftstore.election_timeout_ticks_min:
+    if peer.idle.ticks >= ticks_max:
         peer.idle.wants_hibernate = _can_hibernate(store, peer) and peer.node.is_matched_by(_alive_members(store, peer))
         _hibernate_if_accepted(store, peer)
 

@@ -79,6 +79,7 @@ def _answer_or_ask(store: StoreState, executor: ReadExecutor) -> None:
 
 def _run_late(store: StoreState, executor: ReadExecutor, request: Request) -> None:
     """Run a read that became consistent in an earlier step. It still is, with the writes applied since."""
+    store.with_deadlines.add(request.region_id)
     peer = store.awake.get(request.region_id)
     if peer is None or peer.install is not None:
         admit(store, request)

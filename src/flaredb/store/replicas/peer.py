@@ -5,11 +5,12 @@ A replica that has nothing to do is a Hibernated instead of a Peer (hibernated.p
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from random import Random
 from typing import Any, Final
+
+import msgspec
 
 from flaredb.engine.base import Engine
 from flaredb.model.commands import Request
@@ -17,6 +18,7 @@ from flaredb.model.ids import PeerId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import Region
 from flaredb.raft import Config, HardState, LeaseClock, Message, RawNode, ReadOnlyOption, Rest, StateRole
+from flaredb.raft.steady import Ack
 from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.idleness import Idleness
 from flaredb.store.messages import ReceivedSnapshot
@@ -65,14 +67,16 @@ class Install:
     has_expiring: bool = False
 
 
-@dataclass(slots=True)
-class Unsynced:
+class Unsynced(msgspec.Struct, gc=False):
     """A Ready whose contents are written but not durable yet, and the messages that must wait for that."""
 
     sequence: int
     ready_number: int
     applied_index: int
-    messages: list[Message] = field(default_factory=list)
+    messages: list[Message]
+    ack: Ack | None = None
+    is_steady: bool = False
+    """It has nothing but entries (raft/steady.py)."""
 
 
 @dataclass(slots=True)
@@ -205,6 +209,7 @@ class Peer(Replica):
         "record_proposal",
         "removal",
         "replaced",
+        "small_writes_until",
         "split",
         "storage",
         "transfer_was_running",
@@ -246,7 +251,9 @@ class Peer(Replica):
         """Made for the first command of a transaction."""
         self.parked: list[Request] = []
         """Requests that wait for a leader to be known."""
-        self.unsynced: deque[Unsynced] = deque()
+        self.unsynced: list[Unsynced] = []
+        self.small_writes_until = 0
+        """The entries after the commit index and up to this one are small writes (replication/steady.py)."""
         self.eager = eager
         """True for the intended first leader of a new region: it campaigns at once."""
         self.split: SplitUnderWay | None = None

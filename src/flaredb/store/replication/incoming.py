@@ -1,8 +1,8 @@
 """Handles messages from other stores: finds their replica, creates it if necessary, and drops what is out of date.
 
-Order of decisions for one envelope: what no replica would send (sanity.py); a tombstone notice; a later or earlier
-replica of the region on this store; a sender that was removed and does not know it; the creation of an empty replica;
-what contradicts the state here (sanity.py); then Raft.
+Order of decisions for one envelope: the shortcut for steady regions (steady.py); what no replica would send
+(sanity.py); a tombstone notice; a later or earlier replica of the region on this store; a sender that was removed and
+does not know it; the creation of an empty replica; what contradicts the state here (sanity.py); then Raft.
 """
 
 from __future__ import annotations
@@ -25,10 +25,11 @@ from flaredb.store.replicas.removal import (
     send_tombstone_notice,
 )
 from flaredb.store.replication.sanity import contradiction, lost_entries, malformed, malformed_snapshot
+from flaredb.store.replication.steady import take_steady_message
 from flaredb.store.snapshots.install import accept_snapshot
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deadlocks import on_waits
-from flaredb.wire.envelopes import Beat, RaftEnvelope
+from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_region
 
@@ -44,7 +45,11 @@ _TIMEOUT_NOW = MessageType.MsgTimeoutNow
 
 def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
     """Hand a message to its replica. A message without one is dropped, as if the network had lost it."""
-    if type(envelope) is Beat:
+    if type(envelope) is Flat:
+        if take_steady_message(store, envelope):
+            return
+        envelope = envelope.expanded()
+    elif type(envelope) is Beat:
         if envelope.region_id == NO_REGION:
             if store.speed.hear(envelope):
                 store.liveness.came_back(envelope.from_store)
@@ -94,7 +99,7 @@ def collect(store: StoreState, peer: Peer) -> None:
 
 
 def _take_beat(store: StoreState, beat: Beat) -> bool:
-    """Handle a heartbeat or response that changes nothing without a Raft step. False: it must take the usual way.
+    """Handle a heartbeat or response without a Raft step. False: it must take the usual way.
 
     Post: a response leaves with this step, as it would from Raft.
     """
@@ -119,6 +124,8 @@ def _take_beat(store: StoreState, beat: Beat) -> bool:
         if beat.hibernate:
             on_accepted(store, peer, beat.from_peer)
     else:
+        if peer.node.hear_commit(beat.from_peer, beat.term, beat.commit):
+            store.touched.add(beat.region_id)
         commit = peer.node.hear_leader(beat.from_peer, beat.term, beat.commit)
         if commit is None:
             return False

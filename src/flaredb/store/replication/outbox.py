@@ -3,13 +3,19 @@ connections."""
 
 from __future__ import annotations
 
-from flaredb.model.ids import PeerId, StoreId
-from flaredb.raft import Message, MessageType, SnapshotStatus
-from flaredb.store.messages import SendSnapshot
-from flaredb.store.replicas.peer import Peer
-from flaredb.store.snapshots.outgoing import OutgoingSnapshots
-from flaredb.wire.envelopes import Beat, RaftEnvelope
+from collections import defaultdict
 
+from flaredb.model.ids import PeerId, StoreId
+from flaredb.raft import EntryType, Message, MessageType, SnapshotStatus
+from flaredb.raft.steady import Append
+from flaredb.store.messages import SendSnapshot
+from flaredb.store.replicas.peer import Peer, Unsynced
+from flaredb.store.snapshots.outgoing import OutgoingSnapshots
+from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
+
+_NORMAL = EntryType.EntryNormal
+_APPEND = MessageType.MsgAppend
+_APPEND_RESPONSE = MessageType.MsgAppendResponse
 _SNAPSHOT = MessageType.MsgSnapshot
 _HEARTBEAT = MessageType.MsgHeartbeat
 _HEARTBEAT_RESPONSE = MessageType.MsgHeartbeatResponse
@@ -23,12 +29,44 @@ class Outbox:
 
     def __init__(self, outgoing_snapshots: OutgoingSnapshots) -> None:
         self._outgoing_snapshots = outgoing_snapshots
-        self.by_store: dict[StoreId, list[RaftEnvelope]] = {}
+        self.by_store: defaultdict[StoreId, list[RaftEnvelope]] = defaultdict(list)
         self.snapshots: list[SendSnapshot] = []
 
     def put(self, envelope: RaftEnvelope) -> None:
         """Add a complete envelope."""
-        self.by_store.setdefault(envelope.to_store, []).append(envelope)
+        self.by_store[envelope.to_store].append(envelope)
+
+    def add_appends(self, peer: Peer, append: Append, data: bytes) -> None:
+        """Add the appends of an entry that ``propose_steady`` has taken."""
+        receivers, term, index, commit = append
+        region, me, here, store_of = peer.region, peer.meta.id, peer.meta.store_id, peer.contacts.store_of
+        entries, epoch = [(_NORMAL, term, index, data, b"")], region.epoch
+        for to in receivers:
+            if (there := store_of.get(to)) is not None:
+                self.by_store[there].append(
+                    Flat(
+                        region.id, me, here, to, there, epoch.conf_ver, epoch.version,
+                        _APPEND, to, me, term, term, index - 1, entries, commit, None, None,
+                    )
+                )  # fmt: skip
+
+    def release(self, peer: Peer, waiting: Unsynced) -> None:
+        """Take out and add the messages that have waited for a sync. Pre: it is done."""
+        if waiting.messages:
+            messages, waiting.messages = waiting.messages, []
+            self.add(peer, messages)
+        if waiting.ack is None:
+            return
+        (to, term, index, commit), waiting.ack = waiting.ack, None
+        there = peer.contacts.store_of.get(to)
+        if there is not None:
+            region, meta = peer.region, peer.meta
+            self.by_store[there].append(
+                Flat(
+                    region.id, meta.id, meta.store_id, to, there, region.epoch.conf_ver, region.epoch.version,
+                    _APPEND_RESPONSE, to, meta.id, term, 0, index, [], commit, None, None,
+                )
+            )  # fmt: skip
 
     def add(self, peer: Peer, messages: list[Message]) -> None:
         """Add messages of a peer's Raft node. One to an unknown peer id is dropped, as a network may do."""
@@ -68,10 +106,7 @@ class Outbox:
                 if kind in _VOTES or kind is _HEARTBEAT:
                     # The receiver may not exist yet; with the range this message can create it.
                     envelope.sender_range = (region.start_key, region.end_key)
-            if store_id in by_store:
-                by_store[store_id].append(envelope)
-            else:
-                by_store[store_id] = [envelope]
+            by_store[store_id].append(envelope)
 
     def _add_snapshot(self, peer: Peer, store_id: StoreId | None, message: Message) -> None:
         region, meta = peer.region, peer.meta

@@ -42,6 +42,7 @@ class RaftStorage:
     """
 
     __slots__ = (
+        "_apply_state_key",
         "_cache",
         "_cache_bytes",
         "_cache_bytes_max",
@@ -63,6 +64,7 @@ class RaftStorage:
         Errors: StateCorrupted.
         """
         self._engine = engine
+        self._apply_state_key = apply_state_key(region.id)
         self.region = region
         """Updated by the peer. Determines the Raft configuration at start."""
         self.outgoing_snapshots = outgoing_snapshots
@@ -177,7 +179,8 @@ class RaftStorage:
             raise Unavailable(f"region {self.region.id}: index {high - 1} is beyond the last, {self.last}")
         first = self._cache_first
         if low >= first:
-            return limit_size(self._cache[low - first : high - first], max_size)
+            found = self._cache[low - first : high - first]
+            return found if max_size is None or self._cache_bytes <= max_size else limit_size(found, max_size)
         return self._read(low, high, max_size)
 
     def _read(self, low: int, high: int, max_size: int | None) -> list[Entry]:
@@ -240,9 +243,13 @@ class RaftStorage:
             return
         batch.put(CF_RAFT, hard_state_key(self.region.id), encode_hard_state(state))
 
+    def set_commit(self, commit: int) -> None:
+        """As ``set_hard_state``, for the same term and vote."""
+        self.hard_state.commit = commit
+
     def set_apply_state(self, batch: WriteBatch) -> None:
         """Stage the current apply state."""
-        batch.put(CF_RAFT, apply_state_key(self.region.id), dump_record(self.apply_state))
+        batch.put(CF_RAFT, self._apply_state_key, dump_record(self.apply_state))
 
     def install(self, index: int, term: int, batch: WriteBatch) -> None:
         """Replace the log by an empty one that starts after a snapshot at (index, term), which counts as applied."""

@@ -19,7 +19,6 @@ from flaredb.model.commands import (
 )
 from flaredb.model.errors import RaftEntryTooLarge, ServerIsBusy, StaleCommand
 from flaredb.model.limits import ENTRY_ROOM_BYTES
-from flaredb.raft import ProposalDropped
 from flaredb.store.admission import hold
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.messages import AskTimestamp
@@ -34,7 +33,7 @@ from flaredb.store.txn.referring import refers, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.riding import wait_for_ride
 from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_way
-from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES
+from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
 from flaredb.txn.answers import PessimisticRollbackAnswer, ResolveLockAnswer
 from flaredb.txn.commands import PessimisticLock, PessimisticRollback, Prewrite, ResolveLock
 from flaredb.txn.decide import decide, ts_read
@@ -204,9 +203,7 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
     for pending in batch:
         operations += pending.operations
     version = peer.region.epoch.version
-    try:
-        peer.node.propose(b"", encode_write(version, operations))
-    except ProposalDropped:
+    if not propose_entry(peer, store.outbox, encode_write(version, operations)):
         for pending in batch:
             if txns.drop_request(pending):
                 hold(store, peer.parked, pending.request, StaleCommand())

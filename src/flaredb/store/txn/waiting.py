@@ -95,6 +95,7 @@ def read_waits(store: StoreState, request: Request, answer: Any) -> bool:
     if present is None or present.start_ts != lock.start_ts or _is_abandoned(store, lock, 0):
         return False
     txns.await_unlock(request, encoded, until_ms)
+    store.with_deadlines.add(request.region_id)
     return True
 
 

@@ -92,12 +92,15 @@ def _propose_writes(store: StoreState, peer: Peer) -> None:
     if store.delays.delayed and store.delays.end(peer):
         for request in peer.writes.take():
             admit(store, request)
-    if any(request.only_in_term and request.term != peer.term for request in peer.writes.requests):
-        for request in peer.writes.take():  # the leader has changed, and changed back, within this step
-            admit(store, request)
+    for waiting in peer.writes.requests:
+        if waiting.only_in_term and waiting.term != peer.term:
+            for request in peer.writes.take():  # the leader has changed, and changed back, within this step
+                admit(store, request)
+            break
     if not store.time.is_known:
         _hold_timed(store, peer)
-    for request in propose_writes(store.config, peer, store.now_ms, store.wall_ms, store.time.clock.doubt_ms):
+    doubt_ms = store.time.clock.doubt_ms
+    for request in propose_writes(store.config, peer, store.outbox, store.now_ms, store.wall_ms, doubt_ms):
         hold(store, peer.parked, request, StaleCommand())
 
 

@@ -22,6 +22,7 @@ from flaredb.raft import ProposalDropped
 from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
 from flaredb.store.expiry.timekeeping import prolonged
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.outbox import Outbox
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.watches.gaps import restore_mark
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
@@ -81,9 +82,13 @@ def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes:
         )
 
 
-def propose_writes(config: StoreConfig, peer: Peer, now_ms: int, wall_ms: int, doubt_ms: int) -> list[Request]:
+def propose_writes(
+    config: StoreConfig, peer: Peer, outbox: Outbox, now_ms: int, wall_ms: int, doubt_ms: int
+) -> list[Request]:
     """Propose the queued writes. Returns those that Raft dropped; they can be tried again once a leader is known."""
-    requests = peer.writes.take()
+    size_bytes, requests = peer.writes.size_bytes, peer.writes.take()
+    if len(requests) == 1:
+        return [] if _propose(peer, outbox, requests, size_bytes, now_ms, wall_ms, doubt_ms) else requests
     batch: list[Request] = []
     size_bytes = 0
     is_long = False
@@ -93,14 +98,27 @@ def propose_writes(config: StoreConfig, peer: Peer, now_ms: int, wall_ms: int, d
         more_bytes = entry_size_bytes(request.command)
         was_long, is_long = is_long, type(request.command) is LongWrite
         if batch and (is_long or was_long or size_bytes + more_bytes > share_bytes):
-            if not _propose(peer, batch, size_bytes, now_ms, wall_ms, doubt_ms):
+            if not _propose(peer, outbox, batch, size_bytes, now_ms, wall_ms, doubt_ms):
                 return batch + requests[at:]
             batch, size_bytes = [], 0
         batch.append(request)
         size_bytes += more_bytes
-    if batch and not _propose(peer, batch, size_bytes, now_ms, wall_ms, doubt_ms):
+    if batch and not _propose(peer, outbox, batch, size_bytes, now_ms, wall_ms, doubt_ms):
         return batch
     return []
+
+
+def propose_entry(peer: Peer, outbox: Outbox, payload: bytes) -> bool:
+    """Propose a log entry. False if Raft has dropped it."""
+    append = peer.node.propose_steady(payload)
+    if append is not None:
+        outbox.add_appends(peer, append, payload)
+        return True
+    try:
+        peer.node.propose(b"", payload)
+    except ProposalDropped:
+        return False
+    return True
 
 
 def may_have_expiring(peer: Peer) -> bool:
@@ -112,7 +130,9 @@ def may_have_expiring(peer: Peer) -> bool:
     return index > peer.applied_index
 
 
-def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, wall_ms: int, doubt_ms: int) -> bool:
+def _propose(
+    peer: Peer, outbox: Outbox, requests: list[Request], size_bytes: int, now_ms: int, wall_ms: int, doubt_ms: int
+) -> bool:
     operations: list[Operation] = []
     lets_expire = restores = False
     for request in requests:
@@ -141,14 +161,12 @@ def _propose(peer: Peer, requests: list[Request], size_bytes: int, now_ms: int, 
         payload = encode_long_write(version, command, wall_ms)
     else:
         payload = encode_write(version, operations, wall_ms)
-    try:
-        peer.node.propose(b"", payload)
-    except ProposalDropped:
+    if not propose_entry(peer, outbox, payload):
         return False
-    index = peer.last_index
+    index, term = peer.last_index, peer.term
     if lets_expire:
-        peer.expiring_proposal = (peer.term, index)
-    proposal = Proposal(index, peer.term, version, now_ms, operations, requests, size_bytes, wall_ms)
+        peer.expiring_proposal = (term, index)
+    proposal = Proposal(index, term, version, now_ms, operations, requests, size_bytes, wall_ms)
     peer.proposals.add(proposal)
     if restores:
         peer.proposals.note_restore(proposal, peer.txns)

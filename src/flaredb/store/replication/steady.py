@@ -1,0 +1,76 @@
+"""The shortcut for the next entry of a steady region, and for its acknowledgement (raft/steady.py, docs/adr/0061).
+
+It takes only messages that incoming.py and sanity.py would pass on to Raft as they are.
+
+In a store with many awake regions a follower applies small writes several at a time, which costs little more than one.
+To do so it ignores the commit index of appends for a while, which is always safe. A heartbeat, a read on the follower
+and any other kind of entry end the wait.
+"""
+
+from __future__ import annotations
+
+from flaredb.model.limits import KIB
+from flaredb.raft import EntryType, MessageType
+from flaredb.store.replicas.peer import Peer
+from flaredb.store.state import StoreState
+from flaredb.wire.entries import TIMED_WRITE, WRITE, EntryCorrupted
+from flaredb.wire.envelopes import Flat
+from flaredb.wire.long_writes import check_received
+
+SMALL_WRITE_BYTES_MAX = 4 * KIB
+
+_APPEND = MessageType.MsgAppend
+_NORMAL = EntryType.EntryNormal
+_WRITES = (WRITE, TIMED_WRITE)
+
+
+def take_steady_message(store: StoreState, flat: Flat) -> bool:
+    """Handle an append or acknowledgement. False: nothing was done, and it must take the usual way."""
+    peer = store.awake.get(flat.region_id)
+    sender = flat.from_peer
+    if (
+        peer is None
+        or not flat.to == flat.to_peer == peer.meta.id
+        or not flat.conf_ver == peer.heard_conf_ver >= peer.region.epoch.conf_ver
+        or sender != flat.from_
+        or sender not in peer.contacts.store_of
+    ):
+        return False
+    if flat.msg_type is _APPEND:
+        if not _take_append(store, peer, flat):
+            return False
+    else:
+        has_committed = peer.node.hear_ack(sender, flat.term, flat.index)
+        if has_committed is None:
+            return False
+        if has_committed:
+            store.touched.add(flat.region_id)
+    peer.contacts.hear(sender, store.now_ms)
+    return True
+
+
+def _take_append(store: StoreState, peer: Peer, flat: Flat) -> bool:
+    config = store.config
+    if len(flat.entries) != 1 or store.syncs.unsynced_bytes > config.raftstore.max_unsynced_size_bytes:
+        return False
+    kind, term, index, data, context = flat.entries[0]
+    if kind is not _NORMAL or context or not 0 < term == flat.term == flat.log_term or not 1 < index == flat.index + 1:
+        return False
+    try:
+        check_received(data)
+    except EntryCorrupted:
+        return False
+    commit, committed = flat.commit, peer.node.committed
+    small_until = peer.small_writes_until
+    if commit <= small_until and commit - committed < config.applied_together_max:
+        commit = committed
+    if not peer.node.hear_append(flat.from_peer, term, index, data, commit):
+        return False
+    if len(store.awake) >= config.beatless_regions_min and len(data) <= SMALL_WRITE_BYTES_MAX and data[1] in _WRITES:
+        if small_until == flat.index or commit >= flat.index:
+            peer.small_writes_until = index
+    if commit > committed:
+        store.touched.add(flat.region_id)
+    else:
+        store.appended.append(flat.region_id)
+    return True
