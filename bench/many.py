@@ -18,10 +18,13 @@ import statistics
 import tempfile
 import time
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
+import grpc
 from bench.compare import KEYS, make_generator
-from bench.flare_cluster import FlareCluster, settings_of
+from bench.demo import await_true
+from bench.flare_cluster import SETTLE_SECONDS_MAX, STORES, FlareCluster, settings_of
 from bench.generator import Work as GeneratedWork
 from bench.generator import flare_target
 from bench.idle import DEMO, Stores, make_regions, scratch
@@ -31,6 +34,8 @@ from flaredb.model.ids import StoreId
 from flaredb.model.region import Region
 from flaredb.server.process import GC_THRESHOLDS
 from flaredb.store.messages import RequestsReceived
+from flaredb.wire.pb import kvrpcpb_pb2
+from flaredb.wire.services import TIKV_METHODS
 
 IN_FLIGHT = 256
 FRAME_REQUESTS = 64
@@ -83,15 +88,34 @@ class Load:
         return Request(1, command, region.id, region.epoch.version, peer.id, store_id)
 
 
+def split_into(cluster: FlareCluster, count: int) -> None:
+    """Split each of the cluster's three regions into its share of ``count``. The pieces are led where it is."""
+    for number in range(STORES):
+        first, end = KEYS * number // STORES, KEYS * (number + 1) // STORES
+        pieces = (count + number) // STORES
+        keys = [b"key-%012d" % (first + (end - first) * piece // pieces) for piece in range(1, pieces)]
+        if keys:
+            await_true(partial(_split, cluster, keys), SETTLE_SECONDS_MAX, "a region is split")
+    await_true(lambda: len(cluster.routes()) == count, SETTLE_SECONDS_MAX, f"PD knows {count} regions")
+
+
+def _split(cluster: FlareCluster, keys: list[bytes]) -> bool:
+    route = [route for route in cluster.routes() if route.start_key <= keys[0]][-1]
+    method = TIKV_METHODS["SplitRegion"]
+    request = kvrpcpb_pb2.SplitRegionRequest(context=route.context, split_keys=keys, is_raw_kv=True)
+    with grpc.insecure_channel(route.address) as channel:
+        call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
+        return not call(request, timeout=30).HasField("region_error")
+
+
 def run_processes(counts: list[int], rounds: int, config: dict[str, dict[str, str]]) -> None:
     """Print puts a second and CPU per put of a cluster with each number of regions, and the rounds' ratios."""
     generator, work = make_generator(), GeneratedWork("batch", IN_FLIGHT)
     with ExitStack() as open_:
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory(prefix="flaredb-bench-")))
-        clusters = [
-            open_.enter_context(FlareCluster(directory / str(count), KEYS, regions=count, config=config))
-            for count in counts
-        ]
+        clusters = [open_.enter_context(FlareCluster(directory / str(count), KEYS, config=config)) for count in counts]
+        for cluster, count in zip(clusters, counts, strict=True):
+            split_into(cluster, count)
         targets = [flare_target(cluster.routes(), cluster.pids, cluster.pd_address) for cluster in clusters]
         for target in targets:
             generator.run(target, work, 2, 0, fill=True)
@@ -115,6 +139,8 @@ def main(argv: list[str] | None = None) -> None:
     arguments = parser.parse_args(argv)
     counts = [int(count) for count in arguments.regions.split(",")]
     if arguments.processes:
+        if not all(STORES <= count <= 3000 for count in counts):
+            parser.error(f"with --processes, --regions takes numbers from {STORES} to 3000")
         run_processes(counts, arguments.rounds, settings_of(arguments.set))
         return
     gc.set_threshold(*GC_THRESHOLDS)
