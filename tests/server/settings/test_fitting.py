@@ -50,6 +50,7 @@ def test_the_shares_fit_the_budget(budget: int) -> None:
     core, rocks = settings.core, settings.rocksdb
     engine_bytes = rocks.block_cache_size_bytes + 3 * rocks.write_buffer_size_bytes
     queues_bytes = core.log_caches_bytes_max + core.answers_bytes_max + 2 * core.raftstore.max_waiting_writes_size_bytes
+    assert rocks.block_cache_size_bytes > budget // 4
     assert budget // 12 < engine_bytes + queues_bytes < budget - 64 * MIB
 
 

@@ -19,10 +19,6 @@ _PROCESS_BYTES = 128 * MIB
 _MEMTABLES_BYTES_MAX = 640 * MIB
 """Larger ones gain little, and a start after a crash has to rebuild them."""
 
-_CACHE_BYTES = 256 * MIB
-"""Beyond this the block cache grows slowly with the budget. It must hold indexes and filters, but the page cache serves
-other blocks nearly as fast, in less memory."""
-
 _BYTES_PER_OPEN_FILE = 256 * KIB
 """An open table file takes a few kilobytes. A read from a closed one has to open it, and load its index and filter."""
 
@@ -47,7 +43,7 @@ def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSe
     fitted: dict[str, Any] = {
         "memory-usage-limit": budget_bytes,
         "rocksdb": {
-            "block-cache-size": rocks.block_cache_size_bytes or min(share(3), max(share(12), _CACHE_BYTES)),
+            "block-cache-size": rocks.block_cache_size_bytes or share(3),
             "write-buffer-size": rocks.write_buffer_size_bytes or min(share(8), _MEMTABLES_BYTES_MAX),
         },
     }

@@ -162,8 +162,7 @@ class RocksSettings(Section, frozen=True, kw_only=True):
     memory-usage-limit, at most 640MiB. In TiKV the setting of this name applies to one column family."""
 
     block_cache_size_bytes: Count = 0
-    """Cache of uncompressed blocks, indexes and filters for reads. 0: about a third of memory-usage-limit up to
-    256MiB, or a twelfth if that is more."""
+    """Cache of uncompressed blocks, indexes and filters for reads. 0: about a third of memory-usage-limit."""
 
 
 class StoreSettings(Section, frozen=True, kw_only=True):
