@@ -12,6 +12,7 @@ from flaredb.store.reads.rounds import confirm_again, take_unconfirmed
 from flaredb.store.replicas.lifecycle import finish_destruction
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.conf_change import ChangeApplied, on_change_applied
+from flaredb.store.snapshots.filling import tell_leaders
 from flaredb.store.snapshots.install import InstallBegun, await_snapshot, take_received, wipe_unfinished
 from flaredb.store.state import StoreState
 from flaredb.wire.records import StateCorrupted
@@ -87,6 +88,7 @@ def _finish_install(store: StoreState, begun: InstallBegun) -> None:
     peer.set_members(after)
     store.answer_undetermined(peer, peer.take_proposed(up_to_index=peer.applied_index))
     store.installer.start(peer, take_received(peer))
+    tell_leaders(store)
     store.note(INSTALLING, region_id=after.id, peer_id=peer.meta.id, index=peer.applied_index)
 
 

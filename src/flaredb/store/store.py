@@ -98,6 +98,7 @@ from flaredb.store.replication.leadership import (
     on_unreached,
 )
 from flaredb.store.replication.ticks import tick_replicas
+from flaredb.store.snapshots.filling import tell_leaders
 from flaredb.store.snapshots.install import unfinished_installs
 from flaredb.store.state import LEAVING_PRIORITY, StoreState
 from flaredb.store.txn.deciding import settle
@@ -196,6 +197,8 @@ class Store(StoreState):
             if self.installer:
                 self._executor.empty_ranges.clear()
                 continue_installs(self)
+            if self.installer.fillings:
+                tell_leaders(self)
             self._handle_readys()
             if self.delays.delayed:
                 release_delayed_writes(self)

@@ -15,7 +15,7 @@ MISSED_ENTRIES_MIN = 16
 
 
 def pending_peers(peer: Peer) -> tuple[PeerMeta, ...]:
-    """Other replicas that need a snapshot, have not answered the leader yet, or make up for an absence."""
+    """Other replicas that need or install a snapshot, have not answered the leader yet, or make up for an absence."""
     progress = peer.node.progress
     truncated_index = peer.storage.apply_state.truncated_index
     missed = peer.reports.missed_index or {}
@@ -24,7 +24,10 @@ def pending_peers(peer: Peer) -> tuple[PeerMeta, ...]:
         for meta in peer.region.peers
         if meta.id != peer.meta.id
         and meta.id in progress
-        and progress[meta.id].matched < max(truncated_index, missed.get(meta.id, 0))
+        and (
+            progress[meta.id].matched < max(truncated_index, missed.get(meta.id, 0))
+            or peer.reports.is_filling(meta.id, peer.parts.clock.now)
+        )
     )
 
 

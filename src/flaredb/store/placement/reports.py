@@ -25,17 +25,33 @@ class Reports:
     missed_index: dict[PeerId, int] | None = None
     """Replicas on stores that were away, and the index up to which they lag."""
 
+    filling_until_ms: dict[PeerId, int] | None = None
+    """Replicas that say that they are being filled, and until when that holds (snapshots/filling.py)."""
+
     def sent(self, pending: tuple[PeerMeta, ...], size_bytes: int, next_ms: int) -> None:
         """Note a report."""
         self.size_bytes = size_bytes
         if not pending:
-            self.missed_index = None
+            self.missed_index = self.filling_until_ms = None
         self.pending, self.has_pending, self.next_ms = pending, bool(pending), next_ms
 
     def came_back(self, peer_id: PeerId, committed: int) -> None:
         """Report a replica as lagging until it has all that is committed now."""
         self.missed_index = {**(self.missed_index or {}), peer_id: committed}
         self.has_pending = True
+
+    def note_filling(self, peer_id: PeerId, until_ms: int) -> None:
+        """Report a replica as lagging until that time."""
+        self.filling_until_ms = {**(self.filling_until_ms or {}), peer_id: until_ms}
+        self.has_pending = True
+
+    def note_filled(self, peer_id: PeerId) -> bool:
+        """End that. False if the replica was not known to be filling."""
+        return self.filling_until_ms is not None and self.filling_until_ms.pop(peer_id, None) is not None
+
+    def is_filling(self, peer_id: PeerId, now_ms: int) -> bool:
+        """True if the replica has acknowledged entries, but cannot serve yet."""
+        return self.filling_until_ms is not None and now_ms < self.filling_until_ms.get(peer_id, 0)
 
     def members_changed(self) -> None:
         """Look for lagging replicas from now on."""

@@ -171,11 +171,11 @@ def _check_leader_stays(peer: Peer, after: Region) -> None:
 
 def _check_promotions(peer: Peer, after: Region) -> None:
     """Errors: ChangeRefused for a new voter that needs a snapshot: it would count for the quorum but could not
-    acknowledge anything."""
+    acknowledge anything. Nor may it lack the rows: it could not lead, and the replica that it replaces has them."""
     for meta in after.peers:
         before = peer.region.peer(meta.id)
         becomes_voter = before is not None and before.role is PeerRole.LEARNER and meta.role is not PeerRole.LEARNER
-        if becomes_voter and not _can_follow(peer, meta):
+        if becomes_voter and (not _can_follow(peer, meta) or peer.reports.is_filling(meta.id, peer.parts.clock.now)):
             raise ChangeRefused(after.id, f"learner {meta.id} on store {meta.store_id} has not caught up yet")
 
 

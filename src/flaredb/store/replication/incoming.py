@@ -26,6 +26,7 @@ from flaredb.store.replicas.removal import (
 )
 from flaredb.store.replication.sanity import contradiction, lost_entries, malformed, malformed_snapshot
 from flaredb.store.replication.steady import take_steady_message
+from flaredb.store.snapshots.filling import NOTICE, on_notice
 from flaredb.store.snapshots.install import accept_snapshot
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deadlocks import on_waits
@@ -147,6 +148,9 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
         return
     if message.msg_type is _TIMEOUT_NOW and (peer.install is not None or steps_aside(store, peer.region)):
         return  # it could not serve as leader, so the transfer fails
+    if message.msg_type is NOTICE and not message.entries:
+        on_notice(store, peer, envelope)
+        return
     if sender not in peer.contacts.store_of:
         peer.contacts.learn(sender, envelope.from_store)
     if envelope.conf_ver > peer.heard_conf_ver:

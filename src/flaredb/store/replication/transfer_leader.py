@@ -1,8 +1,8 @@
 """Transfer of leadership: not through the log, but by telling a follower that is up to date to campaign at once.
 
 A transfer is refused, with the reason, where it could leave the region without a leader: the transferee must be a voter
-that is alive, needs no snapshot, is close to the end of the log, and has the membership change that is under way.
-Source: dissertation section 3.10.
+that is alive, neither needs nor installs a snapshot, is close to the end of the log, and has the membership change that
+is under way. Source: dissertation section 3.10.
 """
 
 from __future__ import annotations
@@ -31,6 +31,8 @@ def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
         return f"peer {transferee.id} on store {transferee.store_id} has not been heard of lately"
     if progress.state is ProgressState.Snapshot or progress.pending_request_snapshot:
         return f"peer {transferee.id} waits for a snapshot"
+    if peer.reports.is_filling(transferee.id, peer.parts.clock.now):
+        return f"peer {transferee.id} is installing a snapshot"
     if progress.matched < node.pending_conf_index:
         return f"peer {transferee.id} does not have the membership change under way"
     lag = node.last_index - progress.matched

@@ -5,7 +5,7 @@
     2  Write the file's rows, a slice per step. The replica follows its log meanwhile but applies and serves nothing.
        Small snapshots are written in batches; large ones become table files, which the engine loads at the end.
     3  Write one batch that removes the mark. Delete the file once that is synced.
-    4  Apply what was committed meanwhile.
+    4  Apply what was committed meanwhile. Only then may the replica be promoted, or lead (filling.py).
 
 A store that finds a mark on disk when it starts deletes the range and continues at 2: the file exists until 3 is
 synced.
@@ -53,6 +53,26 @@ class InstallBegun:
     after: Region
     replaced: tuple[Peer, ...]
     """Replicas of merged regions whose range the snapshot has. They are destroyed in the same batch."""
+
+
+@dataclass(slots=True)
+class Filling:
+    """A replica that cannot serve yet, and what its leader knows of that (filling.py)."""
+
+    until_index: int = 0
+    """What was committed while its rows were written."""
+
+    told: tuple[int, int] = (0, 0)
+    """Term and leader of the last notice."""
+
+    told_ms: int = 0
+
+    def take_turn(self, leadership: tuple[int, int], now_ms: int, interval_ms: int) -> bool:
+        """True if a notice is due, which then counts as sent."""
+        if leadership == self.told and now_ms < self.told_ms + interval_ms:
+            return False
+        self.told, self.told_ms = leadership, now_ms
+        return True
 
 
 def accept_snapshot(peer: Peer, file: ReceivedSnapshot, replaced: tuple[Peer, ...], files: SnapshotFiles) -> None:
@@ -114,7 +134,17 @@ class SnapshotInstaller:
     ``finished`` has the names of files to delete once the next sync is done.
     """
 
-    __slots__ = ("_chunks", "_config", "_engine", "_first_expiry", "_load", "_queue", "_read_at_ms", "finished")
+    __slots__ = (
+        "_chunks",
+        "_config",
+        "_engine",
+        "_first_expiry",
+        "_load",
+        "_queue",
+        "_read_at_ms",
+        "fillings",
+        "finished",
+    )
 
     def __init__(self, config: StoreConfig, engine: Engine, first_expiry: FirstExpiry) -> None:
         self._config = config
@@ -128,6 +158,7 @@ class SnapshotInstaller:
         self._read_at_ms: int | None = None
         """When all its rows were in table files, while these wait."""
         self.finished: list[str] = []
+        self.fillings: dict[RegionId, Filling] = {}
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -141,6 +172,7 @@ class SnapshotInstaller:
         self.drop(peer)
         peer.install = Install(file)
         self._queue.append(peer)
+        self.fillings[peer.region.id] = Filling()
 
     def drop(self, peer: Peer) -> None:
         """Stop the installation of a replica, if there is one. Its file is deleted after the next sync."""
@@ -200,6 +232,7 @@ class SnapshotInstaller:
             return None
         peer.stats.reset(install.size_bytes, install.keys, install.has_expiring)
         peer.load_history()
+        self.fillings[peer.region.id].until_index = peer.blocked_until
         self.drop(peer)
         return peer
 
