@@ -33,6 +33,8 @@ class General:
             max_inflight_msgs=4,
             max_inflight_bytes=1 << 20,
             max_size_per_msg=1 << 20,
+            check_quorum=True,
+            keeps_promises=True,
             skip_bcast_commit=True,
             disable_proposal_forwarding=True,
         )
@@ -44,6 +46,9 @@ class General:
             self.node.propose(b"", data)
         except ProposalDropped:
             self.applied.append("dropped")
+
+    def tick(self):
+        self.node.tick()
 
     def take(self, message):
         self.node.step(message)
@@ -74,7 +79,7 @@ class General:
             (pr.matched, pr.next_idx, pr.state, pr.paused, pr.recent_active, pr.ins.count(), pr.ins.used_bytes)
             for pr in raft.prs.progress.values()
         ]
-        clocks = (raft.election_elapsed, raft.ticks_since_leader)
+        clocks = (raft.heartbeat_elapsed, raft.election_elapsed, raft.ticks_since_leader)
         return raft.hard_state(), raft.soft_state(), log.all_entries(), log.persisted, members, clocks, self.applied
 
 
@@ -92,6 +97,14 @@ class Steady(General):
         receivers, term, index, commit = append
         entries = [Entry(term=term, index=index, data=data)]
         self.sent += [Message(APPEND, to, self.id, term, term, index - 1, entries, commit) for to in receivers]
+
+    def tick(self):
+        heartbeat = self.node.beat_steady(is_slow=False)
+        self.taken["beat", heartbeat is not None] += 1
+        if heartbeat is not None:
+            receivers, term, now, commit = heartbeat
+            self.sent += [Message(HEARTBEAT, to, self.id, term, 0, now, [], commit) for to in receivers]
+        super().tick()
 
     def take(self, m):
         is_done = False
@@ -139,7 +152,7 @@ def run(seed, taken):
         count = rng.randrange(len(inbox) + 1) if rng.random() < 0.3 else len(inbox)
         inputs = [("take", m) for m in inbox[:count] for _ in range(rng.choices((0, 1, 2), (1, 20, 1))[0])]
         del inbox[:count]
-        inputs += [("propose", b"%d" % step)] * rng.choice((0, 0, 1, 1, 2))
+        inputs += [("propose", b"%d" % step)] * rng.choice((0, 0, 1, 1, 2)) * (step % 200 < 120)
         chance = rng.random()
         for twin in twins[node_id]:
             for name, argument in inputs:
@@ -149,7 +162,7 @@ def run(seed, taken):
             elif chance < 0.02:
                 twin.node.transfer_leader(step % 3 + 1)
             elif chance < 0.3:
-                twin.node.tick()
+                twin.tick()
             if step % 4:
                 twin.sync()
             twin.handle()
@@ -167,5 +180,5 @@ def test_twins_agree_under_loss_repetition_and_changes_of_leader(seeds):
     taken = Counter()
     for seed in seeds:
         run(seed, taken)
-    assert len(taken) == 10
-    assert min(taken.values()) >= 20, taken
+    assert len(taken) == 12
+    assert min(taken.values()) >= 10, taken

@@ -41,8 +41,8 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     """How long writes are delayed at most while the region's last entry is not committed; 0: not at all."""
 
     beatless_regions_min: int = 32
-    """With at least this many awake regions, appends replace the heartbeats of those that are not read
-    (proposing.py)."""
+    """With at least this many awake regions, those that are not read send fewer heartbeats (proposing.py,
+    ticks.py)."""
 
     applied_together_max: int = 8
     """With that many awake regions, a follower also collects so many small writes before it applies them

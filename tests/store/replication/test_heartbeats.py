@@ -52,6 +52,19 @@ def test_few_regions_send_all_heartbeats() -> None:
     assert Counting(regions_min=2).write_for(ELECTION_MS) >= 4
 
 
+def test_an_idle_region_among_many_sends_fewer_heartbeats_until_it_is_read() -> None:
+    def heartbeats(cluster: Counting) -> int:
+        before, term = cluster.heartbeats, cluster.peer(1).term
+        cluster.run_for(4 * ELECTION_MS)
+        assert cluster.peer(1).term == term
+        return cluster.heartbeats - before
+
+    cluster, usual = Counting(), heartbeats(Counting(regions_min=2))
+    assert usual * 0.4 < heartbeats(cluster) < usual * 0.7
+    assert cluster.get(REGION, b"a") is None
+    assert heartbeats(cluster) > usual * 0.85
+
+
 def test_a_read_takes_a_round_and_then_has_the_lease_renewed() -> None:
     cluster = Counting()
     counts = cluster.leader.store.read_counts
