@@ -63,6 +63,7 @@ def isolated_after_the_transfer_was_given_up() -> None:
     group[1].transfer_leader(2)
     messages, _ = persist(group[1])
     [late] = [m for m in messages if m.msg_type == M.MsgTimeoutNow]
+    group.ignored = {M.MsgTimeoutNow}  # its repetitions are lost
     while group[1].raft.lead_transferee is not None:
         renew(group)
     renew(group)
