@@ -52,4 +52,4 @@ def test_a_mistake_put_back_is_caught(name: str) -> None:
 )
 def test_chance_finds_it_too(name: str, run: Callable[[int], Counter[str]]) -> None:
     with MUTANTS[name](), pytest.raises(AssertionError, match="reads by a lease"):
-        test_random_store.run_seeds(run, range(100))
+        test_random_store.run_seeds(run, range(400))
