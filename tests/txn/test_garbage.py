@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+from functools import partial
+from types import SimpleNamespace
+
 import pytest
 
+from flaredb.engine.rocks import open_rocks
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST
 from flaredb.txn import garbage, ranges
 from flaredb.txn.answers import Abort, WriteConflict
@@ -119,3 +124,19 @@ def test_only_rows_of_transactions_are_touched(rows: Rows) -> None:
     rows.apply = operations.extend  # type: ignore[method-assign]
     rows.run(command)
     assert {operation[1] for operation in operations} <= {TXN_LATEST, TXN_HISTORY}
+
+
+def test_collecting_a_key_does_not_pass_over_the_deleted_rows_of_others(tmp_path, rows: Rows) -> None:
+    rows.write(10, 15, {K: b"old"})
+    rows.write(20, 25, {K: b"new"})
+    with closing(open_rocks(tmp_path)) as engine:
+        batch = engine.batch()
+        for cf in ("txn-latest", "txn-history"):
+            for key, value in rows.scan(cf, b"", None):
+                batch.put(cf, key, value)
+        for number in range(1_000):
+            batch.delete("txn-history", b"a%d" % number)
+            batch.delete("txn-history", b"z%d" % number)
+        engine.write(batch)
+        view = SimpleNamespace(get=engine.get, scan=partial(engine.scan, deleted_max=100))
+        assert len(garbage.decide_garbage(CollectGarbage(30, [K]), view).operations) == 1

@@ -41,11 +41,22 @@ def decide_garbage(command: CollectGarbage, view: View) -> Decision:
             break
         found = _old_versions(view, encoded, command.safe_point, rows_max)
         first, end = rollback_key(encoded, command.safe_point - 1), rollback_key(encoded, 0) + b"\x00"
-        for row_key, _ in view.scan("txn-history", first, end, reverse=True, limit=rows_max):
+        for row_key, _ in _oldest(view, first, end, rows_max):
             found.append((DELETE_ROW, TXN_HISTORY, row_key))
         operations += found
         left_bytes -= len(found) * len(encoded)
     return Decision(operations, GarbageAnswer(len(operations)))
+
+
+def _oldest(view: View, first: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+    """The last rows of a range of the history, the last one first.
+
+    A reverse scan that finds too few passes over all deleted rows before the range: those of the keys just collected.
+    """
+    rows = list(view.scan("txn-history", first, end, limit=limit + 1))
+    if len(rows) <= limit:
+        return rows[::-1]
+    return list(view.scan("txn-history", first, end, reverse=True, limit=limit))
 
 
 def _old_versions(view: View, encoded: bytes, safe_point: int, rows_max: int) -> list[Operation]:
@@ -54,7 +65,7 @@ def _old_versions(view: View, encoded: bytes, safe_point: int, rows_max: int) ->
     row = view.get("txn-latest", encoded)
     latest = ABSENT if row is None else decode_version(row)
     first, end = version_key(encoded, safe_point), versions_end(encoded)
-    found = list(view.scan("txn-history", first, end, reverse=True, limit=rows_max + 1))
+    found = _oldest(view, first, end, rows_max + 1)
     is_all = len(found) <= rows_max
     old = found[:rows_max]
     kept = next((row_key for row_key, old_row in reversed(old) if old_row[0] != LOCK), None)
