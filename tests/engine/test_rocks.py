@@ -316,6 +316,15 @@ def test_deleted_ranges_stay_deleted_through_flush_and_reopen_and_under_a_snapsh
     again.close()
 
 
+def test_the_size_estimate_is_that_of_rows_however_well_they_compress(tmp_path):
+    engine = open_rocks(tmp_path / "db")
+    rows = {key: random.Random(key).randbytes(200) + bytes(800) for key in random_rows(5_000)}
+    put_all(engine, rows)
+    engine.flush()
+    assert 4_500_000 < engine.approximate_size_bytes(CF_DEFAULT, b"", None) < 5_500_000
+    engine.close()
+
+
 def test_the_size_estimate_of_large_ranges_counts_files_and_memtables_of_one_family(tmp_path):
     engine = open_rocks(tmp_path / "db", RocksOptions(compression="none"))
     rows = random_rows(20_000)

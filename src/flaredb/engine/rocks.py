@@ -64,7 +64,7 @@ from flaredb.engine.rocks_memtables import Memtables
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_range import RocksRangeReader
 from flaredb.engine.rocks_scan import ByName, Reader
-from flaredb.engine.rocks_size import Span, size_in_range
+from flaredb.engine.rocks_size import Span, size_in_range, uncompressed_bytes
 from flaredb.engine.rocks_tables import Level0, Table, level0_files, tables_of
 from flaredb.model.limits import MIB
 
@@ -412,7 +412,8 @@ class RocksEngine(Reader):
             rows += 1
         if rows < _COUNTED_ROWS_MAX:
             return counted_bytes
-        spans = [*self._file_spans(cf), *self._memtable_spans(cf, row_size_bytes=counted_bytes // rows)]
+        row_size_bytes = counted_bytes // rows
+        spans = [*self._file_spans(cf, row_size_bytes), *self._memtable_spans(cf, row_size_bytes)]
         return max(counted_bytes, size_in_range(spans, start, end))
 
     def stats(self) -> dict[str, int]:
@@ -479,8 +480,13 @@ class RocksEngine(Reader):
         self._check_usable()
         return tables_of(cf, self._sources[cf])
 
-    def _file_spans(self, cf: str) -> list[Span]:
-        return [Span(table.first_key, table.last_key, table.size_bytes) for table in self.tables(cf)]
+    def _file_spans(self, cf: str, row_size_bytes: int) -> list[Span]:
+        """Users' rows count uncompressed, as they do when they are written. Most entries of logs are deleted ones."""
+        sampled_bytes = row_size_bytes if cf in _DATA_CFS else 0
+        return [
+            Span(table.first_key, table.last_key, uncompressed_bytes(table.size_bytes, table.entries * sampled_bytes))
+            for table in self.tables(cf)
+        ]
 
     def _memtable_spans(self, cf: str, row_size_bytes: int) -> list[Span]:
         first = next(self.scan(cf, b"", None, limit=1, keys_only=True), None)

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 _FILE_LINE = re.compile(r"^\s*(\d+):\d+\[", re.MULTILINE)
 _POSITION_BYTES = 8
+_COMPRESSION_MAX = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,11 @@ class Span:
 def file_numbers(sstables_property: str) -> frozenset[int]:
     """File numbers in the text of the property `rocksdb.sstables`, whose lines read ` 11:15394324[1 .. 2]...`."""
     return frozenset(int(number) for number in _FILE_LINE.findall(sstables_property))
+
+
+def uncompressed_bytes(file_bytes: int, sampled_bytes: int) -> int:
+    """The size of a file's rows as a sample suggests, within what is plausible: the sample may be unlike the rest."""
+    return min(max(sampled_bytes, file_bytes), _COMPRESSION_MAX * file_bytes)
 
 
 def size_in_range(spans: list[Span], start: bytes, end: bytes | None) -> int:
