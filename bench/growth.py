@@ -254,7 +254,3 @@ def main(argv: list[str] | None = None) -> None:
             if (life := uvloop.run(run)) is not None:
                 lives[kind] = life
     report(lives)
-
-
-if __name__ == "__main__":
-    main()
