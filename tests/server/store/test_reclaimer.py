@@ -165,6 +165,27 @@ async def test_a_forced_compaction_goes_file_by_file_on_a_nearly_full_disk(engin
     assert sum(end != b"" for _, _, end in purges) == len(tables)
 
 
+async def test_a_forced_compaction_without_room_ends_if_files_begin_with_the_same_key(tmp_path, monkeypatch):
+    """Files on level 0 do, if a row is written again and again."""
+    engine, looks = open_rocks(tmp_path, RocksOptions(level0_compaction_trigger_files=8)), iter(range(200))
+
+    def disk_usage(_path):
+        assert next(looks, None) is not None, "it goes on for ever, and the store does nothing else"
+        return SimpleNamespace(free=FREE_BYTES_MIN + MIB // 2)
+
+    try:
+        for _ in range(4):
+            batch = engine.batch()
+            batch.put(CF_DEFAULT, b"hot", Random(1).randbytes(MIB // 4))
+            engine.write(batch)
+            engine.flush()
+        monkeypatch.setattr(shutil, "disk_usage", disk_usage)
+        assert (await forced(engine)).lacking_bytes
+        assert next(looks, None) is not None
+    finally:
+        engine.close()
+
+
 def test_a_compaction_needs_room_for_two_levels_at_a_time():
     files = [(0, b"a", b"c", 1), (0, b"c", b"m", 2), (5, b"a", b"f", 10), (5, b"g", b"p", 20), (5, b"q", b"z", 40)]
     files += [(6, b"a", b"b", 100), (6, b"c", b"f", 200), (6, b"g", b"z", 400)]

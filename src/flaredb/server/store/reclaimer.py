@@ -212,7 +212,7 @@ class Reclaimer:
         deepest = max(table.level for table in tables)
         run_bytes = min(RUN_BYTES_MAX, self._room_bytes() // 4)
         runs = in_runs([table for table in tables if table.level == deepest], tables, run_bytes)
-        starts = [b"", *(run[0].first_key for run in runs[1:])]
+        starts = sorted({b"", *(run[0].first_key for run in runs[1:])})  # files on level 0 may begin alike
         return list(zip(starts, [*starts[1:], None], strict=True))
 
     async def _compact_if_room(self, cf: str, start: bytes, end: bytes | None) -> int:
