@@ -175,6 +175,39 @@ async def test_large_values_are_read_one_by_one(rig):
     assert {len(keys) for _, keys in rig.disk.asked} == {1}
 
 
+async def test_a_batch_of_large_values_is_read_one_by_one_also_after_small_ones(rig):
+    large = [b"large %d" % number for number in range(40)]
+    batch = rig.disk.batch()
+    for key in large:
+        batch.put("default", key, bytes(prefetch.JOB_BYTES))
+    rig.disk.write(batch)
+    rig.disk.miss(10)
+    rig.disk.let.set()
+    rig.send(*gets(20))
+    await rig.until(lambda: len(rig.passed) == 20)
+    rig.disk.asked.clear()
+    rig.send(BatchGet(0, large))
+    await rig.until(lambda: len(rig.passed) == 21)
+    assert sorted(keys for _, keys in rig.disk.asked) == sorted([key] for key in large)
+
+
+@pytest.mark.parametrize("allowed", [0, 2])
+async def test_requests_go_on_if_the_system_refuses_threads(rig, monkeypatch, allowed):
+    left, start = iter(range(allowed)), threading.Thread.start
+
+    def start_some(thread):
+        if next(left, None) is None:
+            raise RuntimeError("can't start new thread")
+        start(thread)
+
+    monkeypatch.setattr(threading.Thread, "start", start_some)
+    rig.disk.miss(10)
+    rig.disk.let.set()
+    sent = rig.send(*gets(20), lock(b"a")) + rig.send(lock(b"b"), lock(b"c"))
+    await rig.until(lambda: len(rig.passed) == len(sent))
+    assert rig.counters.keys_prefetched == (len(sent) if allowed else 0)
+
+
 async def test_after_the_threads_the_store_finds_its_rows_without_the_disk(tmp_path):
     engine = open_rocks(tmp_path)
     passed = asyncio.Queue()

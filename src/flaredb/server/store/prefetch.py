@@ -162,7 +162,7 @@ class Prefetcher:
             size_bytes = sum(write.command.size_bytes for write in writes if type(write.command) is TxnWrite)
             self._writes.append(self._hold(writes, write_keys, size_bytes))
             self._release_writes()
-        if self._held_keys > HELD_KEYS_MAX or self._held_bytes > HELD_BYTES_MAX:
+        if self._held_keys > HELD_KEYS_MAX or self._held_bytes > HELD_BYTES_MAX or not self._threads:
             self._release_all()
 
     def _hold(self, requests: list[Request], wanted: dict[Lookup, list[bytes]], size_bytes: int) -> _Held:
@@ -171,19 +171,26 @@ class Prefetcher:
         self._held_keys += held.keys
         self._held_bytes += size_bytes
         if not self._threads:
-            self._threads = [Thread(target=self._serve, name="flaredb-prefetch") for _ in range(THREADS)]
-            for thread in self._threads:
-                thread.start()
+            self._start_threads()
         size = self._job_keys
         jobs = [
             _Job(held, lookup, keys[at : at + size])
             for lookup, keys in wanted.items()
             for at in range(0, len(keys), size)
         ]
-        held.jobs_left = len(jobs)
-        for job in jobs:
-            self._jobs.put(job)
+        if self._threads:
+            held.jobs_left = len(jobs)
+            for job in jobs:
+                self._jobs.put(job)
         return held
+
+    def _start_threads(self) -> None:
+        """Start as many as the system allows."""
+        with suppress(RuntimeError):
+            for _ in range(THREADS):
+                thread = Thread(target=self._serve, name="flaredb-prefetch")
+                thread.start()
+                self._threads.append(thread)
 
     def _serve(self) -> None:
         """Body of a thread. The core meets an error again, and knows what to do about it."""
@@ -192,13 +199,21 @@ class Prefetcher:
                 continue
             pages = self._count_pages()
             with suppress(Exception):
-                job.largest_bytes = look_up(self._engine, job.lookup, job.keys)
+                self._read(job)
             job.pages = self._count_pages() - pages
             self._done.append(job)
             if not self._is_told:
                 self._is_told = True
                 with suppress(RuntimeError):  # the loop may have been closed meanwhile
                     self._loop.call_soon_threadsafe(self._take_done)
+
+    def _read(self, job: _Job) -> None:
+        """The values of a batch may all be much larger than earlier ones, so there the first is read alone."""
+        keys, held = job.keys, job.held
+        count = 1 if held.keys >= len(held.requests) + JOB_KEYS_MAX else len(keys)
+        while keys:
+            job.largest_bytes = max(job.largest_bytes, look_up(self._engine, job.lookup, keys[:count]))
+            keys, count = keys[count:], max(JOB_BYTES // (job.largest_bytes + 1), 1)
 
     def _take_done(self) -> None:
         self._is_told = False
