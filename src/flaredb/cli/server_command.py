@@ -87,7 +87,7 @@ def _run_several(context: click.Context, settings: StoreSettings, count: int) ->
 
     from flaredb.local import store_processes
     from flaredb.server.observe.logs import setup_logging
-    from flaredb.server.settings.memory import budget_of_each
+    from flaredb.server.settings.memory import budget_of_each, warn_of_excess
 
     store_processes.check(settings, count)
     memory = {"memory-usage-limit": str(budget_of_each(settings.memory_usage_limit_bytes, count))}
@@ -99,4 +99,5 @@ def _run_several(context: click.Context, settings: StoreSettings, count: int) ->
     own = (store_processes.flags_of(settings, number) | memory for number in range(1, count + 1))
     commands = [["server", *given, *(f"--{name}={value}" for name, value in flags.items())] for flags in own]
     setup_logging(settings.log.level, None, settings.log.format)
+    warn_of_excess(settings.memory_usage_limit_bytes)
     return asyncio.run(store_processes.keep_running(commands))

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import msgspec
 import pytest
 
 from flaredb.engine.base import EngineFailed
@@ -22,6 +23,7 @@ from flaredb.model.errors import ConfigError
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.model.pd_errors import PdStoreTombstone
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region, RegionEpoch
+from flaredb.model.units import parse_size_bytes
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
 from flaredb.server.store.node import StoreNode
 from flaredb.store.replicas.bootstrap import read_store_ident, write_store_ident
@@ -298,6 +300,15 @@ async def test_list_of_regions_that_cannot_be_ends_the_process(
         assert exits == [65]
         assert node.region_ids() == []
     assert [record.levelname for record in caplog.records if told in str(record.__dict__)] == ["CRITICAL"]
+
+
+@pytest.mark.parametrize(("limit", "warns"), [("256MiB", False), ("1PiB", True)])
+async def test_a_memory_limit_beyond_the_machine_is_warned_of(
+    tmp_path: Path, pd: FakePd, caplog: pytest.LogCaptureFixture, limit: str, warns: bool
+) -> None:
+    settings = msgspec.structs.replace(settings_for(tmp_path, pd), memory_usage_limit_bytes=parse_size_bytes(limit))
+    async with running(settings):
+        assert (f"memory-usage-limit = {limit} is more than" in caplog.text) == warns
 
 
 # ------------------------------------------------ a disk that fails

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
@@ -12,6 +13,8 @@ from flaredb.model.units import format_size
 
 BUDGET_BYTES_MIN = 256 * MIB
 """A store cannot work with less."""
+
+log = logging.getLogger(__name__)
 
 
 def budget_of_each(limit_bytes: int, stores: int) -> int:
@@ -27,13 +30,24 @@ def budget_of_each(limit_bytes: int, stores: int) -> int:
     return max((limit_bytes or default_budget_bytes()) // stores // MIB * MIB, BUDGET_BYTES_MIN)
 
 
+def warn_of_excess(limit_bytes: int) -> None:
+    """Log it if memory-usage-limit is more than there is. All goes well at first, until the caches have filled."""
+    most_bytes = min([_machine_bytes(), *cgroup_limits_bytes()])
+    if limit_bytes > most_bytes:
+        log.warning(
+            "memory-usage-limit = %s is more than the %s of this machine or container: a store may be killed when "
+            "its caches fill",
+            format_size(limit_bytes),
+            format_size(most_bytes // MIB * MIB),
+        )
+
+
 def default_budget_bytes(root: Path = Path("/")) -> int:
     """A quarter of the machine's memory, at most half of a control group's limit.
 
     The rest is for the page cache, which holds the compressed files, and on a machine also for other programs.
     """
-    machine_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    budget_bytes = min([machine_bytes // 4, *(limit // 2 for limit in cgroup_limits_bytes(root))])
+    budget_bytes = min([_machine_bytes() // 4, *(limit // 2 for limit in cgroup_limits_bytes(root))])
     return max(budget_bytes // MIB * MIB, BUDGET_BYTES_MIN)
 
 
@@ -55,6 +69,10 @@ def cgroup_limits_bytes(root: Path = Path("/")) -> Iterator[int]:
         for directory in (group, *group.parents):
             texts = (_read(top / directory / name).strip() for name in names)
             yield from (int(text) for text in texts if text.isdecimal())
+
+
+def _machine_bytes() -> int:
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def _read(path: Path) -> str:

@@ -53,6 +53,7 @@ from flaredb.server.peers.server import PeerServer
 from flaredb.server.process import run_server
 from flaredb.server.ready_file import write_ready_file
 from flaredb.server.settings.addresses import read_address
+from flaredb.server.settings.memory import warn_of_excess
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store.blocked import on_blocked
 from flaredb.server.store.damaged import LostWrites, mark_damaged, needed_by, set_aside
@@ -132,6 +133,7 @@ class StoreNode:
     async def start(self) -> None:
         """Start serving. Errors: ConfigError for what the operator must change; EngineError, PdError."""
         settings = self.settings
+        warn_of_excess(settings.memory_usage_limit_bytes)
         self._descriptors = share_descriptors(settings.rocksdb.max_open_files)
         set_aside(settings.storage.data_dir)
         data_format = claim_format(settings.storage.data_dir)
