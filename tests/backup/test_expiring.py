@@ -68,7 +68,8 @@ def test_an_earlier_moment_has_its_times_and_marks(shop, db, tmp_path):
     fill(db)
     before, moment = with_times(shop), shop.write(b"then")
     db.delete_range(everything=True)
-    assert json.loads(shop.backup("create", tmp_path, "-o", "json"))["rows"] == 0
+    # Keys count until the commit, which goes on in the background, has reached them.
+    assert wait_until(lambda: json.loads(shop.backup("create", tmp_path, "-o", "json"))["rows"] == 0, HANG_S)
     shop.backup("restore", tmp_path, "--as-of", moment, "--replace")
     assert [row for row in with_times(shop) if row[1] != b"then"] == before
 

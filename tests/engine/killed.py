@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from flaredb.engine.base import EngineFailed
 from flaredb.engine.rocks import RocksEngine
+
+
+def _copy_unless_gone(source: str, target: str) -> None:
+    """Files that are obsolete already may still be deleted in the background."""
+    with suppress(FileNotFoundError):
+        shutil.copy2(source, target)
 
 
 def kill(engine: RocksEngine, copy: Path) -> None:
@@ -20,6 +27,6 @@ def kill(engine: RocksEngine, copy: Path) -> None:
     """
     engine.sync()
     engine._database.cancel_all_background(True)
-    shutil.copytree(engine.path, copy)
+    shutil.copytree(engine.path, copy, copy_function=_copy_unless_gone)
     with pytest.raises(EngineFailed, match="Shutdown in progress"):
         engine.close()
