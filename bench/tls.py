@@ -2,7 +2,6 @@
 
 Two clusters of three stores, one of them with TLS, take the same loads in turns by `flaredb bench`. Told are medians
 and the median of the rounds' ratios; then a store's memory for each idle connection.
-Targets: at least 0.75 times the puts and 0.6 times the gets at 256 in flight, 0.15 ms more for a put alone, 100 KiB.
 """
 
 from __future__ import annotations
