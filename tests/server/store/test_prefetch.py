@@ -13,8 +13,9 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.engine.rocks import open_rocks
 from flaredb.model.commands import PUT, BatchGet, Get, Request, Scan, TxnRead, TxnWrite, Write
 from flaredb.server.observe.counters import Counters
-from flaredb.server.store import prefetch
-from flaredb.server.store.prefetch import Prefetcher, pages_read
+from flaredb.server.store import disk_waits, prefetch
+from flaredb.server.store.disk_waits import pages_read
+from flaredb.server.store.prefetch import Prefetcher
 from flaredb.store.messages import RequestsReceived, ShutdownStarted
 from flaredb.txn.commands import Commit, KvGet, Mutation, Op, PessimisticLock, PessimisticRollback, Prewrite
 from flaredb.txn.rows import PUT_LONG, encode_key, encode_version, value_key
@@ -68,6 +69,7 @@ class Rig:
 @pytest.fixture
 async def rig(monkeypatch):
     monkeypatch.setattr(prefetch, "LOOK_SECONDS", 0)
+    monkeypatch.setattr(disk_waits, "WAIT_SECONDS_MIN", 0)
     made = Rig()
     yield made
     made.disk.let.set()
@@ -121,7 +123,7 @@ async def test_a_rollback_does_not_overtake_its_lock(rig):
     rig.disk.miss(10)
     sent = rig.send(lock(b"a"), lock(b"b"))
     sent += rig.send(TxnWrite(PessimisticRollback(5, 5, [b"a"]), 10))
-    rig.prefetcher.is_on = False
+    rig.prefetcher._waits.are_long = False
     sent += rig.send(TxnWrite(Commit([b"c"], 3, 4), 10))
     assert not rig.passed
     rig.disk.let.set()

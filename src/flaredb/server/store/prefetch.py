@@ -1,7 +1,7 @@
 """Reads rows from the disk in threads before the store needs them (docs/adr/0063).
 
 The core reads one row after the other, and while it waits for the disk nothing else happens in the store. So as long as
-reads go to the disk, requests that look up keys are held here while threads look up the same keys, many at once. What
+reads wait for it, requests that look up keys are held here while threads look up the same keys, many at once. What
 the threads find is dropped: it only fills the engine's cache. For the core this is a delay in the network, so no result
 depends on it.
 
@@ -11,7 +11,7 @@ Invariants: every request is passed on exactly once, unless the store stops; wri
 from __future__ import annotations
 
 import asyncio
-import resource
+import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -23,6 +23,7 @@ from flaredb.engine.base import Reader
 from flaredb.model.commands import Request, TxnDelete, TxnWrite
 from flaredb.model.limits import KIB, MIB
 from flaredb.server.observe.counters import Counters
+from flaredb.server.store.disk_waits import DiskWaits, pages_read
 from flaredb.store.messages import Input, RequestsReceived
 from flaredb.store.reads.lookups import Lookup, look_up, lookup_of
 
@@ -38,16 +39,6 @@ HELD_BYTES_MAX = 16 * MIB
 """Beyond these all held requests go on, and meet the limits of the store."""
 
 LOOK_SECONDS = 0.05
-KEYS_PER_PAGE_MAX = 16
-"""Threads are used while at least one page is read from the disk for so many keys."""
-
-_BLOCKS_PER_PAGE = 8
-
-
-def pages_read() -> int:
-    """Pages of 4 KiB that the calling thread has read from a disk; always 0 where the system does not count them."""
-    thread = getattr(resource, "RUSAGE_THREAD", None)
-    return 0 if thread is None else resource.getrusage(thread).ru_inblock // _BLOCKS_PER_PAGE
 
 
 @dataclass(slots=True, eq=False)
@@ -69,6 +60,7 @@ class _Job:
     lookup: Lookup
     keys: list[bytes]
     pages: int = 0
+    seconds: float = 0.0
     largest_bytes: int = 0
 
 
@@ -82,7 +74,6 @@ class Prefetcher:
         counters: Counters,
         count_pages: Callable[[], int] = pages_read,
     ) -> None:
-        self.is_on = False
         self._counters = counters
         self._engine = engine
         self._submit = submit
@@ -100,10 +91,7 @@ class Prefetcher:
         self._held_bytes = 0
         self._job_keys = 1
         self._next_look_s = 0.0
-        self._own_pages = count_pages()
-        self._pages = 0
-        self._keys = 0
-        """Pages that threads have read since the last look, and keys that were requested."""
+        self._waits = DiskWaits(count_pages())
 
     def submit(self, item: Input) -> None:
         """Give an input to the store, now or when its rows are in the cache. Never waits."""
@@ -111,12 +99,13 @@ class Prefetcher:
             self._submit(item)
             return
         if (now_s := self._loop.time()) >= self._next_look_s:
-            self._look(now_s)
+            self._next_look_s = now_s + LOOK_SECONDS
+            self._waits.look(self._count_pages(), self._held_keys > 0)
         is_alone = len(item.requests) == 1 and not self._reads
-        if self._writes or (self.is_on and not (is_alone and _has_one_key(item.requests[0]))):
+        if self._writes or (self._waits.are_long and not (is_alone and _has_one_key(item.requests[0]))):
             self._sort(item.requests)
         else:
-            self._keys += len(item.requests)
+            self._waits.note_keys(len(item.requests))
             self._submit(item)
 
     def close(self) -> None:
@@ -128,14 +117,6 @@ class Prefetcher:
         while self._threads:
             self._threads.pop().join()
 
-    def _look(self, now_s: float) -> None:
-        own_pages = self._count_pages()
-        pages = self._pages + own_pages - self._own_pages
-        if pages or not self._held_keys:  # otherwise the disk has not answered yet
-            self.is_on = pages * KEYS_PER_PAGE_MAX > self._keys
-            self._own_pages, self._pages, self._keys = own_pages, 0, 0
-        self._next_look_s = now_s + LOOK_SECONDS
-
     def _sort(self, requests: list[Request]) -> None:
         reads: list[Request] = []
         writes: list[Request] = []
@@ -143,7 +124,7 @@ class Prefetcher:
         read_keys: dict[Lookup, list[bytes]] = {}
         write_keys: dict[Lookup, list[bytes]] = {}
         for request in requests:
-            found = lookup_of(request.command) if self.is_on else None
+            found = lookup_of(request.command) if self._waits.are_long else None
             if isinstance(request.command, TxnWrite | TxnDelete):
                 writes.append(request)
                 if found is not None:
@@ -154,7 +135,7 @@ class Prefetcher:
             else:
                 others.append(request)
         if others:
-            self._keys += len(others)
+            self._waits.note_keys(len(others))
             self._submit(RequestsReceived(others))
         if reads:
             self._reads[self._hold(reads, read_keys, 0)] = None
@@ -167,7 +148,7 @@ class Prefetcher:
 
     def _hold(self, requests: list[Request], wanted: dict[Lookup, list[bytes]], size_bytes: int) -> _Held:
         held = _Held(requests, max(sum(map(len, wanted.values())), len(requests)), size_bytes)
-        self._keys += held.keys
+        self._waits.note_keys(held.keys)
         self._held_keys += held.keys
         self._held_bytes += size_bytes
         if not self._threads:
@@ -197,10 +178,10 @@ class Prefetcher:
         while (job := self._jobs.get()) is not None:
             if not job.held.jobs_left:
                 continue
-            pages = self._count_pages()
+            pages, began_s = self._count_pages(), time.perf_counter()
             with suppress(Exception):
                 self._read(job)
-            job.pages = self._count_pages() - pages
+            job.pages, job.seconds = self._count_pages() - pages, time.perf_counter() - began_s
             self._done.append(job)
             if not self._is_told:
                 self._is_told = True
@@ -220,7 +201,7 @@ class Prefetcher:
         while self._done:
             job = self._done.popleft()
             self._counters.keys_prefetched += len(job.keys)
-            self._pages += job.pages
+            self._waits.note_job(job.pages, job.seconds)
             self._job_keys = max(min(self._job_keys + 1, JOB_KEYS_MAX, JOB_BYTES // (job.largest_bytes + 1)), 1)
             held = job.held
             if held.jobs_left:
