@@ -155,7 +155,7 @@ class RocksSettings(Section, frozen=True, kw_only=True):
 
     max_open_files: Annotated[int, msgspec.Meta(ge=-1)] = 512
     """Table files that RocksDB keeps open, at most half of the process's limit (ulimit -n). -1: that half. If it
-    is not set, it rises to four for each MiB of memory-usage-limit, but not above a quarter of that limit."""
+    is not set, it rises to four for each MiB of memory-usage-limit, but not above a quarter of ulimit -n."""
 
     write_buffer_size_bytes: Count = 0
     """Largest size of all memtables together; above 64MiB they grow with the store's data. 0: about an eighth of
