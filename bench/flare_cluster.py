@@ -77,7 +77,6 @@ class FlareCluster:
         self,
         directory: Path,
         keys: int,
-        regions: int = STORES,
         config: Mapping[str, Any] | None = None,
         source: Path | None = None,
     ) -> None:
@@ -85,7 +84,7 @@ class FlareCluster:
         self._source = source
         directory.mkdir(parents=True, exist_ok=True)
         self._processes = Processes(directory, forks=False)
-        plan = private_plan(STORES, keys_split_evenly(keys, regions), PortPicker())
+        plan = private_plan(STORES, keys_split_evenly(keys, STORES), PortPicker())
         self.local = LocalCluster(directory, plan, self._processes, config)
         self.pd_address = plan.pd_address
 
