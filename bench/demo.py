@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from flaredb.local.probe import Probe
 from flaredb.status.pd_http import Pd
 
 START_SECONDS_MAX = 30
@@ -43,6 +42,9 @@ class Demo:
             pause(0.01)
         self.facts = json.loads(self._ready.read_text())
         self.pids = [store["pid"] for store in self.facts["stores"]]
+        # Not at the top: bench client imports this beside aetcd, whose protobuf names clash with FlareDB's.
+        from flaredb.local.probe import Probe
+
         self.probe = Probe(self.facts["pd"])
 
     def stop(self) -> None:
