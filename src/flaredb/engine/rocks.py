@@ -588,6 +588,12 @@ def _table_options(tuning: RocksOptions, cache: Any, *, bloom: bool) -> Any:
     table.set_pin_l0_filter_and_index_blocks_in_cache(True)
     table.set_block_size(tuning.block_size_bytes)
     table.set_format_version(5)
+    # In parts: an index or filter that is larger than a shard of the cache would be read whole by every get.
+    table.set_index_type(rd.BlockBasedIndexType.two_level_index_search())
+    table.set_metadata_block_size(16 * 1024)
+    table.set_index_block_restart_interval(16)  # long keys share their prefixes: the top level is pinned
+    table.set_pin_top_level_index_and_filter(True)
     if bloom:
         table.set_bloom_filter(tuning.bloom_bits_per_key, False)
+        table.set_partition_filters(True)
     return table
