@@ -89,6 +89,20 @@ def test_stores_of_a_machine_share_the_budget() -> None:
 
 
 @pytest.mark.parametrize(
+    ("name", "flags"),
+    [
+        ("memory-usage-limit", {"memory-usage-limit": "99999PiB"}),
+        ("rocksdb.block-cache-size", {"rocksdb": {"block-cache-size": "99999PiB"}}),
+        ("rocksdb.write-buffer-size", {"rocksdb": {"write-buffer-size": 2**64}}),
+        ("rocksdb.max-background-jobs", {"rocksdb": {"max-background-jobs": 2**31}}),
+    ],
+)
+def test_a_number_too_large_for_the_engine_is_refused_by_name(name, flags) -> None:
+    with pytest.raises(ConfigError, match=f"^{name} = .* is not allowed"):
+        load_fitted_settings(None, flags)
+
+
+@pytest.mark.parametrize(
     ("given", "sizes_mib"),
     [
         ({}, [32, 64, 128, 256, 256]),

@@ -29,6 +29,7 @@ from flaredb.store.settings import CoprocessorConfig, FlowControlConfig, Raftsto
 
 CORE = StoreConfig()
 LogLevel = Literal["trace", "debug", "info", "warn", "error", "fatal"]
+MemorySize = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
 PEER_PORT_OFFSET = 10
 """Without server.peer-addr, a store listens for other stores this many ports above its gRPC port."""
@@ -150,18 +151,18 @@ class PdClientSettings(Section, frozen=True, kw_only=True):
 class RocksSettings(Section, frozen=True, kw_only=True):
     """[rocksdb]"""
 
-    max_background_jobs: Annotated[int, msgspec.Meta(ge=2)] = 2
+    max_background_jobs: Annotated[int, msgspec.Meta(ge=2, le=2**31 - 1)] = 2
     """RocksDB's threads for flushes and compactions."""
 
     max_open_files: Annotated[int, msgspec.Meta(ge=-1)] = 512
     """Table files that RocksDB keeps open, at most half of the process's limit (ulimit -n). -1: that half. If it
     is not set, it rises to four for each MiB of memory-usage-limit, but not above a quarter of ulimit -n."""
 
-    write_buffer_size_bytes: Count = 0
+    write_buffer_size_bytes: MemorySize = 0
     """Largest size of all memtables together; above 64MiB they grow with the store's data. 0: about an eighth of
     memory-usage-limit, at most 640MiB. In TiKV the setting of this name applies to one column family."""
 
-    block_cache_size_bytes: Count = 0
+    block_cache_size_bytes: MemorySize = 0
     """Cache of uncompressed blocks, indexes and filters for reads. 0: about a third of memory-usage-limit."""
 
 
@@ -178,7 +179,7 @@ class StoreSettings(Section, frozen=True, kw_only=True):
     """A request that takes this long is logged, with where the time went, if it is among the eight slowest of its
     minute. 0: none."""
 
-    memory_usage_limit_bytes: Count = 0
+    memory_usage_limit_bytes: MemorySize = 0
     """Memory that the store's caches, memtables and queues are sized for, unless they are set themselves; with
     --processes, of all stores together. At least 256MiB for each. 0: a quarter of the machine's memory, at most half
     of the limit of a container (cgroup)."""
