@@ -193,9 +193,9 @@ EXITS: tuple[Sequence[str], ...] = (
     (
         "65",
         "data on the disk of a store or of PD is damaged or missing: the line names it",
-        "keep the directory for inspection. A store: start a new one on an empty directory, and regions with replicas "
-        "on other stores are copied to it. PD: [replace the member](pd.md#a-member-dies) if a majority is left, "
-        "otherwise [rebuild PD](pd.md#the-majority-is-lost)",
+        "keep the directory for inspection. A store: start it again, and it [replaces itself](recovery.md) if no "
+        "region needs it; otherwise start a new one on an empty directory. PD: [replace the member]"
+        "(pd.md#a-member-dies) if a majority is left, otherwise [rebuild PD](pd.md#the-majority-is-lost)",
     ),
     ("70", "an invariant was broken: a bug", "keep the log and the data directory, and report it"),
     (

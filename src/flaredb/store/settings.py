@@ -102,7 +102,8 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
     """Requests that wait in this store; one more is answered ServerIsBusy. No setting of TiKV's."""
 
     max_waiting_writes_size_bytes: Positive = 256 * MIB
-    """Bytes of writes that wait in this store; more are answered ServerIsBusy. No setting of TiKV's."""
+    """Bytes of writes that wait in this store; more are answered ServerIsBusy. If it is not set, a small
+    memory-usage-limit lowers it. No setting of TiKV's."""
 
     max_unsynced_size_bytes: Positive = 64 * MIB
     """Bytes written and not yet on disk; beyond it writes are answered ServerIsBusy and other leaders' entries are not
@@ -272,7 +273,7 @@ class FlowControlConfig(Section, frozen=True, kw_only=True):
     """
 
     memtables_threshold: Positive = 5
-    """Full memtables that wait to be flushed. Half of RocksDB's own brake at most."""
+    """Full memtables that wait to be flushed. At most half of the 16 at which RocksDB stops all writes."""
 
     l0_files_threshold: Positive = 20
     """Table files on level 0 that overlap, of the column family that has most."""

@@ -139,7 +139,7 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """Number of backups to keep; 0 keeps all."""
 
     backup_rate_bytes: Size = 0
-    """Read so much a second for a backup; 0B: a quarter as fast as possible."""
+    """Bytes that a backup reads per second. 0B: a quarter of the full speed."""
 
     halt_scheduling: bool = False
     """Stop automatic scheduling; operators that people add still run."""

@@ -92,7 +92,7 @@ class ServerSettings(Section, frozen=True, kw_only=True):
 
     max_answers_size_bytes: Positive = CORE.answers_bytes_max
     """Memory for all responses together: those being read and those not sent yet. Beyond it reads wait, and continue
-    one at a time. Not in TiKV."""
+    one at a time. If it is not set, a small memory-usage-limit lowers it. Not in TiKV."""
 
     max_connections: Positive = 10_000
     """Client connections to addr; further ones are refused. The process's limit of open files (ulimit -n) may allow
