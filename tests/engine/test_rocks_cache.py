@@ -14,9 +14,19 @@ IO_COUNTERS = Path("/proc/thread-self/io")
 OPTIONS = RocksOptions.with_memory(2 * MIB, 0)
 GETS = 200
 
+needs_counters = pytest.mark.skipif(not IO_COUNTERS.exists(), reason="needs Linux's counters of reads")
+
 
 def bytes_read():
     return int(IO_COUNTERS.read_text().split()[1])
+
+
+def bytes_per_get(engine, keys):
+    before = bytes_read()
+    for key in random.Random(1).sample(keys, GETS):
+        assert engine.get("default", key) == b"v"
+        assert engine.get("default", key + b"!") is None
+    return (bytes_read() - before) / GETS
 
 
 def write(engine, keys):
@@ -33,23 +43,29 @@ def ingest(engine, keys):
     load.finish()
 
 
-@pytest.mark.skipif(not IO_COUNTERS.exists(), reason="needs Linux's counters of reads")
+@needs_counters
 @pytest.mark.parametrize("fill", [write, ingest])
 def test_a_get_reads_a_small_part_of_a_large_filter(tmp_path, fill):
     keys = [b"%07d" % number for number in range(500_000)]
     with closing(open_rocks(tmp_path, OPTIONS)) as engine:
         fill(engine, keys)
-        before = bytes_read()
-        for key in random.Random(1).sample(keys, GETS):
-            assert engine.get("default", key) == b"v"
-            assert engine.get("default", key + b"!") is None
-        assert bytes_read() - before < GETS * OPTIONS.block_size_bytes
+        assert bytes_per_get(engine, keys) < OPTIONS.block_size_bytes
 
 
-def test_the_index_of_long_keys_pins_little_of_the_cache(tmp_path):
-    keys = [b"k" * 8_000 + b"%04d" % number for number in range(2_000)]
+@needs_counters
+def test_a_get_reads_a_small_part_of_the_index_of_long_keys(tmp_path):
+    prefix = random.Random(1).randbytes(8_000)
+    keys = [prefix + b"%04d" % number for number in range(5_000)]
     with closing(open_rocks(tmp_path, OPTIONS)) as engine:
         write(engine, keys)
-        assert engine.multi_get("default", keys) == [b"v"] * len(keys)
-        pinned_bytes = engine._sources["default"].property_int_value("rocksdb.block-cache-pinned-usage")
-        assert pinned_bytes < OPTIONS.block_cache_size_bytes / 20
+        assert bytes_per_get(engine, keys) < 2 * OPTIONS.block_size_bytes
+
+
+def test_indexes_stay_within_the_cache_also_if_keys_share_little(tmp_path):
+    prefixes = sorted(random.Random(number).randbytes(8_000) for number in range(500))
+    keys = [prefix + b"%d" % number for prefix in prefixes for number in range(4)]
+    with closing(open_rocks(tmp_path, OPTIONS)) as engine:
+        write(engine, keys)
+        assert engine.multi_get("default", keys[::50]) == [b"v"] * 40
+        used_bytes = engine._sources["default"].property_int_value("rocksdb.block-cache-usage")
+        assert used_bytes <= OPTIONS.block_cache_size_bytes

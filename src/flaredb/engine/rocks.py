@@ -591,8 +591,8 @@ def _table_options(tuning: RocksOptions, cache: Any, *, bloom: bool) -> Any:
     # In parts: an index or filter that is larger than a shard of the cache would be read whole by every get.
     table.set_index_type(rd.BlockBasedIndexType.two_level_index_search())
     table.set_metadata_block_size(16 * 1024)
-    table.set_index_block_restart_interval(16)  # long keys share their prefixes: the top level is pinned
-    table.set_pin_top_level_index_and_filter(True)
+    table.set_index_block_restart_interval(16)  # long keys share their prefixes
+    table.set_pin_top_level_index_and_filter(False)  # with very long keys, pinned blocks would exceed the cache
     if bloom:
         table.set_bloom_filter(tuning.bloom_bits_per_key, False)
         table.set_partition_filters(True)
