@@ -86,6 +86,41 @@ def test_a_learner_removed_while_cut_off_learns_of_it() -> None:
     made.run_until(lambda: R1 not in node.store.peers)
 
 
+@pytest.mark.parametrize("asleep", [False, True], ids=["awake", "asleep"])
+def test_a_removed_learner_soon_makes_way_for_another_region_in_its_range(asleep: bool) -> None:
+    made = cluster(abnormal_leader_missing_duration_ms=3_600_000, hibernate_regions=asleep)
+    fill(made, 5)
+    made.change(1, (LEARNER, NEW))
+    made.await_caught_up(1, NEW)
+    node = made.nodes[NEW.store_id]
+    made.run_until(lambda: (R1 not in node.store.awake) == asleep)
+    made.drop = lambda envelope: envelope.to_store == NEW.store_id and envelope.region_id == R1
+    made.split(made.change(1, (REMOVE, NEW)), b"m")
+    other = next(each for each in made.regions_of(made.await_leader(1).id) if each.id != R1)
+    assert R1 in node.store.peers
+    later = Peer(PeerId(3000), NEW.store_id, PeerRole.LEARNER)
+    made.drop = lambda envelope: False
+    made.change(other.id, (LEARNER, later))
+    made.run_until(lambda: R1 not in node.store.peers, limit_ms=2_000)
+    made.await_caught_up(other.id, later)
+
+
+def test_a_member_that_is_behind_a_split_is_kept_and_seldom_asks_pd() -> None:
+    made = cluster(stores=3, abnormal_leader_missing_duration_ms=3_600_000, hibernate_regions=False)
+    fill(made, 5)
+    node = made.nodes[follower_of(made, 1).store_id]
+    rows = made.rows(made.await_leader(1).id)
+    made.run_until(lambda: made.rows(node.id) == rows)
+    made.drop = lambda envelope: envelope.to_store == node.id and envelope.region_id == R1
+    made.split(made.newest(1), b"m")
+    made.run_for(3_000)
+    assert 1 <= len(node.checked) <= 4
+    assert made.rows(node.id) == rows
+    made.drop = lambda envelope: False
+    made.run_until(lambda: len(made.regions_of(node.id)) == 2)
+    assert made.rows(node.id) == rows
+
+
 # ------------------------------------------------ told so though it is not true
 
 

@@ -46,7 +46,18 @@ def miss_leader(store: StoreState, peer: Peer) -> None:
 
     A removed learner would never find out otherwise, because it never asks the members for votes.
     """
-    if store.now_ms - peer.asked_pd_ms >= store.config.raftstore.abnormal_leader_missing_duration_ms:
+    _ask_pd(store, peer, store.config.raftstore.abnormal_leader_missing_duration_ms)
+
+
+def on_range_wanted(store: StoreState, holder: Region) -> None:
+    """Ask PD early about a replica without a leader whose keys a new replica needs: that one waits for its end."""
+    peer = wake(store, store.peers[holder.id])
+    if not _hears_leader(store, peer):
+        _ask_pd(store, peer, PD_QUESTION_MS_MIN)
+
+
+def _ask_pd(store: StoreState, peer: Peer, interval_ms: int) -> None:
+    if store.now_ms - peer.asked_pd_ms >= interval_ms:
         peer.asked_pd_ms = store.now_ms
         store.emit(CheckRegion(peer.region.id, peer.region.start_key))
 
@@ -82,10 +93,8 @@ def on_member_says_removed(store: StoreState, replica: Peer | Hibernated, from_s
         store.note("removal not believed", region_id=peer.region.id, store_id=from_store, reason=reason)
         return
     peer.removal.by_member_tick = peer.node.ticks
-    if _destroy_if_sure(store, peer) or store.now_ms - peer.asked_pd_ms < PD_QUESTION_MS_MIN:
-        return
-    peer.asked_pd_ms = store.now_ms
-    store.emit(CheckRegion(peer.region.id, peer.region.start_key))
+    if not _destroy_if_sure(store, peer):
+        _ask_pd(store, peer, PD_QUESTION_MS_MIN)
 
 
 def on_region_checked(store: StoreState, checked: RegionChecked) -> None:

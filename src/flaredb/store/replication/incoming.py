@@ -19,6 +19,7 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.removal import (
     is_replaced_by,
     on_member_says_removed,
+    on_range_wanted,
     on_tombstone,
     refuse_vote,
     send_merge_notice,
@@ -202,8 +203,12 @@ def _create_replica(store: StoreState, envelope: RaftEnvelope) -> Peer | None:
                 refuse_vote(store, envelope, region)
         return None
     span = envelope.sender_range
-    if span is None or not store.is_started or store.region_map.overlapping(*span):
+    if span is None or not store.is_started:
         store.early.keep(envelope)
+        return None
+    if holders := store.region_map.overlapping(*span):
+        store.early.keep(envelope)
+        on_range_wanted(store, holders[0])
         return None
     peer = store.add_peer(
         empty_region(envelope.region_id), first_start=False, meta=empty_replica(envelope.to_peer, store.store_id)
