@@ -17,11 +17,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from queue import Empty, Queue
 
-from flaredb.local.ports import PortPicker, claim, is_free
+from flaredb.local.ports import PortPicker
 from flaredb.local.waiting import wait_until
 from flaredb.server.settings.settings import PEER_PORT_OFFSET
 from tests.docs.machines import Machines
 from tests.patience import HANG_S
+from tests.ports import pd_port, port_with
 
 _ESCAPE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 PD_PORT = 2379
@@ -40,7 +41,7 @@ class Shell:
         """With ``machines`` the shell runs in their network, where it can use the ports that the documents name."""
         self._directory = directory
         self._inside = machines.inside if machines else []
-        self._ports = {} if machines else _free_ports()
+        self._ports = {} if machines else free_ports()
         self._env = os.environ | {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "COLUMNS": "120",
@@ -67,7 +68,7 @@ class Shell:
                     return int(status), printed
         except Empty:
             pass
-        raise AssertionError(f"{command!r} did not come back within {HANG_S} s; so far: {printed}")
+        raise AssertionError(f"{command!r} did not come back within {HANG_S} s; so far: {printed}{self._log_ends()}")
 
     def start(self, command: str, last: str) -> list[str]:
         """Start a command that goes on serving; its lines up to the one that is like ``last``."""
@@ -96,6 +97,14 @@ class Shell:
             serving.end(signal.SIGINT, 20)
         self._bash.end(signal.SIGTERM, 5)
 
+    def _log_ends(self) -> str:
+        """The last lines of each log that the document's commands write: a server that has ended says why there."""
+        return "".join(
+            f"\n{log.name}: {line}"
+            for log in sorted(self._directory.glob("*.log"))
+            for line in log.read_text(encoding="utf-8", errors="replace").splitlines()[-3:]
+        )
+
     def _learn(self, ready: Path) -> None:
         """The ports of a demo that runs."""
         report = json.loads(ready.read_text(encoding="utf-8"))
@@ -113,21 +122,13 @@ class Shell:
         return _Terminal([*self._inside, *arguments], self._directory, self._env)
 
 
-def _free_ports() -> dict[int, int]:
+def free_ports() -> dict[int, int]:
     """A free port for each that the documents name."""
     picker = PortPicker()
-    ports = {port: picker.pick() for port in (PD_PORT, *STATUS_PORTS)}
-    ports |= {port: _store_port(picker) for port in STORE_PORTS}
-    ports |= {port + PEER_PORT_OFFSET: ports[port] + PEER_PORT_OFFSET for port in STORE_PORTS}
-    return ports | {port: picker.pick() for port in MORE_PD_PORTS}
-
-
-def _store_port(picker: PortPicker) -> int:
-    """A port for a store that will take another, behind it, for other stores: that one is kept free too."""
-    port = picker.pick()
-    while not (is_free(port + PEER_PORT_OFFSET) and claim(port + PEER_PORT_OFFSET)):
-        port = picker.pick()
-    return port
+    ports = {port: picker.pick() for port in STATUS_PORTS}
+    ports |= {port: pd_port() for port in (PD_PORT, *MORE_PD_PORTS)}
+    ports |= {port: port_with(PEER_PORT_OFFSET) for port in STORE_PORTS}
+    return ports | {port + PEER_PORT_OFFSET: ports[port] + PEER_PORT_OFFSET for port in STORE_PORTS}
 
 
 class _Terminal:

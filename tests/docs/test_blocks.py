@@ -8,10 +8,16 @@ from pathlib import Path
 
 import pytest
 
+from flaredb.local.ports import PortPicker, claim
 from flaredb.local.waiting import pause
-from flaredb.server.settings.settings import load_pd_settings, load_store_settings
+from flaredb.server.settings.settings import (
+    PD_PEER_PORT_OFFSET,
+    PEER_PORT_OFFSET,
+    load_pd_settings,
+    load_store_settings,
+)
 from tests.docs.blocks import Block, Command, blocks_of, commands_of, same_shape
-from tests.docs.shell import Shell
+from tests.docs.shell import MORE_PD_PORTS, PD_PORT, STATUS_PORTS, STORE_PORTS, Shell, free_ports
 from tests.tidy.sources import ROOT
 
 DOCUMENTS = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
@@ -96,6 +102,17 @@ def test_settings(document: Path, tmp_path: Path) -> None:
         if block.kind == "toml":
             file.write_text(block.text, encoding="utf-8")
             (load_pd_settings if block.how == "pd" else load_store_settings)(file, {})
+
+
+def test_no_server_is_given_a_port_that_another_takes_for_its_peers(monkeypatch: pytest.MonkeyPatch) -> None:
+    in_a_row = sorted(PortPicker._shuffled())
+    monkeypatch.setattr(PortPicker, "_shuffled", staticmethod(lambda: iter(in_a_row)))
+    ports = free_ports()
+    used = [ports[port] for port in STATUS_PORTS]
+    used += [ports[port] + more for port in (PD_PORT, *MORE_PD_PORTS) for more in (0, PD_PEER_PORT_OFFSET)]
+    used += [ports[port] + more for port in STORE_PORTS for more in (0, PEER_PORT_OFFSET)]
+    assert len(set(used)) == len(used)
+    assert not any(claim(port) for port in used), "another test could be given it"
 
 
 def test_shapes() -> None:

@@ -26,6 +26,7 @@ from tests.integration.calls import Calls, context_for, status_of
 from tests.integration.cluster import CALM, PORTS, Cluster
 from tests.integration.moves import settled
 from tests.patience import HANG_S
+from tests.ports import pd_port
 
 pytestmark = pytest.mark.process
 SILENCE_S = 1.0
@@ -59,7 +60,7 @@ def taken_port() -> Iterator[int]:
 
 
 def pd_arguments(directory: Path, **flags: str) -> list[str]:
-    given = {"client-urls": f"http://{HOST}:{PORTS.pick()}", "data-dir": str(directory / "pd"), **flags}
+    given = {"client-urls": f"http://{HOST}:{pd_port()}", "data-dir": str(directory / "pd"), **flags}
     return ["pd", *(part for name, value in given.items() for part in (f"--{name}", value))]
 
 

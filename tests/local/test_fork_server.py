@@ -15,17 +15,17 @@ import pytest
 
 from flaredb.local import fork_client as forked
 from flaredb.local.fork_client import UNKNOWN_STATUS, ForkedProcess, ForkServerClient
-from flaredb.local.ports import PortPicker
 from flaredb.local.processes import Child, ChildFailed, Processes
 from flaredb.local.waiting import wait_until
 from flaredb.parent import REQUEST_BYTES_MAX
 from tests.patience import HANG_S
+from tests.ports import pd_port
 
 pytestmark = pytest.mark.process
 
 
 def add_pd(processes: Processes, directory: Path, name: str = "pd") -> Child:
-    address = f"http://127.0.0.1:{PortPicker().pick()}"
+    address = f"http://127.0.0.1:{pd_port()}"
     return processes.add_flaredb(name, ["pd", "--client-urls", address, "--data-dir", str(directory / name)])
 
 

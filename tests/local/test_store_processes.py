@@ -16,12 +16,12 @@ from typing import Any
 
 import pytest
 
-from flaredb.local.ports import PortPicker, is_free
 from flaredb.local.store_processes import check, check_single, flags_of
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import ConfigError
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
 from tests.patience import HANG_S
+from tests.ports import pd_port, port_with
 
 
 def settings(**server: Any) -> StoreSettings:
@@ -86,9 +86,8 @@ class Machine:
     """PD, and a machine with three stores."""
 
     def __init__(self, directory: Path) -> None:
-        picker = PortPicker()
-        self.pd = f"127.0.0.1:{picker.pick()}"
-        base = next(port for port in iter(picker.pick, 0) if all(is_free(port + more) for more in range(33)))
+        self.pd = f"127.0.0.1:{pd_port()}"
+        base = port_with(1, 2, 10, 11, 12, 20, 21, 22)  # for clients, peers and status pages
         self.directory = directory
         self.first_port = base
         self._started = [
