@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from contextlib import asynccontextmanager
+from itertools import pairwise
 from random import Random
 from types import SimpleNamespace
 
@@ -15,9 +16,12 @@ from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_tables import Table, room_to_compact
 from flaredb.model.limits import MIB
+from flaredb.server.store import reclaimer as reclaimer_module
 from flaredb.server.store.reclaimer import FREE_BYTES_MIN, Reclaimer
+from tests.server.pd_rig import until
 
 KEYS = [b"%04d" % number for number in range(400)]
+LOOK_S = 0.007
 OPTIONS = RocksOptions(sst_file_size_bytes=MIB)
 
 
@@ -48,7 +52,7 @@ def delete(engine, keys=(), span=None):
 @asynccontextmanager
 async def running(engine):
     failures = []
-    reclaimer = Reclaimer(engine, failures.append, look_seconds=0.01)
+    reclaimer = Reclaimer(engine, failures.append, look_seconds=LOOK_S)
     reclaimer.start()
     try:
         async with asyncio.timeout(60):
@@ -94,21 +98,67 @@ async def test_files_that_are_mostly_alive_are_rewritten_only_on_request(engine)
     assert after.size_bytes < 0.85 * before.size_bytes
 
 
-async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_after_it(engine, monkeypatch):
-    pauses, sleep = [], asyncio.sleep
+@pytest.fixture
+def looks(monkeypatch):
+    """The number of looks so far, and after which of them the files were examined."""
+    seen, sleep, reclaim = SimpleNamespace(count=0, examined=[]), asyncio.sleep, Reclaimer._reclaim
 
-    async def noted(seconds):
-        pauses.append(seconds)
-        await sleep(min(seconds, 0.01))
+    async def counted(seconds):
+        seen.count += seconds == LOOK_S
+        await sleep(seconds)
 
-    monkeypatch.setattr(asyncio, "sleep", noted)
+    async def noted(self, is_calm):
+        outcome = await reclaim(self, is_calm)
+        seen.examined.append(seen.count)
+        return outcome
+
+    monkeypatch.setattr(asyncio, "sleep", counted)
+    monkeypatch.setattr(Reclaimer, "_reclaim", noted)
+    return seen
+
+
+async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_after_it(engine, looks):
     async with running(engine):
         with engine.snapshot() as snapshot:
             delete(engine, span=(b"", None))
-            while 0.08 not in pauses:
-                await sleep(0.01)
+            await until(lambda: len(looks.examined) >= 4)
+            assert [later - earlier for earlier, later in pairwise(looks.examined[:4])] == [2, 4, 8]
             assert snapshot.get(CF_DEFAULT, KEYS[0])
         await shrunk(engine, MIB)
+
+
+@pytest.mark.parametrize("how", ["as a range", "one by one", "while files are examined"])
+async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, looks, monkeypatch, how):
+    """A large store that has given replicas away reads for seconds, finds too little, and pauses for minutes."""
+    monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
+    reclaim = Reclaimer._reclaim
+
+    async def overtaken(self, is_calm):
+        outcome = await reclaim(self, is_calm)
+        if len(looks.examined) == 1:
+            delete(engine, KEYS[20:380])
+        return outcome
+
+    if how == "while files are examined":
+        monkeypatch.setattr(Reclaimer, "_reclaim", overtaken)
+    async with running(engine):
+        await until(lambda: looks.examined)
+        if how == "as a range":
+            delete(engine, span=(KEYS[20], KEYS[380]))
+        elif how == "one by one":
+            delete(engine, KEYS[20:380])
+        await shrunk(engine, 2 * MIB)
+
+
+async def test_a_long_pause_goes_on_through_a_few_deletes(engine, looks, monkeypatch):
+    monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
+    tables = engine.tables(CF_DEFAULT)
+    delete(engine, [table.first_key for table in tables])
+    async with running(engine):
+        await until(lambda: looks.examined)
+        delete(engine, [tables[0].last_key])
+        await until(lambda: looks.count > 20)
+    assert looks.examined == [1]
 
 
 @pytest.fixture

@@ -26,7 +26,11 @@ from flaredb.wire.admin import Compaction
 LOOK_SECONDS = 5.0
 PAUSE_SECONDS_MAX = 600.0
 PAUSE_PER_READING = 50
-"""A look that finds nothing is followed by a pause so many times as long as its reads took."""
+"""An examination that finds nothing is followed by a pause so many times as long as its reads took."""
+
+SAMPLE_FILES_MAX = 32
+SAMPLE_SHARE_MIN = 0.2
+"""That pause ends early when this share of a sample of the files has lost its first or last key since."""
 
 RECOUNT_SECONDS = 120.0
 """A file that is mostly alive is not counted again sooner, unless another of its ends is deleted."""
@@ -65,6 +69,8 @@ class Reclaimer:
         self._thread = ThreadPoolExecutor(1, "flaredb-reclaim")
         self._alive: dict[str, tuple[int, float]] = {}
         """Files that were counted and are mostly alive: how many of their ends were deleted then, and when that was."""
+        self._spared: list[tuple[Table, int]] = []
+        """The files that the last examination has left alone, and how many of their ends were deleted then."""
         self._written_s = 0.0
         """When a look last found that something was written."""
         self._reading_s = 0.0
@@ -92,35 +98,46 @@ class Reclaimer:
     # ------------------------------------------------ by itself
 
     async def _keep_looking(self) -> None:
-        seen_bytes, calm_s, pause_s, is_due = -1, 0.0, self._look_s, True
+        seen_bytes, calm_s, is_due = -1, 0.0, True
+        looks_left, held_looks, looks_max = 0, 1, int(PAUSE_SECONDS_MAX / self._look_s)
         while True:
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(self._look_s)
+            looks_left -= 1
             log_bytes = self._engine.stats()["wal_bytes"]
-            calm_s = calm_s + pause_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
+            calm_s = calm_s + self._look_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
             if log_bytes != seen_bytes:
                 is_due, seen_bytes, self._written_s = True, log_bytes, time.monotonic()
             if self._is_forced:
                 continue
             if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN and self._room_bytes() > 0:
                 await self._flush()
-            if not is_due:
+            if not is_due or (looks_left > 0 and (held_looks > 1 or not await self._has_lost_many_rows())):
                 continue
             self._reading_s = 0.0
             worked_bytes, freed_bytes = await self._reclaim(is_calm=calm_s > 0)
             is_outdated = any(counted_s < self._written_s for _, counted_s in self._alive.values())
             is_due = bool(worked_bytes) or is_outdated or not calm_s
-            if not worked_bytes:
-                pause_s = min(max(self._look_s, PAUSE_PER_READING * self._reading_s), PAUSE_SECONDS_MAX)
-            elif freed_bytes * 10 < worked_bytes:  # a snapshot, such as a backup's, still needs the rows
-                pause_s = min(2 * pause_s, PAUSE_SECONDS_MAX)
-            else:
-                pause_s = self._look_s
+            is_held = freed_bytes * 10 < worked_bytes  # a snapshot, such as a backup's, still needs the rows
+            held_looks = min(2 * held_looks, looks_max) if is_held else 1
+            reading_looks = int(PAUSE_PER_READING * self._reading_s / self._look_s)
+            looks_left = held_looks if worked_bytes else min(reading_looks, looks_max)
+
+    async def _has_lost_many_rows(self) -> bool:
+        """Since the last examination, to judge by a sample."""
+        sample, lost = self._spared[:: len(self._spared) // SAMPLE_FILES_MAX + 1], 0
+        for table, ends in sample:
+            began_s = time.perf_counter()
+            with suppress(EngineCorrupted):
+                lost += deleted_ends(self._engine, table) > ends
+            await self._rest(began_s)
+        return lost > SAMPLE_SHARE_MIN * len(sample)
 
     async def _reclaim(self, is_calm: bool) -> tuple[int, int]:
         """Compact the wasteful files, if they are enough. Returns their bytes, and how many of these are gone."""
         every = await self._tables()
         names = {table.name for table in every}
         self._alive = {name: verdict for name, verdict in self._alive.items() if name in names}
+        self._spared = []
         wasteful = [table for table in every if await self._is_wasteful(table)]
         before_bytes = _size_bytes(every)
         least = CALM_WASTE_BYTES_MIN if is_calm else max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * before_bytes)
@@ -175,6 +192,7 @@ class Reclaimer:
                         await self._rest(began_s)
                         return True
                 self._alive[table.name] = ends, time.monotonic()
+            self._spared.append((table, ends))
         await self._rest(began_s)
         return False
 
