@@ -150,6 +150,17 @@ async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, looks, monke
         await shrunk(engine, 2 * MIB)
 
 
+async def test_what_a_busy_store_has_put_off_is_compacted_once_it_is_calm(engine, looks, monkeypatch):
+    monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
+    async with running(engine):
+        await until(lambda: looks.examined)
+        batch = engine.batch()
+        batch.put(CF_DEFAULT, b"large", bytes(2 * MIB))
+        engine.write(batch)
+        delete(engine, KEYS[20:380])
+        await shrunk(engine, 2 * MIB)
+
+
 async def test_a_long_pause_goes_on_through_a_few_deletes(engine, looks, monkeypatch):
     monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
     tables = engine.tables(CF_DEFAULT)

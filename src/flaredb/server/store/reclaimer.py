@@ -71,6 +71,8 @@ class Reclaimer:
         """Files that were counted and are mostly alive: how many of their ends were deleted then, and when that was."""
         self._spared: list[tuple[Table, int]] = []
         """The files that the last examination has left alone, and how many of their ends were deleted then."""
+        self._put_off_bytes = 0
+        """The wasteful files that it found, if they were too few."""
         self._written_s = 0.0
         """When a look last found that something was written."""
         self._reading_s = 0.0
@@ -111,7 +113,7 @@ class Reclaimer:
                 continue
             if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN and self._room_bytes() > 0:
                 await self._flush()
-            if not is_due or (looks_left > 0 and (held_looks > 1 or not await self._has_lost_many_rows())):
+            if not is_due or (looks_left > 0 and (held_looks > 1 or not await self._has_work(calm_s > 0))):
                 continue
             self._reading_s = 0.0
             worked_bytes, freed_bytes = await self._reclaim(is_calm=calm_s > 0)
@@ -122,8 +124,10 @@ class Reclaimer:
             reading_looks = int(PAUSE_PER_READING * self._reading_s / self._look_s)
             looks_left = held_looks if worked_bytes else min(reading_looks, looks_max)
 
-    async def _has_lost_many_rows(self) -> bool:
-        """Since the last examination, to judge by a sample."""
+    async def _has_work(self, is_calm: bool) -> bool:
+        """True if what was put off can be done now, or a sample says that many rows were deleted meanwhile."""
+        if is_calm and self._put_off_bytes >= CALM_WASTE_BYTES_MIN:
+            return True
         sample, lost = self._spared[:: len(self._spared) // SAMPLE_FILES_MAX + 1], 0
         for table, ends in sample:
             began_s = time.perf_counter()
@@ -137,11 +141,12 @@ class Reclaimer:
         every = await self._tables()
         names = {table.name for table in every}
         self._alive = {name: verdict for name, verdict in self._alive.items() if name in names}
-        self._spared = []
+        self._spared, self._put_off_bytes = [], 0
         wasteful = [table for table in every if await self._is_wasteful(table)]
         before_bytes = _size_bytes(every)
         least = CALM_WASTE_BYTES_MIN if is_calm else max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * before_bytes)
         if _size_bytes(wasteful) < least:
+            self._put_off_bytes = _size_bytes(wasteful)
             return 0, 0
         freed_bytes = left = 0
         for run in in_runs(wasteful, every, min(RUN_BYTES_MAX, self._room_bytes() // 4)):
