@@ -119,3 +119,11 @@ def test_by_path(tmp_path, monkeypatch):
     monkeypatch.setenv("FLAREDB_URL", "./new")
     assert 0 < float(run("kv", "ttl", "k").out) <= 3_600
     assert not servers_of(tmp_path.resolve() / "new")
+
+
+def test_a_dry_run_creates_no_directory(tmp_path):
+    file, path = tmp_path / "pairs.csv", tmp_path / "new"
+    file.write_text("key,value\na,1\n", encoding="utf-8")
+    ran = run("kv", "import", str(file), "--dry-run", "--db", str(path), "-o", "json")
+    assert (ran.code, json.loads(ran.out)["pairs"]) == (0, 1)
+    assert not path.exists()

@@ -132,7 +132,8 @@ def data_command(
 
     The function takes a Call and the command's own parameters and returns the exit status. Its ValueErrors, which mean
     invalid arguments, are shown as usage errors. ``has_txn``: with the option --txn, or on a database, its ``db`` is
-    the database. ``creates``: it makes a database directory that is missing.
+    the database. ``creates``: it makes a database directory that is missing. With a parameter ``dry_run`` that is
+    true, it opens no directory, and its ``db`` may be None.
     """
 
     def decorate(work: DataCommand) -> click.Command:
@@ -146,7 +147,8 @@ def data_command(
             caller: Caller = session.caller or OneCall(session.location)
             if caller.addresses != session.location:
                 raise click.UsageError(f"this shell stays with its cluster at {caller.addresses}: leave --pd out")
-            if creates and is_directory(session.location):
+            is_dry = bool(parameters.get("dry_run")) and session.caller is None and is_directory(session.location)
+            if creates and not is_dry and is_directory(session.location):
                 from flaredb.cli.directories import served
 
                 served(session.location, create=True)
@@ -163,7 +165,7 @@ def data_command(
                 return await work(Call(OnDatabase(db), session, cf, timeout_s, db, True), **parameters)
 
             try:
-                status: int | None = caller.run(working, is_bulk)
+                status: int | None = _runner(is_bulk)(working(None)) if is_dry else caller.run(working, is_bulk)
             except ConnectionError as error:
                 if not isinstance(error, FlareDBError):
                     raise  # such as a broken pipe
