@@ -19,9 +19,11 @@ from flaredb.client.core.errors import (
     ValueTooLargeError,
 )
 from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.operations import Operations
 from flaredb.client.core.retry import Core
 from flaredb.model.commands import PUT, PUT_EXPIRING, Get, Write
 from flaredb.model.ids import PeerId, StoreId
+from flaredb.model.modify import Action
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.model.region import Peer
 from tests.client.driving import AskPd, AskStore, Script, Wait, region, route, store_of
@@ -137,6 +139,26 @@ def test_a_write_that_may_be_applied_twice_is_repeated() -> None:
     step = script.skip_waits(script.say(ResponseLost("broken")))
     assert store_of(step) == 2
     assert script.say(None) == ("done", None)
+
+
+@pytest.mark.parametrize("by_swaps", [False, True])
+@pytest.mark.parametrize("action", [Action.CREATE, Action.REPLACE, Action.REMOVE], ids=lambda each: each.name)
+def test_an_idempotent_client_repeats_no_write_that_answers_with_the_value_before(action, by_swaps):
+    """The second try would find what the first has left: a lock would seem taken, a removed value never seen."""
+    script = Script(route(R7), idempotent=True)
+    script.core.lacks_modify, script.core.is_tikv = by_swaps, False
+    script.start(Operations(script.core).change(action, b"k", b"new", None, None, None))
+    if by_swaps:
+        script.say(None if action == Action.CREATE else b"old")
+    with pytest.raises(UndeterminedError) as caught:
+        script.say(ResponseLost("broken"))
+    assert "idempotent" not in str(caught.value), "the client has that already"
+
+
+def test_an_idempotent_client_repeats_an_increment():
+    script = Script(route(R7), idempotent=True)
+    script.start(Operations(script.core).count_with(Action.INCREMENT, b"k", 1, None, None, None))
+    assert store_of(script.skip_waits(script.say(ResponseLost("broken")))) == 2
 
 
 def test_a_repeated_write_that_runs_out_of_time_may_have_been_applied() -> None:

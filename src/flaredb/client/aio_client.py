@@ -52,7 +52,7 @@ class Client(AsyncCalls):
     ) -> None:
         """``addresses``: of PD's members: "flaredb://h1:2379,h2:2379/?timeout=2s", "h1:2379,h2:2379" or a list; None:
         the environment's FLAREDB_URL, else 127.0.0.1:2379. ``timeout``: seconds that a call may take, by default 5.
-        ``cf``: column family of calls that give none. ``idempotent``: all writes may be applied twice (see put).
+        ``cf``: column family of calls that give none. ``idempotent``: writes may be applied twice (see put).
         ``ca``, ``cert``, ``key``: files with the certificates for TLS; None: those of FLAREDB_CA, FLAREDB_CERT and
         FLAREDB_KEY. ``options``: everything else; arguments and the URL override it.
 

@@ -53,6 +53,9 @@ class Action(IntEnum):
 KEEPING_EXPIRY = frozenset((Action.INCREMENT, Action.APPEND, Action.MINIMUM, Action.MAXIMUM))
 """The ttl of these applies only if the key had no value. An existing value goes on to expire when it would have."""
 
+ANSWERING_BEFORE = frozenset((Action.REPLACE, Action.REMOVE, Action.CREATE))
+"""These answer with the value before. Repeated, they would answer with what their own first try has left."""
+
 
 @dataclass(frozen=True, slots=True)
 class Modified:

@@ -44,7 +44,7 @@ from flaredb.model.commands import (
     Operation,
     Write,
 )
-from flaredb.model.modify import Action
+from flaredb.model.modify import ANSWERING_BEFORE, Action
 from flaredb.model.region import Region
 
 if TYPE_CHECKING:
@@ -155,7 +155,8 @@ class Operations:
         """Result: the action's answer, bytes | None."""
         key, operand = check_pair(key, operand, self._options)
         change = Change(action, key, operand, self._cf(cf), check_ttl(ttl))
-        return run_change(self._core, change, self._deadline(timeout), self._may_repeat(idempotent))
+        may_repeat = action not in ANSWERING_BEFORE and self._may_repeat(idempotent)
+        return run_change(self._core, change, self._deadline(timeout), may_repeat)
 
     def count_with(
         self,

@@ -206,7 +206,9 @@ class Core:
         tries_before = history.note(cause, text, now_ms)
         if rule.unknown and must_not_repeat:
             self._redirect(rule, route, outcome, history)  # or the next call would wait for the same store
-            cure = "read the key to find out, or write with idempotent=True if it may be applied twice"
+            cure = "read the key to find out"
+            if not self.options.idempotent:
+                cure += ", or write with idempotent=True if it may be applied twice"
             raise _undetermined(key, region_id, history, text, cure)
         if rule.ends and isinstance(outcome, Refusal):
             raise _fatal(cause, outcome, key, region_id)
