@@ -1,8 +1,8 @@
 """Tells when reads by lease may be stale because clock rates differ by more than leases allow.
 
 A leader detects that by the heartbeats of other stores (store/reads/clock_watch.py), which takes some of them. Until it
-does, and as long after that as the last lease can be valid, stale reads are not violations. All other checks stay in
-force.
+does, and as long after that as the last lease can be valid, stale reads are not violations. Checks of a whole run that
+rest on such reads, as of serializability, sums and database watches, are left out then (``missed_us``).
 """
 
 from __future__ import annotations
