@@ -148,7 +148,7 @@ def test_a_server_that_skips_the_question_gets_no_write(db, monkeypatch):
     answer = MemoryTransactions.answer
 
     def older(self, command):
-        return answer(self, replace(command, asks_expiry=False) if isinstance(command, KvGet) else command)
+        return answer(self, replace(command, asks_version=False) if isinstance(command, KvGet) else command)
 
     monkeypatch.setattr(MemoryTransactions, "answer", older)
     db.put(b"k", b"1")

@@ -62,6 +62,7 @@ OWN = {
     "kvrpcpb.GetRequest 1001 asks_expiry bool",
     "kvrpcpb.GetResponse 1001 expires_ms uint64",
     "kvrpcpb.GetResponse 1002 can_expire bool",
+    "kvrpcpb.GetResponse 1003 cluster_version string",
     "kvrpcpb.KvPair 1001 expires_ms uint64",
     "kvrpcpb.Mutation 1001 expires_ms uint64",
     "kvrpcpb.PessimisticLockResponse 1001 expires_ms repeated:uint64",

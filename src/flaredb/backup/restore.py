@@ -24,8 +24,8 @@ from flaredb.backup.selection import Selection, Write, batches
 from flaredb.backup.storage import Storage, StorageError
 from flaredb.model.commands import CLIENT_CFS, DATA_CFS, PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
+from flaredb.model.features import Feature, Features
 from flaredb.model.keys import format_key, format_range, rows_range
-from flaredb.model.store_versions import knows_expiring_versions
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.pd import PdClient
@@ -139,7 +139,7 @@ def _regions_of(manifest: Manifest, start: bytes, end: bytes) -> list[RegionBack
 async def _check_stores(pd: PdClient) -> None:
     """Errors: CannotRestore if a store would not see transactional values that expire."""
     for store in await pd.get_all_stores(exclude_tombstones=True):
-        if not knows_expiring_versions(store.version):
+        if not Features(store.version).has(Feature.EXPIRING_VERSIONS):
             raise CannotRestore(
                 f"the backup has transactional values that expire, which store {store.id} does not know: upgrade all "
                 "stores to FlareDB 0.3 or newer first"

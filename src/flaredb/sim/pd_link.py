@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from flaredb.engine.base import Engine
 from flaredb.model.cluster import StoreMeta, StoreStats
+from flaredb.model.features import STORE_VERSION
 from flaredb.model.ids import ClusterId
 from flaredb.model.pd_errors import PdError, PdStoreDuplicate
 from flaredb.sim.link_driver import SimDriver
@@ -20,7 +21,6 @@ from flaredb.store.replicas.bootstrap import read_store_ident
 if TYPE_CHECKING:
     from flaredb.sim.store_node import StoreNode
 
-STORE_VERSION = "6.5.1"
 RELEASE = "0.3.0"
 """The version of FlareDB that simulated stores report. PD uses a feature only if all stores have it."""
 

@@ -27,6 +27,7 @@ from flaredb.model.errors import (
 from flaredb.model.ids import RegionId
 from flaredb.store.checks import LeaderUnknown, check
 from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.feature_checks import answer_by_version
 from flaredb.store.health.slow_disks import proposal_timeout_ms
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.messages import AskTimestamp, RefreshRoutes, TimestampGranted
@@ -64,16 +65,17 @@ def take_request(store: StoreState, request: Request) -> None:
             return
     store.waiting_requests += 1
     store.waiting_write_bytes += size_bytes
-    if not store.expiring.is_allowed and (refusal := store.expiring.refusal(command)) is not None:
-        store.answer(request, refusal)
-        return
-    if isinstance(command, (TxnRead, TxnWrite)) and _is_early(store, command):
+    if not isinstance(command, (TxnRead, TxnWrite)):
+        admit(store, request)
+    elif (answer := answer_by_version(store.features, command.command)) is not None:
+        store.answer(request, answer)
+    elif _is_early(store, command):
         request.deadline_ms = store.now_ms + store.config.read_timeout_ms
         if store.read_times.must_ask(RegionId(0), 0, store.now_ms):
             store.emit(AskTimestamp(RegionId(0), 0))
         store.read_times.hold(request)
-        return
-    admit(store, request)
+    else:
+        admit(store, request)
 
 
 def _is_early(store: StoreState, command: TxnRead | TxnWrite) -> bool:

@@ -13,6 +13,7 @@ from typing import Any
 from flaredb.engine.base import Engine
 from flaredb.model.commands import WRITES, Client, Request, TxnDelete, TxnWrite
 from flaredb.model.errors import RegionError, StaleCommand, UndeterminedResult
+from flaredb.model.features import Features
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import Region
@@ -114,12 +115,14 @@ class StoreState:
         election_ticks = config.raftstore.election_timeout_ticks_min
         self.speed = StoreSpeed(config.raftstore.raft_base_tick_interval_ms, election_ticks, now_ms)
         self.stuck = StuckReplicas(election_ticks)
+        self.features = Features()
+        """What all stores of the cluster can do, according to PD."""
         self.routes = RouteCache()
         self.early = EarlyMessages()
         self.outgoing_snapshots = OutgoingSnapshots(config, engine)
         self.first_expiry = FirstExpiry()
         self.installer = SnapshotInstaller(config, engine, self.first_expiry)
-        self.split_checks = SplitChecks(config, engine)
+        self.split_checks = SplitChecks(config, engine, self.features)
         self.region_views = RegionViews(engine)
         self.outbox = Outbox(self.outgoing_snapshots)
         self.syncs = Syncs(files)

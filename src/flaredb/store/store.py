@@ -347,9 +347,7 @@ class Store(StoreState):
         elif isinstance(item, RegionChecked):
             on_region_checked(self, item)
         elif isinstance(item, ClusterVersionHeard):
-            self.split_checks.learn_version(item.version)
-            self.expiring.learn_version(item.version)
-            self.followed.learn_version(item.version)
+            self.features.learn(item.version)
         elif isinstance(item, SafePointRaised):
             self.read_times.safe_point = max(self.read_times.safe_point, item.safe_point)
         elif isinstance(item, ClockHeard):

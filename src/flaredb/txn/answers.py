@@ -170,8 +170,8 @@ class GetAnswer:
     error: TxnKeyError | None = None
     expires_ms: int = 0
     """Unix time at which the value expires; 0: never."""
-    can_expire: bool = False
-    """For ``asks_expiry``: all stores know values that expire."""
+    cluster_version: str = ""
+    """For ``asks_version``: the version of the oldest store (model/features.py)."""
 
 
 @dataclass(slots=True)

@@ -85,8 +85,8 @@ class KvGet:
     need_commit_ts: bool = False
     present_ts: int = 0
     """A read at MAX_TS sees what has not expired at this timestamp. The server sets it."""
-    asks_expiry: bool = False
-    """Read nothing, but answer ``can_expire``. Other servers than FlareDB's skip this and read the key."""
+    asks_version: bool = False
+    """Read nothing, but answer ``cluster_version``. Other servers than FlareDB's skip this and read the key."""
 
 
 @dataclass(slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable
 from typing import NamedTuple
 
+from flaredb.model.features import STORE_VERSION
 from flaredb.txn.answers import (
     Abort,
     ConflictReason,
@@ -108,8 +109,8 @@ def _too_old(version: int, safe_point: int) -> Abort:
 
 def get(command: KvGet, view: View) -> bytes | GetAnswer | None:
     """Answer one of the commands of :func:`read`, the most frequent one."""
-    if command.asks_expiry:
-        return GetAnswer(can_expire=True)
+    if command.asks_version:  # only without a cluster: a store answers this itself
+        return GetAnswer(cluster_version=STORE_VERSION)
     encoded = encode_key(command.key)
     if command.isolation is not _RC:
         row = view.get("txn-lock", encoded)

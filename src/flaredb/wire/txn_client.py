@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, cast
 
+from flaredb.model.features import VERSIONS
 from flaredb.model.outcomes import Rejected
 from flaredb.txn import answers, commands
 from flaredb.txn.answers import LockInfo, TxnKeyError
@@ -116,8 +117,8 @@ def _decode_get(data: bytes) -> Any:
         return answers.GetAnswer(error=key_error_from_pb(response.error))
     if response.expires_ms:
         return answers.GetAnswer(response.value, expires_ms=response.expires_ms)
-    if response.can_expire:
-        return answers.GetAnswer(can_expire=True)
+    if response.cluster_version or response.can_expire:  # a store of 0.3 sends only the flag
+        return answers.GetAnswer(cluster_version=response.cluster_version or VERSIONS["0.3"].number)
     return None if response.not_found else response.value
 
 
@@ -240,7 +241,7 @@ def _seen(command: Any) -> pb.Context | None:
 
 def _get(command: commands.KvGet) -> _Request:
     request = pb.GetRequest(key=command.key, version=command.version)
-    if command.asks_expiry:
+    if command.asks_version:
         request.asks_expiry = True
     return _GET, request, _CHECKING if command.isolation else _seen(command)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from flaredb.model.features import Feature, Features
 from flaredb.txn import answers as a
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.replies import encode_value
@@ -130,7 +131,8 @@ def encode_get(answer: bytes | a.GetAnswer | None) -> bytes:
         not_found=answer.value is None and answer.error is None,
         commit_ts=answer.commit_ts,
         expires_ms=answer.expires_ms,
-        can_expire=answer.can_expire,
+        can_expire=bool(answer.cluster_version) and Features(answer.cluster_version).has(Feature.EXPIRING_VERSIONS),
+        cluster_version=answer.cluster_version,
     ).SerializeToString()
 
 

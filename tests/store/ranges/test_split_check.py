@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, Operation, Write
+from flaredb.model.features import Features
 from flaredb.model.ids import StoreId
 from flaredb.model.orders import SplitOrder, SplitPolicy
 from flaredb.model.region import Region
@@ -42,7 +43,7 @@ def run_check(rows: Rows, config: StoreConfig = SMALL, of: Region = WHOLE) -> tu
     for cf, key, value in rows:
         batch.put(cf, key, value)
     engine.write(batch)
-    checks = SplitChecks(config, engine)
+    checks = SplitChecks(config, engine, Features())
     assert checks.start(of)
     assert not checks.start(of), "queued once"
     slices = 0

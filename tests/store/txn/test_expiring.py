@@ -28,14 +28,14 @@ def put(rig: Rig, ttl_ms: int):
 
 
 def test_nothing_is_written_before_all_stores_know_expiry():
-    rig, question = Rig(), KvGet(KEY, MAX_TS, asks_expiry=True)
+    rig, question = Rig(), KvGet(KEY, MAX_TS, asks_version=True)
     assert isinstance(rig.do(TxnRead(question)), ServerIsBusy)
     hear(rig, "6.5.0")
-    assert rig.do(TxnRead(question)) == GetAnswer(can_expire=False)
+    assert rig.do(TxnRead(question)) == GetAnswer(cluster_version="6.5.0")
     assert put(rig, 1_000).errors == [Abort(CANNOT_EXPIRE)]
     assert not rig.rows(rig.leader.id, "txn-latest")
     hear(rig)
-    assert rig.do(TxnRead(question)) == GetAnswer(can_expire=True)
+    assert rig.do(TxnRead(question)) == GetAnswer(cluster_version="6.5.1")
     assert not put(rig, 1_000).errors
 
 

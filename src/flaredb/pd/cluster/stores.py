@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
 from flaredb.model.cluster import NO_PROCESS, NO_STORE, NodeState, StoreMeta, StoreProcess, StoreState, StoreStats
+from flaredb.model.features import Feature, Features
 from flaredb.model.ids import INVALID_ID, StoreId
-from flaredb.model.store_versions import knows_expiring_versions
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import AddressTaken, Note, PdError, PdErrorKind, PutStore
 from flaredb.pd.cluster.state import EXPIRING_KEY, PdState
@@ -245,7 +245,7 @@ class Stores:
                 f"version should compatible with version {self._version}, got {version}: "
                 f"store {store.id} is too old for this cluster",
             )
-        if self._has_expiring and not knows_expiring_versions(store.version):
+        if self._has_expiring and not Features(store.version).has(Feature.EXPIRING_VERSIONS):
             # Of this kind, because it also ends a store of 0.2 that began to serve while PD was away.
             raise PdError(
                 PdErrorKind.STORE_TOMBSTONE,

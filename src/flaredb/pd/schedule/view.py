@@ -7,10 +7,10 @@ from dataclasses import dataclass, field, replace
 from random import Random
 
 from flaredb.model.cluster import StoreState
+from flaredb.model.features import Feature, Features
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import split_point
 from flaredb.model.region import PeerRole
-from flaredb.model.store_versions import knows_all_bounds
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.region_tree import RegionRecord, RegionTree
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
@@ -67,7 +67,7 @@ class View:
 
     def split_points(self, keys: Iterable[bytes]) -> list[bytes]:
         """For each key the highest one up to it at which all stores can split; ascending and distinct."""
-        behind_encoded = knows_all_bounds(str(self.stores.version))
+        behind_encoded = Features(str(self.stores.version)).has(Feature.RAW_BOUNDS)
         return sorted({split_point(key, behind_encoded) for key in keys})
 
     # ------------------------------------------------------------ stores

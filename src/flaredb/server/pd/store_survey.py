@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from flaredb.model.cluster import StoreMeta, StoreState
-from flaredb.model.store_versions import knows_all_bounds
+from flaredb.model.features import Feature, Features
 from flaredb.rpc.background import Background
 from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.errors import RpcError
@@ -53,7 +53,7 @@ class StoreSurvey:
     def knows_rounded_ids(self) -> bool:
         """False while a store of FlareDB 0.2 is a member: it would not find a region by its rounded id."""
         versions = {store.version for store in self._members()}
-        return all(map(knows_all_bounds, versions))
+        return all(Features(version).has(Feature.ROUNDED_IDS) for version in versions)
 
     async def ask(self) -> Findings:
         """What the stores have now. Callers that wait together share one round of calls."""

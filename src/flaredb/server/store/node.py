@@ -26,6 +26,7 @@ from flaredb.model.address import Address
 from flaredb.model.cluster import StoreMeta, StoreStats
 from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
+from flaredb.model.features import STORE_VERSION
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import MessageType
 from flaredb.rpc.admin import StoreAdmin
@@ -92,10 +93,6 @@ from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
-
-STORE_VERSION = "6.5.1"
-"""Version reported to PD and clients: that of the TiKV whose protocol this store speaks (wire facts 4.2).
-The last number tells PD what the store understands: FlareDB 0.2 has 0."""
 
 EXIT_EXPELLED = 1
 """Exit status if PD refuses this process, for example because its data directory is a copy."""

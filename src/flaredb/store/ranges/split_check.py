@@ -18,10 +18,10 @@ from heapq import merge
 
 from flaredb.engine.base import Engine, Snapshot, TooManyDeleted
 from flaredb.model.commands import DATA_CFS
+from flaredb.model.features import Feature, Features
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import split_point
 from flaredb.model.region import Region
-from flaredb.model.store_versions import knows_all_bounds
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.slices import DELETED_MAX
@@ -208,25 +208,20 @@ class _Job:
 class SplitChecks:
     """Regions being read, one at a time and a slice per step, so that at most one snapshot is held."""
 
-    __slots__ = ("_config", "_engine", "_jobs", "_queued", "behind_encoded", "limits")
+    __slots__ = ("_config", "_engine", "_features", "_jobs", "_queued", "limits")
 
-    def __init__(self, config: StoreConfig, engine: Engine) -> None:
+    def __init__(self, config: StoreConfig, engine: Engine, features: Features) -> None:
         self._config = config
+        self._features = features
         self._engine = engine
         self._jobs: deque[_Job] = deque()
         self._queued: set[RegionId] = set()
-        self.behind_encoded = False
-        """All stores can apply a split at a raw key that continues an encoded one."""
         self.limits = config.coprocessor
         """The sizes at which regions split now."""
 
     def fit_limits(self, regions: int) -> None:
         """Take the number of the store's regions."""
         self.limits = self._config.coprocessor.grown(regions)
-
-    def learn_version(self, cluster_version: str) -> None:
-        """Take the version of the cluster's oldest store."""
-        self.behind_encoded = knows_all_bounds(cluster_version)
 
     def has_work(self) -> bool:
         """True while a region is being read."""
@@ -241,7 +236,8 @@ class SplitChecks:
         return True
 
     def _job(self, region: Region, halve: bool) -> _Job:
-        cutter = HalfCutter(self.behind_encoded) if halve else Cutter(self.limits, self.behind_encoded)
+        behind_encoded = self._features.has(Feature.RAW_BOUNDS)
+        cutter = HalfCutter(behind_encoded) if halve else Cutter(self.limits, behind_encoded)
         return _Job(region, cutter, "order" if halve else "size", cursor=region.start_key)
 
     def purged(self, region_id: RegionId) -> None:

@@ -1,4 +1,4 @@
-"""What a store must know for transactional values that expire (ADR 56): whether they may be written, and PD's time.
+"""What a store must know for transactional values that expire (ADR 56): PD's time.
 
 A read tells by its own timestamp what has expired. One at MAX_TS has none, and goes by the largest that the store has
 seen, so what any reader has found expired stays so. That can be old: if a value may have expired by now, the store asks
@@ -7,48 +7,24 @@ PD and reads again. Clocks only decide whether to ask.
 
 from __future__ import annotations
 
-from flaredb.model.commands import Command, Request, TxnRead, TxnWrite
-from flaredb.model.errors import ServerIsBusy
+from flaredb.model.commands import Request, TxnRead
 from flaredb.model.ids import RegionId
-from flaredb.model.store_versions import knows_expiring_versions
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.messages import AskTimestamp, TimestampGranted
 from flaredb.store.txn.read_times import AHEAD_MS_MAX, ASK_AGAIN_MS, ReadTimes
-from flaredb.txn.answers import Abort, GetAnswer, PrewriteAnswer
-from flaredb.txn.commands import CANNOT_EXPIRE, KvGet, Prewrite
 
 _NO_REGION = RegionId(0)
 _ANSWERED = -1
 
 
 class Expiring:
-    """The cluster's version, and the numbered questions for PD's time, of which one is under way at a time."""
+    """The numbered questions for PD's time, of which one is under way at a time."""
 
-    __slots__ = ("_answered", "_asked", "_asked_ms", "_has_heard", "_times", "is_allowed")
+    __slots__ = ("_answered", "_asked", "_asked_ms", "_times")
 
     def __init__(self, times: ReadTimes) -> None:
         self._times = times
-        self.is_allowed = False
-        """True while all stores know values that expire."""
-        self._has_heard = False
         self._asked = self._answered = self._asked_ms = 0
-
-    def learn_version(self, cluster_version: str) -> None:
-        """Take the version of the cluster's oldest store."""
-        self.is_allowed, self._has_heard = knows_expiring_versions(cluster_version), True
-
-    def refusal(self, command: Command) -> GetAnswer | PrewriteAnswer | ServerIsBusy | None:
-        """The answer to a command that wants values to expire; None for others. Pre: not ``is_allowed``."""
-        asked = command.command if isinstance(command, (TxnRead, TxnWrite)) else None
-        answer: GetAnswer | PrewriteAnswer
-        if isinstance(asked, KvGet) and asked.asks_expiry:
-            answer = GetAnswer()
-        elif isinstance(asked, Prewrite) and any(mutation.expires_ms for mutation in asked.mutations):
-            answer = PrewriteAnswer([Abort(CANNOT_EXPIRE)])
-        else:
-            return None
-        return answer if self._has_heard else ServerIsBusy("PD has not told the cluster's version", BUSY_BACKOFF_MS)
 
     def set_present(self, read: TxnRead) -> None:
         """Give a read at MAX_TS, which runs now, the time by which it judges."""

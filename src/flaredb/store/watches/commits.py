@@ -9,10 +9,12 @@ from __future__ import annotations
 from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import Request
 from flaredb.model.errors import KeyNotInRegion, ServerIsBusy
+from flaredb.model.features import Feature
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import plain_key_from
 from flaredb.model.region import Region
 from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.feature_checks import version_unknown
 from flaredb.store.messages import PurgeRange
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
@@ -57,10 +59,8 @@ def _lies_in(region: Region, start: bytes, end: bytes) -> bool:
 
 def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | ScanLockAnswer | ServerIsBusy:
     followed, region = store.followed, peer.region
-    if followed.is_known_to_all is None:
-        return ServerIsBusy("PD has not told the cluster's version", BUSY_BACKOFF_MS)
-    if not followed.is_known_to_all:
-        return ScanLockAnswer([], Abort(OLD_STORES))
+    if not store.features.has(Feature.COMMIT_WATCHES):
+        return ScanLockAnswer([], Abort(OLD_STORES)) if store.features.version else version_unknown()
     gap_ts = _gap_ts(peer, command.start_key, command.end_key)
     if gap_ts == UNKNOWN_TS:
         return ServerIsBusy("rows of the range were just deleted or restored; PD is asked for the time", DATING_MS)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from itertools import count
 
 from flaredb.model.ids import RegionId
-from flaredb.model.store_versions import knows_all_bounds
 from flaredb.store.reads.moment import Moment
 from flaredb.store.watches.feeds import RegionFeeds
 
@@ -15,7 +14,6 @@ class Followed:
 
     __slots__ = (
         "awaiting",
-        "is_known_to_all",
         "next_tick_ms",
         "next_tidy_ms",
         "purged_until_ms",
@@ -45,9 +43,3 @@ class Followed:
         self.questions = 0
         self.question_ms: int | None = None
         """When the last question was asked; None: it is answered."""
-        self.is_known_to_all: bool | None = None
-        """Whether all stores note gaps and can merge watched regions. None: PD has not told yet."""
-
-    def learn_version(self, cluster_version: str) -> None:
-        """Take the version of the cluster's oldest store."""
-        self.is_known_to_all = knows_all_bounds(cluster_version)

@@ -776,7 +776,7 @@ class GetRequest(_message.Message):
     def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., asks_expiry: bool = ...) -> None: ...
 
 class GetResponse(_message.Message):
-    __slots__ = ("region_error", "error", "value", "not_found", "commit_ts", "expires_ms", "can_expire")
+    __slots__ = ("region_error", "error", "value", "not_found", "commit_ts", "expires_ms", "can_expire", "cluster_version")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -784,6 +784,7 @@ class GetResponse(_message.Message):
     COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
     CAN_EXPIRE_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     error: KeyError
     value: bytes
@@ -791,7 +792,8 @@ class GetResponse(_message.Message):
     commit_ts: int
     expires_ms: int
     can_expire: bool
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ...) -> None: ...
+    cluster_version: str
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step")

@@ -6,22 +6,21 @@ from collections.abc import Mapping
 
 from flaredb.client.core.errors import ConflictError, shown
 from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.features import ask_features
 from flaredb.client.core.txn.key_errors import AGAIN, cannot_expire
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
+from flaredb.model.features import Feature
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.txn.answers import GetAnswer
-from flaredb.txn.commands import MAX_TS, KvGet, Mutation
+from flaredb.txn.commands import MAX_TS, Mutation
 from flaredb.txn.times import physical_ms
 
 
 def require_expiry(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
     """Ask whether values can expire, since TiKV would take them for values that stay. Errors: NotSupportedError."""
-    question = KvGet(key, MAX_TS, asks_expiry=True)
-    answer = yield from core.call_with_retry(key, lambda _region: question, deadline_ms)  # type: ignore[arg-type,return-value]
-    if not (isinstance(answer, GetAnswer) and answer.can_expire):
+    yield from ask_features(core, key, deadline_ms)
+    if not core.features.has(Feature.EXPIRING_VERSIONS):
         raise cannot_expire(key)
-    core.can_expire = True
 
 
 def expiry_read(txn: TxnState, key: bytes) -> int:

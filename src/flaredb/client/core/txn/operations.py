@@ -28,6 +28,7 @@ from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Expiry, Phase, TxnState
 from flaredb.client.core.txn.view import ReadView
+from flaredb.model.features import Feature
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 
 
@@ -219,7 +220,7 @@ class TxnOperations:
     def _allow(self, expiry: Expiry | None, key: bytes) -> Plan:
         """Errors: NotSupportedError for an expiry that the cluster would not keep."""
         self.txn.check_open()
-        if expiry is not None and not self.core.can_expire:
+        if expiry is not None and not self.core.features.has(Feature.EXPIRING_VERSIONS):
             yield from require_expiry(self.core, key, self.txn.deadline_ms(self.core.now_ms()))
             self.txn.check_open()
 

@@ -13,6 +13,7 @@ from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Together
 from flaredb.client.core.txn.state import TxnState
 from flaredb.model.cluster import RegionRoute
+from flaredb.model.features import Features
 from flaredb.model.keys import plain_key_from
 from flaredb.model.outcomes import Cause
 
@@ -42,9 +43,9 @@ class TxnCore(Core):
         """Transactions with heartbeats, by id: see keeping.py."""
 
         self.next_probe_ms = 0
-        """When a single get may ask again whether ``can_expire``."""
-        self.can_expire = False
-        """True once the cluster has said that values of transactions can expire."""
+        """When a single get may ask again for the ``features``."""
+        self.features = Features()
+        """What all stores can do. They are asked again whenever a call lacks a feature."""
 
         self.is_keeping = False
         self.commits = 0

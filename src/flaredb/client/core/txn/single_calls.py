@@ -11,12 +11,13 @@ from flaredb.client.core.limits import check_key, check_pair, check_timeout
 from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn import commit, reads
-from flaredb.client.core.txn.expiry import require_expiry
+from flaredb.client.core.txn.features import ask_features
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES
 from flaredb.client.core.txn.view import ReadView
+from flaredb.model.features import Feature
 from flaredb.txn.answers import GetAnswer
 from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op, Prewrite
 
@@ -32,7 +33,7 @@ def get(core: TxnCore, key: Any, timeout: float | None) -> Plan:
 
 
 def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
-    if core.can_expire:  # then all stores also know how to order a get without a timestamp (ADR 53)
+    if core.features.has(Feature.SINGLE_GETS):
         command: Any = KvGet(key, MAX_TS, isolation=_CHECKING)
         answer = yield from core.call_with_retry(key, lambda _region: command, deadline_ms)
         if type(answer) is not GetAnswer:
@@ -41,7 +42,7 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
             return answer.value
     elif core.now_ms() >= core.next_probe_ms:
         core.next_probe_ms = core.now_ms() + PROBE_AGAIN_MS
-        yield Background(require_expiry(core, key, deadline_ms), is_finished=False)
+        yield Background(ask_features(core, key, deadline_ms), is_finished=False)
     view = ReadView((yield from core.timestamp(deadline_ms)))
     return (yield from reads.get(core, view, key, deadline_ms))
 

@@ -1,0 +1,30 @@
+"""Answers the commands of transactions that depend on the cluster's version, before they reach a region (ADR 41)."""
+
+from __future__ import annotations
+
+from flaredb.model.errors import ServerIsBusy
+from flaredb.model.features import Feature, Features
+from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.txn.answers import Abort, GetAnswer, PrewriteAnswer
+from flaredb.txn.commands import CANNOT_EXPIRE, KvGet, Prewrite
+
+
+def answer_by_version(features: Features, command: object) -> GetAnswer | PrewriteAnswer | ServerIsBusy | None:
+    """The answer to a client that asks for the version, or writes what some store cannot read; None for all others."""
+    answer: GetAnswer | PrewriteAnswer
+    if type(command) is KvGet and command.asks_version:
+        answer = GetAnswer(cluster_version=features.version)
+    elif (
+        type(command) is Prewrite
+        and not features.has(Feature.EXPIRING_VERSIONS)
+        and any(mutation.expires_ms for mutation in command.mutations)
+    ):
+        answer = PrewriteAnswer([Abort(CANNOT_EXPIRE)])
+    else:
+        return None
+    return answer if features.version else version_unknown()
+
+
+def version_unknown() -> ServerIsBusy:
+    """The error for a request that must wait for the response to the store's first heartbeat."""
+    return ServerIsBusy("PD has not told the cluster's version", BUSY_BACKOFF_MS)
