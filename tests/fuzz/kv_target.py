@@ -157,7 +157,7 @@ class KvTarget:
                 self._inbox.append(SyncDone(effect.sequence))
             elif isinstance(effect, AskTimestamp):
                 ts = (self.now_ms << 18) + 1
-                self._inbox.append(TimestampGranted(effect.region_id, effect.term, ts))
+                self._inbox.append(TimestampGranted(effect.number, ts))
             elif isinstance(effect, AskSplit):
                 self._inbox.append(SplitIdsGranted(effect.region.id, effect.region.epoch.version, (), "no ids today"))
             assert not isinstance(effect, Fatal), effect

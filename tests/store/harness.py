@@ -212,7 +212,7 @@ class Cluster:
             node.inbox.append(RegionChecked(effect.region_id, known, successor if known is None else None))
         elif isinstance(effect, AskTimestamp):
             if self.grants_timestamps:
-                node.inbox.append(TimestampGranted(effect.region_id, effect.term, self.take_ts(), self.safe_point))
+                node.inbox.append(TimestampGranted(effect.number, self.take_ts(), self.safe_point))
         elif isinstance(effect, PurgeRange):
             node.engine.purge(effect.cf, effect.start, effect.end)
             node.inbox.append(RangePurged(effect.region_id, effect.cf))

@@ -15,7 +15,7 @@ from tests.tidy.sources import PACKAGE, of_rooms, parsed, place
 STORE = PACKAGE / "store"
 
 WRITERS = {
-    "admission.py": "busy_counts early parked unstarted waiting_requests waiting_write_bytes",
+    "admission.py": "busy_counts parked unstarted waiting_requests waiting_write_bytes",
     "applier.py": "applied_index long_write",
     "hibernation/schedule.py": "is_report_queued",
     "hibernation/sleep.py": "accepted_by ticks wants_hibernate",
@@ -31,11 +31,11 @@ WRITERS = {
     "replication/leadership.py": "eager leader_id transfer_was_running",
     "replication/steady.py": "small_writes_until",
     "snapshots/install.py": "install received_snapshot replaced",
-    "store.py": "by_store is_closing is_leaving is_started now_ms safe_point snapshots wall_ms",
+    "store.py": "by_store is_closing is_leaving is_started now_ms snapshots wall_ms",
     "txn/admission.py": "txns",
     "watches/commits.py": "awaiting feeds next_tick_ms next_tidy_ms purged_until_ms regions scanning",
     "watches/applying.py": "gaps",
-    "watches/gap_times.py": "question_ms questions undated",
+    "watches/gap_times.py": "undated",
     "watches/record.py": "history",
     "watches/watching.py": "record_proposal",
     "writes/rows.py": "unsampled unsampled_bytes",

@@ -30,7 +30,7 @@ from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.feature_checks import answer_by_version
 from flaredb.store.health.slow_disks import proposal_timeout_ms
 from flaredb.store.hibernation.sleep import wake
-from flaredb.store.messages import AskTimestamp, RefreshRoutes, TimestampGranted
+from flaredb.store.messages import RefreshRoutes, TimestampGranted
 from flaredb.store.ranges.split import ask_split, give_up_split
 from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
@@ -71,9 +71,7 @@ def take_request(store: StoreState, request: Request) -> None:
         store.answer(request, answer)
     elif _is_early(store, command):
         request.deadline_ms = store.now_ms + store.config.read_timeout_ms
-        if store.read_times.must_ask(RegionId(0), 0, store.now_ms):
-            store.emit(AskTimestamp(RegionId(0), 0))
-        store.read_times.hold(request)
+        store.pd_time.hold(request, store.pd_time.request())
     else:
         admit(store, request)
 
@@ -84,26 +82,23 @@ def _is_early(store: StoreState, command: TxnRead | TxnWrite) -> bool:
 
 def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
     """Go on with the requests that waited for a timestamp of PD. Reads at times that PD cannot have given yet fail."""
-    times = store.read_times
-    times.learn(granted.ts, store.now_ms)
-    times.learn_garbage(granted.region_id, granted.term, granted.safe_point)
-    store.expiring.note_answer(granted)
-    if granted.region_id == 0:
-        for region_id in store.single_gets.take_answer(granted.term):
-            waiting = store.awake.get(region_id)
-            if waiting is not None and waiting.txns is not None:
-                waiting.txns.resume()
-                store.touched.add(region_id)
-    if granted.term < 0:
-        date_gaps(store, granted)
-    peer = store.awake.get(granted.region_id)
-    if peer is not None and peer.txns is not None:
-        peer.txns.timestamp_granted(granted.term)
-        store.touched.add(granted.region_id)
-    early, times.early = times.early, []
-    for request in early:
+    pd_time = store.pd_time
+    store.read_times.learn(granted.ts, store.now_ms)
+    store.read_times.learn_safe_point(granted.safe_point)
+    pd_time.note_answer(granted.number)
+    store.single_gets.drop_answered()
+    date_gaps(store, granted)
+    for region_id in pd_time.take_regions():
+        peer = store.awake.get(region_id)
+        if peer is not None and peer.txns is not None:
+            peer.txns.resume()
+            store.touched.add(region_id)
+    for request, number in pd_time.take_held():
         command = request.command
-        if isinstance(command, TxnRead) and _is_early(store, command):
+        is_early = isinstance(command, (TxnRead, TxnWrite)) and _is_early(store, command)
+        if is_early and not pd_time.answered(number):
+            pd_time.hold(request, number)
+        elif is_early and isinstance(command, TxnRead):
             store.answer(request, future_read(command.command, granted.ts))
         else:
             request.deadline_ms = 0
@@ -115,13 +110,10 @@ def expire_held(store: StoreState) -> None:
     for request in store.time.take_held():
         admit(store, request)
     store.unstarted = refuse_late(store, store.unstarted)
-    early = store.read_times.early
-    if early or store.single_gets.waiting:
-        for region_id, term in store.read_times.overdue(store.now_ms):
-            store.emit(AskTimestamp(region_id, term))
-    store.read_times.early = [request for request in early if request.deadline_ms > store.now_ms]
-    for request in early:
-        if request.deadline_ms <= store.now_ms:
+    for request, number in store.pd_time.take_held():
+        if request.deadline_ms > store.now_ms:
+            store.pd_time.hold(request, number)
+        else:
             reason = "PD does not answer, and only PD can tell whether the request's timestamp is one of its own"
             store.answer(request, ServerIsBusy(reason, BUSY_BACKOFF_MS))
 
@@ -247,8 +239,7 @@ def admit_unstarted(store: StoreState) -> None:
 
 def refuse_held(store: StoreState) -> None:
     """Refuse the requests that wait for a leader, a region or PD, because the store stops."""
-    held, store.unstarted = store.unstarted + store.read_times.early, []
-    store.read_times.early = []
+    held, store.unstarted = store.unstarted + [request for request, _ in store.pd_time.take_held()], []
     for peer in store.awake.values():
         held += peer.parked
         peer.parked = []

@@ -203,8 +203,7 @@ class RegionChecked:
 class TimestampGranted:
     """PD's answer to AskTimestamp."""
 
-    region_id: RegionId
-    term: int
+    number: int
     ts: int
     """A timestamp that PD gave after it was asked."""
 
@@ -367,12 +366,9 @@ class RefreshRoutes:
 
 @dataclass(frozen=True, slots=True)
 class AskTimestamp:
-    """Ask PD for a timestamp, then submit TimestampGranted with the same region and term, if PD answers."""
+    """Ask PD for a timestamp, then submit TimestampGranted with the same number, if PD answers."""
 
-    region_id: RegionId
-    """The region whose new leader asks; 0: the store wants to know PD's time."""
-
-    term: int
+    number: int
 
 
 @dataclass(frozen=True, slots=True)

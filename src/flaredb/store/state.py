@@ -44,6 +44,7 @@ from flaredb.store.replication.syncs import Syncs
 from flaredb.store.snapshots.install import SnapshotInstaller
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.expiring import Expiring
+from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.single_gets import SingleGets
 from flaredb.store.txn.wait_graph import WaitGraph
@@ -130,9 +131,9 @@ class StoreState:
         self.merges = ExpectedMerges()
         self.dropped = DroppedMessages()
         self.hibernation = HibernationSchedule(config, now_ms)
-        self.replicas = ReplicaTable(
-            (self.syncs, self.delays, self.merges, self.dropped, self.outgoing_snapshots, self.region_views)
-        )
+        self.pd_time = TimestampRequests()
+        per_region = (self.syncs, self.delays, self.merges, self.dropped, self.outgoing_snapshots, self.region_views)
+        self.replicas = ReplicaTable((*per_region, self.pd_time))
         self.peers: Mapping[RegionId, Peer | Hibernated] = self.replicas.peers
         """Every replica of this store. This and the next two are parts of ``replicas``, for reading."""
         self.awake: Mapping[RegionId, Peer] = self.replicas.awake
@@ -146,8 +147,8 @@ class StoreState:
         self.watches = Watches()
         self.followed = Followed(Moment(engine, DELETED_MAX), start_id)
         self.read_times = ReadTimes()
-        self.expiring = Expiring(self.read_times)
-        self.single_gets = SingleGets(self.expiring)
+        self.expiring = Expiring(self.read_times, self.pd_time)
+        self.single_gets = SingleGets(self.pd_time)
         self.waits = WaitGraph()
         """All transactions' waits for locks, while this store leads the first region."""
         self.waiting_requests = 0

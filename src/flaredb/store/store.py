@@ -204,6 +204,8 @@ class Store(StoreState):
                 release_delayed_writes(self)
             run_reads(self, self._executor, self._handled)
             self._upkeep.run(self)
+            if (asked := self.pd_time.take_due(self.now_ms)) is not None:
+                self.emit(asked)
         except EngineError as error:
             return [Fatal(str(error), error.exit_status)]
         except (StateCorrupted, EntryCorrupted) as error:
@@ -349,7 +351,7 @@ class Store(StoreState):
         elif isinstance(item, ClusterVersionHeard):
             self.features.learn(item.version)
         elif isinstance(item, SafePointRaised):
-            self.read_times.safe_point = max(self.read_times.safe_point, item.safe_point)
+            self.read_times.learn_safe_point(item.safe_point)
         elif isinstance(item, ClockHeard):
             update_partners(self)
             self.time.on_heard(self, item)

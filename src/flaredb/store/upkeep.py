@@ -34,7 +34,7 @@ class Upkeep:
         self._sweeps.run(store)
         self._garbage.run(store)
         self._recounts.run(store)
-        if store.followed.regions or store.followed.undated or self._is_scanning:
+        if store.followed.regions or self._is_scanning:
             keep_feeds(store)
             self._is_scanning = bool(store.followed.scanning)
 

@@ -161,7 +161,7 @@ async def test_effects_are_performed_in_the_order_of_the_step(rig: Rig) -> None:
         Sync(4),
         SendSnapshot(StoreId(2), None, None),  # type: ignore[arg-type]
         CheckRegion(RegionId(7)),
-        AskTimestamp(RegionId(7), 3),
+        AskTimestamp(3),
         PurgeRange(RegionId(7), "default", b"", None),
         ReportRegion(HEARTBEAT),
         RefreshRoutes(),
@@ -174,7 +174,7 @@ async def test_effects_are_performed_in_the_order_of_the_step(rig: Rig) -> None:
         ("send", 2),
         ("snapshot", 2),
         ("pd", CheckRegion(RegionId(7))),
-        ("pd", AskTimestamp(RegionId(7), 3)),
+        ("pd", AskTimestamp(3)),
         ("purge", 7),
         ("pd", ReportRegion(HEARTBEAT)),
         ("pd", RefreshRoutes()),

@@ -11,7 +11,6 @@ from flaredb.model.watch import Watch
 from flaredb.store.admission import admit
 from flaredb.store.checks import check_epoch
 from flaredb.store.expiry.timekeeping import read_depends_on_time
-from flaredb.store.messages import AskTimestamp
 from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
@@ -72,9 +71,7 @@ def _answer_or_ask(store: StoreState, executor: ReadExecutor) -> None:
             store.answer(request, answer)
             continue
         request.deadline_ms = store.now_ms + store.config.read_timeout_ms
-        question = store.expiring.hold(request, store.now_ms)
-        if question is not None:
-            store.emit(question)
+        store.expiring.hold(request)
 
 
 def _run_late(store: StoreState, executor: ReadExecutor, request: Request) -> None:
@@ -129,21 +126,18 @@ def _may_get(store: StoreState, peer: Peer, request: Request, get: KvGet) -> boo
     if store.single_gets.is_full or (peer.txns is not None and peer.txns.is_latched(get.key)):
         store.answer(request, refuse_get(get.key))
         return False
-    if (question := store.single_gets.note(get.key, store.now_ms)) is not None:
-        store.emit(question)
+    store.single_gets.note(get.key)
     return True
 
 
 def _can_see_versions(store: StoreState, peer: Peer, request: Request, command: ReadCommand) -> bool:
     """False if garbage collection may have removed what the read needs. Then it is refused, or waits for PD."""
-    times = store.read_times
-    if not times.knows_garbage(peer.region.id, peer.leadership):
-        if times.must_ask(peer.region.id, peer.leadership, store.now_ms):
-            store.emit(AskTimestamp(peer.region.id, peer.leadership))
+    number = store.pd_time.request_once(peer)
+    if not store.pd_time.answered(number):
         request.deadline_ms = store.now_ms + store.config.read_timeout_ms
-        times.hold(request)
+        store.pd_time.hold(request, number)
         return False
-    refusal = refuse_old(command, times.safe_point)
+    refusal = refuse_old(command, store.read_times.safe_point)
     if refusal is not None:
         store.answer(request, refusal)
     return refusal is None

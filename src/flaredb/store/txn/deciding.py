@@ -21,14 +21,12 @@ from flaredb.model.errors import RaftEntryTooLarge, ServerIsBusy, StaleCommand
 from flaredb.model.limits import ENTRY_ROOM_BYTES
 from flaredb.store.admission import hold
 from flaredb.store.config import BUSY_BACKOFF_MS
-from flaredb.store.messages import AskTimestamp
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.state import StoreState
 from flaredb.store.txn.admission import answer_as_read
 from flaredb.store.txn.deadlocks import waits_ended
 from flaredb.store.txn.latches import Pending, Walk
-from flaredb.store.txn.read_times import ASK_AGAIN_MS
 from flaredb.store.txn.referring import refers, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.riding import wait_for_ride
@@ -113,16 +111,9 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         if txns.drop_request(pending):
             store.answer(pending.request, ServerIsBusy("these keys are being restored", BUSY_BACKOFF_MS))
         return 0
-    if not txns.knows_reads and _needs_pd(store, peer, command):
+    if _must_await_pd(store, peer, pending):
         txns.await_timestamp(pending)
-        if not txns.asked_ms or txns.asked_ms <= store.now_ms - ASK_AGAIN_MS:
-            txns.asked_ms = store.now_ms
-            store.emit(AskTimestamp(peer.region.id, peer.leadership))
-        return 0
-    if _chooses_timestamp(command) and store.single_gets.has_any(pending.keys):
-        txns.await_timestamp(pending)
-        if (question := store.single_gets.await_answer(peer.region.id, store.now_ms)) is not None:
-            store.emit(question)
+        store.pd_time.hold_region(peer.region.id)
         return 0
     if isinstance(command, PessimisticRollback):
         # The client no longer waits for the lock. If it were still granted, nobody would release it.
@@ -167,12 +158,15 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     return size_bytes
 
 
-def _needs_pd(store: StoreState, peer: Peer, command: object) -> bool:
-    """True if the decision depends on what earlier leaders did: the reads they served, or the records they removed."""
-    if _chooses_timestamp(command):
+def _must_await_pd(store: StoreState, peer: Peer, pending: Pending) -> bool:
+    """True if the decision depends on what only PD's next response covers: the reads that earlier leaders served, the
+    records that they removed, or single gets of the command's keys. Then PD is asked."""
+    if not isinstance(pending.command, Prewrite | PessimisticLock):
+        return False
+    if _chooses_timestamp(pending.command) and store.single_gets.has_any(pending.keys):
+        store.pd_time.request()
         return True
-    takes_locks = isinstance(command, Prewrite | PessimisticLock)
-    return takes_locks and not store.read_times.knows_garbage(peer.region.id, peer.leadership)
+    return not store.pd_time.answered(store.pd_time.request_once(peer))
 
 
 def _chooses_timestamp(command: object) -> bool:

@@ -16,7 +16,7 @@ from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import is_behind
 from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.messages import AskTimestamp, PurgeRange
+from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
@@ -112,7 +112,7 @@ class GarbageCollection:
         if store.read_times.max_ts > self._expiry_ts:
             self._expiry_ts = 0
         elif store.wall_ms > physical_ms(self._expiry_ts):
-            store.emit(AskTimestamp(RegionId(0), 0))
+            store.pd_time.request()
 
     def _finish(self) -> None:
         self._queue.popleft()

@@ -33,14 +33,12 @@ class RegionTxns:
         "_referred",
         "_searches",
         "_term",
-        "asked_ms",
         "deletions",
         "done",
         "ended_waits",
         "in_log",
         "is_deleting",
         "is_hurried",
-        "knows_reads",
         "lock_waits",
         "ready",
         "released_reads",
@@ -75,10 +73,6 @@ class RegionTxns:
         self.lock_waits: dict[bytes, list[Pending]] = {}
         """Commands that wait for a lock to go, by its encoded key. They hold no latch."""
         self._term = 0
-        self.knows_reads = False
-        """True once PD has given a timestamp in this term: it is above all reads that earlier leaders served."""
-        self.asked_ms = 0
-        """When PD was last asked for a timestamp in this term; 0: not yet."""
         self._clockless: list[Pending] = []
         """Commands that wait for a timestamp of PD. They have their latches."""
         self.ended_waits: list[Wait] = []
@@ -156,18 +150,12 @@ class RegionTxns:
     def lead(self, term: int) -> None:
         """Note the term in which commands are decided."""
         if term != self._term:
-            self._term, self.knows_reads, self.asked_ms = term, False, 0
+            self._term = term
             self._searches, self._referred = [], []
 
     def await_timestamp(self, pending: Pending) -> None:
         """Let a ready command wait until PD has given a timestamp."""
         self._clockless.append(pending)
-
-    def timestamp_granted(self, term: int) -> None:
-        """PD has given a timestamp that was asked for in ``term``."""
-        if term == self._term:
-            self.knows_reads = True
-            self.resume()
 
     def resume(self) -> None:
         """Let the commands that wait for a timestamp look again."""

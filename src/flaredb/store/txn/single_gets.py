@@ -9,9 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from flaredb.model.ids import RegionId
-from flaredb.store.messages import AskTimestamp
-from flaredb.store.txn.expiring import Expiring
+from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.txn.answers import ConflictReason, GetAnswer, WriteConflict
 from flaredb.txn.commands import MAX_TS
 
@@ -23,20 +21,19 @@ KEYS_MAX = 16_384
 
 
 class SingleGets:
-    """The keys that were read without a timestamp, each with the number of the question to PD that makes up for it."""
+    """The keys that were read without a timestamp, each with the number of the request to PD that makes up for it."""
 
-    __slots__ = ("_keys", "_questions", "waiting")
+    __slots__ = ("_keys", "_pd_time")
 
-    def __init__(self, questions: Expiring) -> None:
-        self._questions = questions
+    def __init__(self, pd_time: TimestampRequests) -> None:
+        self._pd_time = pd_time
         self._keys: dict[bytes, int] = {}
-        self.waiting: dict[RegionId, None] = {}
-        """Regions with commits that wait for PD's answer."""
 
-    def note(self, key: bytes, now_ms: int) -> AskTimestamp | None:
-        """Remember a get. Returns a question if it is to be sent."""
-        self._keys[key] = self._questions.next_question
-        return self._questions.ask(now_ms) if len(self._keys) >= KEYS_BEFORE_ASKING else None
+    def note(self, key: bytes) -> None:
+        """Remember a get."""
+        self._keys[key] = self._pd_time.next_number
+        if len(self._keys) >= KEYS_BEFORE_ASKING:
+            self._pd_time.request()
 
     @property
     def is_full(self) -> bool:
@@ -47,16 +44,9 @@ class SingleGets:
         """True if ``max_ts`` may be below a get of one of these keys."""
         return not self._keys.keys().isdisjoint(keys)
 
-    def await_answer(self, region_id: RegionId, now_ms: int) -> AskTimestamp | None:
-        """Note that a commit of the region waits. Returns a question if it is to be sent."""
-        self.waiting[region_id] = None
-        return self._questions.ask(now_ms)
-
-    def take_answer(self, question: int) -> list[RegionId]:
-        """Forget the gets from before a question that ``max_ts`` now covers. Returns the regions that have waited."""
-        self._keys = {key: needed for key, needed in self._keys.items() if needed > question}
-        waiting, self.waiting = self.waiting, {}
-        return list(waiting)
+    def drop_answered(self) -> None:
+        """Forget the gets that ``max_ts`` now covers."""
+        self._keys = {key: number for key, number in self._keys.items() if not self._pd_time.answered(number)}
 
 
 def refuse_get(key: bytes) -> GetAnswer:

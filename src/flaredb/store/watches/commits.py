@@ -19,7 +19,7 @@ from flaredb.store.messages import PurgeRange
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.watches.feeds import RegionFeeds
-from flaredb.store.watches.gap_times import ask_for_dates, await_date
+from flaredb.store.watches.gap_times import await_date
 from flaredb.store.watches.gaps import UNKNOWN_TS
 from flaredb.txn.answers import Abort, ScanLockAnswer
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits, behind, needed_from
@@ -153,8 +153,6 @@ def close_feeds(store: StoreState) -> None:
 def keep_feeds(store: StoreState) -> None:
     """Run a slice of one scan, and what is due. Pre: the step's batch is written."""
     followed = store.followed
-    if followed.undated:
-        ask_for_dates(store)
     if followed.scanning:
         _scan(store, next(iter(followed.scanning)))
     if store.now_ms >= followed.next_tick_ms:

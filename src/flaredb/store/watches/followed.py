@@ -17,8 +17,6 @@ class Followed:
         "next_tick_ms",
         "next_tidy_ms",
         "purged_until_ms",
-        "question_ms",
-        "questions",
         "regions",
         "scanning",
         "stamps",
@@ -39,7 +37,4 @@ class Followed:
         """Number of requests that wait for a change."""
         self.next_tick_ms = self.next_tidy_ms = 0
         self.undated: dict[RegionId, int] = {}
-        """Replicas with a gap that lacks its timestamp, and the first question to PD whose answer can be it."""
-        self.questions = 0
-        self.question_ms: int | None = None
-        """When the last question was asked; None: it is answered."""
+        """Replicas with a gap that lacks its timestamp, and the first request to PD whose answer can be it."""
