@@ -54,14 +54,14 @@ def test_a_response_may_be_cut_anywhere(step):
     assert peer.written.endswith(f.frame(f.PING, f.ACK, 0, b"12345678"))
 
 
-def test_only_what_the_server_has_disowned_counts_as_unsent():
+def test_only_what_has_not_left_or_lies_beyond_goaway_counts_as_unsent():
     peer = Peer({f.MAX_CONCURRENT_STREAMS: 4})
     for _ in range(7):
         peer.call()
     peer.connection.receive(f.reset(1, ErrorCode.REFUSED_STREAM) + f.reset(3, ErrorCode.INTERNAL_ERROR))
     peer.connection.receive(f.goaway(7, ErrorCode.NO_ERROR))
     peer.connection.end(Status.UNAVAILABLE, "closed")
-    assert [error.is_unsent for error in peer.ends] == [True, False, True, True, True, False, False]
+    assert [error.is_unsent for error in peer.ends] == [False, False, True, True, True, False, False]
 
 
 def test_a_window_that_shrinks_is_kept():

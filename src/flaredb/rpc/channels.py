@@ -12,7 +12,7 @@ from flaredb.rpc.errors import RpcError
 from flaredb.rpc.heads import Metadata, request_head
 from flaredb.rpc.sockets import UNIX, Line, dial
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.wire.http2 import Status
+from flaredb.wire.http2 import STREAM_MASK, Status
 
 REDIAL_S_MIN = 0.05
 REDIAL_S_MAX = 0.5
@@ -37,6 +37,8 @@ class Channel:
         self._dialling: asyncio.Task[None] | None = None
         self._emptied = asyncio.Event()
         self._is_closed = False
+        self.streams_max = STREAM_MASK
+        """How many calls the server has last allowed on a new connection. Further ones wait for those to end."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -157,6 +159,7 @@ class Channel:
 
     def _use(self, line: Line) -> None:
         self._line = line
+        self.streams_max = line.connection.streams_max
         self._lines.add(line)
         line.on_closed = self._forget
         waiting, self._waiting = self._waiting, {}

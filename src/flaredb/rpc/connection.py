@@ -65,6 +65,9 @@ class Stream:
         self.is_half_closed = False
         """The server has been told so."""
 
+        self.has_data = False
+        """The server has sent a message, or a part of one."""
+
         self.is_paused = False
         self.owed_bytes = 0
         """Received, and not yet given back to the server's window."""
@@ -146,12 +149,12 @@ class Connection:
         self.window = h.DEFAULT_WINDOW_BYTES
         self.frame_bytes_max = h.DEFAULT_FRAME_BYTES_MAX
         self.streams: dict[int, Stream] = {}
+        self.streams_max = h.STREAM_MASK
         self.farewell = ""
         """The reason in the server's GOAWAY."""
 
         self._on_change = on_change
         self._stream_window = h.DEFAULT_WINDOW_BYTES
-        self._streams_max = h.STREAM_MASK
         self._next_id = 1
         self._queued: deque[Stream] = deque()
         """Streams beyond the server's limit."""
@@ -181,7 +184,7 @@ class Connection:
         self._open_queued()
 
     def _open_queued(self) -> None:
-        while self._queued and len(self.streams) < self._streams_max and not self.is_draining:
+        while self._queued and len(self.streams) < self.streams_max and not self.is_draining:
             stream = self._queued.popleft()
             if stream.has_ended:
                 continue
@@ -320,6 +323,7 @@ class Connection:
             stream = self.streams.get(stream_id & h.STREAM_MASK)
             if stream is None:
                 continue
+            stream.has_data = True
             stream.owed_bytes += size
             if stream.owed_bytes >= STREAM_WINDOW_BYTES // 2:
                 self.give_back(stream)
@@ -365,9 +369,11 @@ class Connection:
         elif kind == h.RST_STREAM and (stream := self.streams.get(stream_id)) is not None:
             code = int.from_bytes(body)
             text = f"the server reset the call with HTTP/2 error {code}"
-            stream.end(RpcError(_OF_RESET.get(code, Status.INTERNAL), text, is_unsent=code == ErrorCode.REFUSED_STREAM))
+            # Against RFC 9113, 8.7, HAProxy sends REFUSED_STREAM also for calls that it has passed on.
+            stream.end(RpcError(_OF_RESET.get(code, Status.INTERNAL), text))
         elif kind == h.GOAWAY:
-            self._take_goaway(int.from_bytes(body[:4]) & h.STREAM_MASK, body[8:].decode(errors="replace"))
+            is_orderly = int.from_bytes(body[4:8]) == ErrorCode.NO_ERROR
+            self._take_goaway(int.from_bytes(body[:4]) & h.STREAM_MASK, is_orderly, body[8:].decode(errors="replace"))
         elif kind in (h.PUSH_PROMISE, h.CONTINUATION):
             raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, f"a frame of kind {kind} is out of place")
 
@@ -375,13 +381,14 @@ class Connection:
         if not flags & h.END_HEADERS:
             self._continued = stream_id, flags, block
             return
-        status, details = self._heads.read(block)
+        status, details, is_grpc = self._heads.read(block)
         stream, is_last = self.streams.get(stream_id), flags & h.END_STREAM
         if stream is None or (status is None and not is_last):
             return
         if status is None or (status is Status.OK and stream.part):
             status, details = Status.INTERNAL, "the response is incomplete"
-        error = None if status is Status.OK else RpcError(status, details)
+        is_only_response = is_grpc and not stream.has_data
+        error = None if status is Status.OK else RpcError(status, details, is_only_response=is_only_response)
         stream.end(error, reset=not (is_last and stream.is_half_closed))
 
     def _take_window(self, stream_id: int, increment: int) -> None:
@@ -406,7 +413,7 @@ class Connection:
             elif name == h.MAX_FRAME_SIZE:
                 self.frame_bytes_max = min(max(value, h.DEFAULT_FRAME_BYTES_MAX), WRITE_BYTES)
             elif name == h.MAX_CONCURRENT_STREAMS:
-                self._streams_max = value
+                self.streams_max = value
             elif name == h.HEADER_TABLE_SIZE and value < 4096:
                 self._table_update = b"\x20"  # a smaller table must be confirmed, though none is used (RFC 7541, 4.2)
         self._out.append(h.SETTINGS_ACK)
@@ -415,11 +422,14 @@ class Connection:
             self.is_ready = True
             self._on_change()
 
-    def _take_goaway(self, last_id: int, text: str) -> None:
+    def _take_goaway(self, last_id: int, is_orderly: bool, text: str) -> None:
+        """Calls above ``last_id`` have not begun, unless the server has failed or has already answered one of them."""
         self.farewell = text
+        later = [stream for stream in self.streams.values() if stream.id > last_id]
+        is_unsent = is_orderly and not any(stream.has_data for stream in later)
         self.drain()
-        for stream in [stream for stream in self.streams.values() if stream.id > last_id]:
-            stream.end(RpcError(Status.UNAVAILABLE, f"the server takes no more calls: {text}", is_unsent=True))
+        for stream in later:
+            stream.end(RpcError(Status.UNAVAILABLE, f"the server takes no more calls: {text}", is_unsent=is_unsent))
 
 
 def _unpadded(flags: int, body: bytes) -> bytes:

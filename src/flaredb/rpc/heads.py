@@ -64,6 +64,8 @@ class ResponseHead(NamedTuple):
     """None: the call goes on."""
 
     details: str = ""
+    is_grpc: bool = False
+    """The status is that of a grpc-status field, not one derived from the HTTP status."""
 
 
 class ResponseHeads:
@@ -95,7 +97,7 @@ class ResponseHeads:
 def _head_of(fields: dict[bytes, bytes]) -> ResponseHead:
     if (status := fields.get(b"grpc-status")) is not None:
         details = unquote_to_bytes(fields.get(b"grpc-message", b"")).decode(errors="replace")
-        return ResponseHead(_STATUSES.get(status, Status.UNKNOWN), details)
+        return ResponseHead(_STATUSES.get(status, Status.UNKNOWN), details, is_grpc=True)
     http = fields.get(b":status")
     if http is None or http.startswith(b"1"):
         return ResponseHead(None)

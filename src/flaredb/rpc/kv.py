@@ -24,6 +24,7 @@ from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pulse import Pulse
+from flaredb.rpc.watch_channels import WatchChannels
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.client_frames import SHORT_IDS, entry, frame, frame_of_one, read_frame
 from flaredb.wire.http2 import Status
@@ -38,7 +39,7 @@ _SWEEPS_COUNTED_MAX = 4
 
 @dataclass(frozen=True, slots=True)
 class KvLinkSettings:
-    """Limits of one connection. Calls beyond them wait until their deadline."""
+    """Limits of one connection. Calls beyond them wait until their deadline, except for watches."""
 
     frame_requests_max: int = 128
     frame_bytes_max: int = MIB
@@ -51,7 +52,7 @@ class KvLinkSettings:
     """Most unary calls at the same time."""
 
     watches_max: int = 4096
-    """Most calls at the same time that the store answers when something happens (RawMethod.waits)."""
+    """Most calls on one connection that wait for a change (RawMethod.waits). Further ones get other connections."""
 
     coalesce_requests: int = 32
     """A frame with at least this many requests is sent at once. A smaller one may wait: KvLink._should_wait."""
@@ -206,8 +207,8 @@ class KvLink:
         self.pulse = Pulse(self._settings.quiet_ms, self._wake, is_silent=is_silent)
         """While it is silent nothing is sent, so new writes can still go to another store."""
         self._unary: dict[Stream, KvCall] = {}
-        self._watches = 0
-        """How many of ``_unary`` are watches."""
+        self._watches = WatchChannels(self._settings.watches_max, lambda: open_channel(self._address, links.tls))
+        """Those of ``_unary`` that are watches."""
         self._address = ""
         self._channel: Channel | None = None
         """None until it is connected, and after the end."""
@@ -242,11 +243,12 @@ class KvLink:
 
     def sweep(self, now_ms: int, elapsed_ms: int) -> None:
         """Answer the calls whose deadline has passed, and end the link if its connection is dead."""
+        self._watches.close_unused()
         if not self.is_busy:
             return
         waiting = (*filter(None, self._sent.values()), *self.unsent())  # unary calls have their own timers
         self.abandon({call for call in waiting if call.due_ms <= now_ms})
-        self.pulse.advance(elapsed_ms, only_watches=not self._sent and 0 < self._watches == len(self._unary))
+        self.pulse.advance(elapsed_ms, only_watches=not self._sent and 0 < len(self._watches) == len(self._unary))
         if self.pulse.bypassed_ms:
             self._end_if_dead()
 
@@ -309,6 +311,7 @@ class KvLink:
         finally:
             if channel is not None:
                 channel.abort()
+                await self._watches.close()
                 await self.pulse.stop()
                 await channel.close()
 
@@ -331,13 +334,16 @@ class KvLink:
 
     def _on_stream_end(self, error: RpcError | None) -> None:
         self._stream = None
-        if error is not None and (error.code is Status.UNIMPLEMENTED or error.is_unsent or _is_other_cluster(error)):
+        if error is not None and (error.is_unsent or _is_refusal(error)):
             self._pending.extendleft(filter(None, reversed(self._sent.values())))  # the store has carried out none
             self._sent.clear()
         if error is not None and error.code is Status.UNIMPLEMENTED:
             self._has_stream = False
             self._pending_unary.extend(self._pending)
             self._pending.clear()
+            lost, self._sent = [*filter(None, self._sent.values())], {}
+            for call in lost:
+                call.answered(_outcome_of_status(error, call.method.name, self._name()))
             self._wake()
         else:
             self.end(f"{self._name()}: {error or 'it closed the connection'}")
@@ -378,9 +384,9 @@ class KvLink:
         if channel is None or self.pulse.is_silent:
             return
         if self._pending_unary or self._pending_watches:
-            plain = len(self._unary) - self._watches
+            plain = len(self._unary) - len(self._watches)
             self._start_unary(channel, self._pending_unary, self._settings.unary_max - plain)
-            self._start_unary(channel, self._pending_watches, self._settings.watches_max - self._watches)
+            self._start_unary(channel, self._pending_watches, len(self._pending_watches))
         if stream is None:
             return
         if len(pending) == 1 and not (sent or stream.unsent or pending[0].is_given_up()):  # a lone caller
@@ -466,13 +472,15 @@ class KvLink:
 
     def _call_unary(self, channel: Channel, call: KvCall) -> None:
         responses: list[bytes] = []
+        chosen = self._watches.choose(channel) if call.method.waits else channel
 
         def on_end(error: RpcError | None) -> None:
             if stream not in self._unary:
                 return
             self._take_unary(stream)
             if error is None and len(responses) == 1:
-                self.pulse.heard()
+                if chosen is channel:
+                    self.pulse.heard()
                 call.answered(_decoded(call.method.decode, responses.pop()))
                 return
             error = error or RpcError(Status.INTERNAL, "the call has not exactly one response")
@@ -481,13 +489,15 @@ class KvLink:
             call.answered(_outcome_of_status(error, call.method.name, self._name()))
 
         timeout_s = max(0.001, (call.due_ms - self._links.now_ms()) / 1000)
-        stream = channel.begin(call.method.path, responses.append, on_end, call.request, timeout=timeout_s)
+        stream = chosen.begin(call.method.path, responses.append, on_end, call.request, timeout=timeout_s)
         self._unary[stream] = call
-        self._watches += call.method.waits
+        if call.method.waits:
+            self._watches.add(stream, chosen)
 
     def _take_unary(self, stream: Stream) -> KvCall:
         call = self._unary.pop(stream)
-        self._watches -= call.method.waits
+        if call.method.waits:
+            self._watches.remove(stream)
         stream.cancel()
         if self._pending_unary or self._pending_watches:
             self._wake()
@@ -502,6 +512,11 @@ def _take(queue: deque[KvCall], calls: Set[KvCall]) -> list[KvCall]:
         queue.clear()
         queue.extend(kept)
     return taken
+
+
+def _is_refusal(error: RpcError) -> bool:
+    """True if the store has refused the whole call, before it carried out any request of it."""
+    return error.is_only_response and (error.code is Status.UNIMPLEMENTED or _is_other_cluster(error))
 
 
 def _is_other_cluster(error: RpcError) -> bool:
@@ -519,7 +534,11 @@ def _decoded(decode: Callable[[bytes], Any], data: bytes) -> Any:
 
 def _outcome_of_status(error: RpcError, name: str, store: str) -> NotSent | Rejected | ResponseLost:
     text = f"{store} answered {name} with {error.code.name}: {error.details or 'no reason given'}"
-    if error.is_unsent or _is_other_cluster(error):
+    if error.is_unsent:
+        return NotSent(text)
+    if not error.is_only_response:
+        return ResponseLost(text)
+    if _is_other_cluster(error):
         return NotSent(text)
     if error.code is Status.UNIMPLEMENTED:
         return Rejected(f"UNIMPLEMENTED: {text}")

@@ -12,7 +12,7 @@ class Limits:
     """Limits of one connection, and of all connections together where the name begins with ``all``."""
 
     streams_max: int = 8_192
-    """Open calls. Further ones are refused with REFUSED_STREAM, which clients retry."""
+    """Open calls. Further ones are refused with REFUSED_STREAM. Clients are told the limit, and keep to it."""
 
     frame_bytes_max: int = 64 * KIB
     """Largest frame accepted."""

@@ -1,0 +1,63 @@
+"""More watches than a connection has streams, or than a store lets wait."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from flaredb import aio
+from flaredb.model.watch import Watch
+from flaredb.server.grpc.limits import Limits
+from flaredb.testing import Cluster
+from tests.client.test_links import Call, rig
+from tests.client.test_proxies import increment
+from tests.patience import HANG_S
+from tests.server.kv_rig import until
+
+
+async def test_watches_get_further_connections_and_leave_streams_for_other_calls():
+    async with rig() as made:
+        server = made._server
+        server.limits = Limits(streams_max=8)
+        made.store.holds = True
+        watches = [Call(Watch(b"%d" % number, b"", (1, 1, 0)), HANG_S * 1000) for number in range(30)]
+        made.send(*watches)
+        await until(lambda: len(made.store.held) == 30, "all watches")
+        made.send(increment(), increment())
+        await until(lambda: len(made.store.held) == 32, "the other calls")
+        assert len(server.protocols) == 5
+
+        made.links.all()[0].abandon(set(watches))
+        await until(lambda: len(server.protocols) == 1, "the end of the further connections")
+        made.send(*watches)
+        await until(lambda: len(made.store.held) == 62, "all watches again")
+        await made.links.close()
+        assert all(len(watch.outcomes) == 2 for watch in watches)
+        await until(lambda: not server.protocols, "the end of all connections")
+
+
+async def hear_all(db, count):
+    watches = []
+    for first in range(0, count, 200):
+        numbers = range(first, min(first + 200, count))
+        watches += await asyncio.gather(*(db.watch(prefix=b"%05d/" % number) for number in numbers))
+    waits = [asyncio.create_task(watch.next()) for watch in watches]
+    async with asyncio.timeout(HANG_S):
+        for number in (count - 1, 0):  # the others wait meanwhile, so that none makes room
+            await db.increment(b"%05d/n" % number)
+            assert (await waits[number]).key == b"%05d/n" % number
+    for wait in waits:
+        wait.cancel()
+    await asyncio.gather(*waits, return_exceptions=True)
+
+
+@pytest.mark.process
+@pytest.mark.parametrize("is_raw", [True, False], ids=["raw", "database"])
+@pytest.mark.parametrize(
+    ("count", "allowed"), [(12, 3), pytest.param(9_000, 100_000, marks=pytest.mark.thorough)], ids=["store", "streams"]
+)
+async def test_watches_beyond_a_limit_get_their_events(is_raw, count, allowed):
+    with Cluster(stores=1, config={"raftstore": {"max-watches": allowed}}) as cluster:
+        async with (aio.connect if is_raw else aio.open)(cluster.url, timeout=HANG_S) as db:
+            await hear_all(db, count)
