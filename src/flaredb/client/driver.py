@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import random
-import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from flaredb.client.clock import now_ms
 from flaredb.client.core.errors import BusyError, ClosedError, NotSupportedError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
@@ -38,11 +38,6 @@ TIKV_FAMILIES = (
 
 PD_TIMES = PdClientTimes(call_timeout_ms=1_500, retry_window_ms=0, connect_window_ms=0, refresh_ms=3_000)
 """One attempt per request: the plans decide whether to retry."""
-
-
-def now_ms() -> int:
-    """Milliseconds of the monotonic clock. All deadlines are in this time."""
-    return time.monotonic_ns() // 1_000_000
 
 
 class PlanRun(Run):

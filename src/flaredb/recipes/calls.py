@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from time import monotonic
 from typing import Any
 
+from flaredb.client.clock import now_s
 from flaredb.client.core.results import SwapResult
 from flaredb.client.database.sync_database import Database
 from flaredb.client.txn.sync_transaction import Transaction
@@ -55,7 +55,7 @@ def vacate(db: Db, key: bytes, owner: bytes) -> None:
 
 def seconds_until(due_s: float | None, at_most: float) -> float:
     """The time left until a deadline, None for none, but ``at_most``."""
-    return at_most if due_s is None else min(at_most, due_s - monotonic())
+    return at_most if due_s is None else min(at_most, due_s - now_s())
 
 
 class Alarm:
@@ -86,9 +86,9 @@ class Alarm:
         if self._watch is None:
             is_set_within(Event(), min(timeout, POLL_S))
             return True
-        due_s, has_rung = monotonic() + timeout, False
+        due_s, has_rung = now_s() + timeout, False
         try:
-            while event := self._watch.next(0 if has_rung else max(0, due_s - monotonic())):
+            while event := self._watch.next(0 if has_rung else max(0, due_s - now_s())):
                 has_rung |= matters(event.key, event.value)
         except WatchLostError:
             self._watch, self.is_set = None, False

@@ -6,7 +6,6 @@ import contextlib
 import logging
 import os
 import secrets
-import time
 
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
@@ -15,11 +14,15 @@ from flaredb.recipes.calls import Txn, occupy, transaction_of, vacate
 from flaredb.recipes.conditions import require_value
 from flaredb.recipes.errors import LeaseLostError as LeaseLostError
 from flaredb.recipes.threads import Background, Db, Event, check_client, is_set_within
+from flaredb.recipes.validity import Validity
 
 log = logging.getLogger(__name__)
 
 RETRY_S = 0.1
 """Pause after a renewal that failed."""
+
+LOOK_S = 1.0
+"""Longest pause between two looks at the clocks. Timers stop while the machine sleeps."""
 
 
 class Lease:
@@ -34,7 +37,7 @@ class Lease:
         self._key = key
         self._ttl = ttl
         self._value = secrets.token_hex(16).encode() + name
-        self._until_s = 0.0
+        self._validity = Validity(0)
         self._may_be_ours = False
         """Whether the key may name this holder."""
         self._pid = os.getpid()
@@ -57,7 +60,7 @@ class Lease:
     def is_held(self) -> bool:
         """Whether the holder may still rely on the lease."""
         is_over = self._is_released.is_set() or self.lost.is_set() or self.is_inherited
-        return not is_over and time.monotonic() < self._until_s
+        return not is_over and self._validity.is_above(0)
 
     @property
     def is_in_doubt(self) -> bool:
@@ -66,7 +69,7 @@ class Lease:
 
     def take(self) -> bool:
         """Try once to get the lease. Errors: ClientError; take again then, because it may have succeeded."""
-        began_s = time.monotonic()
+        validity = Validity(self._ttl)
         before, self._may_be_ours = self._may_be_ours, True
         try:
             result = occupy(self._db, self._key, self._value, self._ttl)
@@ -74,17 +77,17 @@ class Lease:
             self._may_be_ours = before or error.undetermined
             raise
         if result:
-            self._until_s = began_s + self._ttl
+            self._validity = validity
             return True
         self._may_be_ours = result.previous == self._value
         return self._may_be_ours and self.renew()
 
     def renew(self, timeout: float | None = None) -> bool:
         """Prolong the lease. False if it has ended. Errors: ClientError."""
-        began_s = time.monotonic()
+        validity = Validity(self._ttl)
         if not self._db.compare_and_swap(self._key, self._value, self._value, ttl=self._ttl, timeout=timeout):
             return False
-        self._until_s = began_s + self._ttl
+        self._validity = validity
         return True
 
     def keep(self) -> None:
@@ -92,20 +95,35 @@ class Lease:
         self._renewals = Background(self._renew_on, "flaredb-lease")
 
     def _renew_on(self) -> None:
-        pause_s = self._ttl / 3
-        while not is_set_within(self._is_released, pause_s):
-            left_s = self._until_s - time.monotonic()
-            try:
-                is_held = left_s > 0 and self.renew(timeout=min(left_s, self._ttl / 3))
-                pause_s = self._ttl / 3
-            except ClientError as error:
-                if pause_s != RETRY_S:
-                    log.warning("the lease %r could not be renewed: %s", self._key, error)
-                # Any other failure leaves the lease valid until it expires.
-                is_held, pause_s = not isinstance(error, ClusterChangedError), RETRY_S
-            if not is_held:
+        try:
+            self._renew_in_time()
+        finally:  # also if its task is cancelled
+            if not self._is_released.is_set():
+                log.warning("the lease %r is lost", self._key)
                 self.lost.set()
+
+    def _renew_in_time(self) -> None:
+        """Returns when the lease is released or has ended. A wall clock that has jumped only brings a renewal on."""
+        third_s, has_failed = self._ttl / 3, False
+        while not self.lost.is_set():
+            pause_s = RETRY_S if has_failed else min(LOOK_S, max(0, self._validity.left_s - 2 * third_s))
+            if is_set_within(self._is_released, pause_s):
                 return
+            if self._validity.is_above(2 * third_s):
+                continue
+            left_s = self._validity.left_s
+            try:
+                if left_s <= 0 or not self.renew(timeout=min(left_s, third_s)):
+                    return
+                has_failed = False
+            except Exception as error:
+                if not has_failed:
+                    is_foreign = not isinstance(error, ClientError)
+                    log.warning("the lease %r could not be renewed: %s", self._key, error, exc_info=is_foreign)
+                has_failed = True
+                # Any other failure leaves the lease valid until it expires.
+                if isinstance(error, ClusterChangedError) or not self._validity.is_above(0):
+                    return
 
     def release(self) -> None:
         """Give the lease up, at the latest when it expires. A forked child leaves it to its parent."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import Callable
-from time import monotonic
 from typing import TypeVar
 
+from flaredb.client.clock import now_s
 from flaredb.errors import ClientError, ConnectionError
 from flaredb.recipes.calls import POLL_S, Alarm, repeatable, seconds_until
 from flaredb.recipes.threads import Db, Event, is_set_within
@@ -49,7 +49,7 @@ class Line:
         None after ``timeout`` seconds, or soon after ``stop`` is set. Errors: a ClientError that no repetition can
         cure. ConnectionError with ``never_connected``: after ``timeout``, or without one at once.
         """
-        due_s = None if timeout is None else monotonic() + timeout
+        due_s = None if timeout is None else now_s() + timeout
         stop = stop or Event()
         is_logged = False
         try:
@@ -93,8 +93,8 @@ class Line:
         # The stores report an expiry only when they delete the key, seconds later.
         wake_s = self._renew_s
         for key in awaited if len(awaited) <= TIMED_PLACES_MAX else ():
-            wake_s = min(wake_s, (self._db.ttl(key) or 0) + monotonic())
-        while not stop.is_set() and (left_s := seconds_until(due_s, wake_s - monotonic())) > 0:
+            wake_s = min(wake_s, (self._db.ttl(key) or 0) + now_s())
+        while not stop.is_set() and (left_s := seconds_until(due_s, wake_s - now_s())) > 0:
             if self._alarm.wait(min(left_s, STOP_S), lambda _key, value: not value):
                 break
         return None
@@ -112,8 +112,8 @@ class Line:
         """Enter the line or stay in it. Returns the key of the waiter before this one; None if there is none."""
         if not self._ticket:
             self._ticket = self._db.increment(self._last, **repeatable(self._db))
-        if monotonic() >= self._renew_s:
-            self._is_first, renew_s = False, monotonic() + self._ttl / 3
+        if now_s() >= self._renew_s:
+            self._is_first, renew_s = False, now_s() + self._ttl / 3
             self._db.put(self._key(self._ticket), b"waits", ttl=self._ttl, **repeatable(self._db))
             self._renew_s = renew_s
         first = int(self._db.get(self._first) or 0)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-import time
 from datetime import timedelta
 from types import TracebackType
 
+from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
 from flaredb.recipes.arguments import seconds_of
 from flaredb.recipes.calls import Txn, repeatable
@@ -82,7 +82,7 @@ class Lock:
         return self._acquire(timeout, None)
 
     def _acquire(self, timeout: float | None, stop: Event | None) -> int | None:
-        due_s = None if timeout is None else time.monotonic() + timeout
+        due_s = None if timeout is None else now_s() + timeout
         if self._user == [caller_id()]:
             if self.is_held:
                 raise RuntimeError("this thread or task has the lock already")
@@ -105,7 +105,7 @@ class Lock:
         token = None
         try:
             line = Line(self._db, self._key, [self._key], self._ttl)
-            token = line.wait(attempt, None if due_s is None else due_s - time.monotonic(), stop)
+            token = line.wait(attempt, None if due_s is None else due_s - now_s(), stop)
         finally:
             if token is None:
                 self.release()

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import timedelta
 
+from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
 from flaredb.client.database.sync_database import Database
 from flaredb.errors import ClientError
@@ -80,7 +80,7 @@ class Queue(Counted):
         """Wait for a job, about in the order in which they were put. None after ``timeout`` seconds."""
         claims: list[Claim] = []
         try:
-            self._jobs.claim(claims, None if timeout is None else time.monotonic() + timeout)
+            self._jobs.claim(claims, None if timeout is None else now_s() + timeout)
         except BaseException:  # such as a cancellation: nobody will work on it
             for claim in claims:
                 with contextlib.suppress(ClientError):

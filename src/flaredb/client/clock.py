@@ -1,0 +1,18 @@
+"""The clock by which a client measures how much time has passed."""
+
+from __future__ import annotations
+
+import time
+
+_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+"""It goes on while the machine sleeps, as CLOCK_MONOTONIC does on macOS. ``time.monotonic`` stops on both systems."""
+
+
+def now_ms() -> int:
+    """Milliseconds of a monotonic clock. All deadlines are in this time."""
+    return time.clock_gettime_ns(_CLOCK) // 1_000_000
+
+
+def now_s() -> float:
+    """The same in seconds."""
+    return time.clock_gettime(_CLOCK)

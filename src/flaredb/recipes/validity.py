@@ -1,0 +1,30 @@
+"""How long a holder may rely on a key that it has written with a ttl."""
+
+from __future__ import annotations
+
+import time
+
+from flaredb.client.clock import now_s
+
+DRIFT = 0.01
+"""The share of a ttl that is left to the cluster's rounding, and to clocks that differ a little."""
+
+
+class Validity:
+    """Counts from its creation, which must come before the write is sent.
+
+    The wall clock counts too: it alone shows that a virtual machine was paused, and the cluster may have followed it.
+    """
+
+    def __init__(self, ttl: float) -> None:
+        valid_s = ttl * (1 - DRIFT)
+        self._until_s, self._until_unix_s = now_s() + valid_s, time.time() + valid_s
+
+    @property
+    def left_s(self) -> float:
+        """Seconds until the key may have expired, by the monotonic clock."""
+        return self._until_s - now_s()
+
+    def is_above(self, seconds: float) -> bool:
+        """True if both clocks say that more than so much is left."""
+        return self.left_s > seconds and self._until_unix_s - time.time() > seconds
