@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from flaredb.client.core.deadlines import too_many_keys
 from flaredb.client.core.errors import ClientError, PartialWriteError, partial_write
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved, raise_if_maybe_applied
@@ -45,14 +46,43 @@ def run_batch(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> P
 
 def _send(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> Plan:
     parts = yield from cut(core, items, batch.deadline_ms, 0 if batch.is_write else core.row_bytes)
-    if len(parts) == 1:
-        return (yield from _part(core, batch, parts[0]))
-    plans = [_part(core, batch, part) for part in parts]
-    outcomes = yield Together(plans, core.options.batches_at_once)
-    errors = [outcome for outcome in outcomes if isinstance(outcome, Exception)]
+    results, errors = yield from run_each(core, parts, lambda part: _part(core, batch, part), batch.deadline_ms)
     if errors:
-        raise _combined(errors, len(outcomes), batch.is_write)
-    return [result for outcome in outcomes for result in outcome]
+        raise _combined(errors, len(parts), batch.is_write)
+    return results
+
+
+def run_each(
+    core: Core,
+    parts: Sequence[Sequence[tuple[bytes, ...]]],
+    run: Callable[[Sequence[tuple[bytes, ...]]], Plan],
+    deadline_ms: int,
+) -> Plan:
+    """Run a plan for each part, in parallel. Each results in a list. If there is only one, its error is raised.
+
+    Result: these lists joined, and the errors, of which the first is preferably one with ``undetermined``.
+    """
+    answered_ms = 0
+
+    def timed(part: Sequence[tuple[bytes, ...]]) -> Plan:
+        nonlocal answered_ms
+        result = yield from run(part)
+        answered_ms = core.now_ms()
+        return result
+
+    if len(parts) == 1:
+        try:
+            return (yield from run(parts[0])), []
+        except ClientError as error:
+            raise too_many_keys(error, parts, deadline_ms) from error.__cause__
+    outcomes = yield Together([timed(part) for part in parts], core.options.batches_at_once)
+    errors = [outcome for outcome in outcomes if isinstance(outcome, Exception)]
+    if not errors:
+        return [result for results in outcomes for result in results], errors
+    errors.sort(key=lambda error: not (isinstance(error, ClientError) and error.undetermined))
+    if isinstance(errors[0], ClientError):
+        errors[0] = too_many_keys(errors[0], parts, deadline_ms - answered_ms)
+    return [], errors
 
 
 def _part(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> Plan:
@@ -112,7 +142,7 @@ def cut(core: Core, items: Sequence[tuple[bytes, ...]], deadline_ms: int, item_b
 
 def _combined(errors: Sequence[Exception], parts: int, is_write: bool) -> Exception:
     """The error to raise for a batch of ``parts`` requests, some of which raised ``errors``."""
-    error = next((error for error in errors if isinstance(error, ClientError) and error.undetermined), errors[0])
+    error = errors[0]
     some_applied = len(errors) < parts or any(isinstance(error, PartialWriteError) for error in errors)
     if not isinstance(error, ClientError) or (isinstance(error, PartialWriteError) and len(errors) == 1):
         return error

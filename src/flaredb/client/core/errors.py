@@ -24,6 +24,9 @@ class ClientError(FlareDBError):
     undetermined: bool = False
     """True if a write may have been applied, or may be applied later."""
 
+    _had_ms: int | None = None
+    """The time that the last request had until the deadline, if it failed only for lack of an answer."""
+
     def __init__(self, message: str, *, key: bytes | None = None, region_id: int = 0, history: str = "") -> None:
         super().__init__(message)
         self.key = key
@@ -33,7 +36,10 @@ class ClientError(FlareDBError):
 
 
 class TimeoutError(ClientError, builtins.TimeoutError):
-    """The deadline passed and the call had no effect. A write that may have had one raises UndeterminedError."""
+    """The deadline passed and the call had no effect. A write that may have had one raises UndeterminedError.
+
+    The text says what took the time: failing servers, conflicts, or a call that is too large for its timeout.
+    """
 
     retryable = True
 

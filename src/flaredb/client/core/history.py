@@ -11,11 +11,24 @@ LAST_ATTEMPT_MS = 60
 class History:
     """Number of failures and time lost per cause. The time includes the wait before the next attempt."""
 
-    __slots__ = ("_by_cause", "_last_cause", "_last_ms", "hints", "last_text", "misses", "of_write")
+    __slots__ = (
+        "_began_ms",
+        "_by_cause",
+        "_failed_ms",
+        "_last_cause",
+        "_last_ms",
+        "hints",
+        "last_text",
+        "misses",
+        "of_write",
+    )
 
     def __init__(self, began_ms: int) -> None:
         self._by_cause: dict[Cause, list[int]] = {}
-        self._last_ms = began_ms
+        self._began_ms = self._last_ms = began_ms
+        self._failed_ms = 0
+        """When the first attempt failed."""
+
         self._last_cause: Cause | None = None
         self.hints = 0
         """How many NotLeader errors came in a row."""
@@ -29,8 +42,15 @@ class History:
         self.last_text = ""
         """The text of the last failure."""
 
+    def sent(self, at_ms: int) -> None:
+        """Record when a failed attempt began. The time before the first one was not lost to failures."""
+        if not self._by_cause:
+            self._began_ms = self._last_ms = at_ms
+
     def note(self, cause: Cause, text: str, now_ms: int) -> int:
         """Record a failed attempt. Returns how many failed earlier for the same cause."""
+        if not self._by_cause:
+            self._failed_ms = now_ms
         seen = self._by_cause.setdefault(cause, [0, 0])
         seen[0] += 1
         seen[1] += now_ms - self._last_ms
@@ -44,6 +64,14 @@ class History:
         """Record that the wait after a failure has ended."""
         self._by_cause[cause][1] += now_ms - self._last_ms
         self._last_ms = now_ms
+
+    def had_ms(self, deadline_ms: int) -> int | None:
+        """The time from the first attempt to the deadline, if more time might have been all that they lacked."""
+        if not self.only(Cause.ANSWER_LOST, Cause.STORE_SLOW, Cause.PD_UNREACHABLE, Cause.EPOCH_NOT_MATCH):
+            return None
+        if self.has(Cause.PD_UNREACHABLE) and self._failed_ms < deadline_ms - 1:  # a timer may be a little early
+            return None
+        return deadline_ms - self._began_ms
 
     def only(self, *causes: Cause) -> bool:
         """True if there were failures, all of them for these causes."""

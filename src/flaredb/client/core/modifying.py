@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
-from flaredb.client.core.errors import RequestRefusedError
+from flaredb.client.core.deadlines import conflicts
+from flaredb.client.core.errors import ClientError, RequestRefusedError
 from flaredb.client.core.retry import Core, refused
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.tikv import has_expiry, note_refusal, require_conditional_delete
@@ -15,6 +16,7 @@ from flaredb.model.region import Region
 
 REMEMBERED_MAX = 4_096
 SECOND_MS = 1_000
+_LOST = object()
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +54,23 @@ def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -
 
 def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan:
     """Read the value and write the changed one, until no other client has written the key in between."""
-    key, get = change.key, Get(change.cf, change.key)
     if change.action == Action.REMOVE:
-        yield from require_conditional_delete(core, key, deadline_ms)
+        yield from require_conditional_delete(core, change.key, deadline_ms)
+    first_ms, lost = core.now_ms(), 0
+    while True:
+        took_ms = core.now_ms() - first_ms
+        try:
+            answer = yield from _swap_once(core, change, deadline_ms, idempotent)
+        except ClientError as error:
+            raise conflicts(error, lost, took_ms) from error.__cause__
+        if answer is not _LOST:
+            return answer
+        lost += 1
+
+
+def _swap_once(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan:
+    """Result: the action's answer, or _LOST if another client has come in between."""
+    key, get = change.key, Get(change.cf, change.key)
     while True:
         value = yield from core.call_with_retry(key, lambda _region: get, deadline_ms)
         result = modify(change.action, value, change.operand)
@@ -71,9 +87,10 @@ def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) ->
         operation: Operation = (SWAP_EXPIRING, change.cf, key, value, result.value, ttl_ms)
         swap = Write([operation], len(key) + len(value or b"") + len(result.value or b""))
         outcome = yield from core.call_with_retry(key, partial(_given, swap), deadline_ms, idempotent=idempotent)
-        if outcome.succeeded:
-            _remember(core, key, result.value, expires_ms)
-            return result.answer
+        if not outcome.succeeded:
+            return _LOST
+        _remember(core, key, result.value, expires_ms)
+        return result.answer
 
 
 def _kept_expiry(core: Core, key: bytes, value: bytes, deadline_ms: int) -> Plan:

@@ -10,6 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.batches import Batch, run_batch
+from flaredb.client.core.deadlines import explained, range_too_large
 from flaredb.client.core.errors import ClientError, partial_write, shown
 from flaredb.client.core.limits import (
     Duration,
@@ -254,7 +255,12 @@ class Operations:
         return self._checksum(low, high, self._deadline(timeout))
 
     def _checksum(self, low: bytes, high: bytes, deadline_ms: int) -> Plan:
-        parts = yield from self._walk(low, high, lambda a, b: Checksum([(a, b)]), deadline_ms)
+        try:
+            parts = yield from self._walk(low, high, lambda a, b: Checksum([(a, b)]), deadline_ms)
+        except ClientError as error:
+            # A store answers only once it has read its whole region, which may take any time.
+            why = "the checksum was not computed yet: the range may be too large for this timeout"
+            raise explained(error, why, inf) from error.__cause__
         checksum = rows = size_bytes = 0
         for part in parts:
             checksum ^= part.checksum
@@ -303,9 +309,8 @@ class Operations:
                 )
             except ClientError as error:
                 if is_write and results:
-                    raise partial_write(
-                        error, f"applied from {shown(start)} up to {shown(low)}, then failed"
-                    ) from error
+                    done = f"applied from {shown(start)} up to {shown(low)}, then failed"
+                    raise range_too_large(partial_write(error, done))  # noqa: B904 - it has its cause
                 raise
             results.append(result)
             low = bound

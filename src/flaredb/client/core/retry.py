@@ -16,6 +16,7 @@ from flaredb.client.core.backoff import (
     Where,
     wait_ms,
 )
+from flaredb.client.core.deadlines import ANSWER_MS, explained
 from flaredb.client.core.errors import (
     ClientError,
     ClusterChangedError,
@@ -163,6 +164,7 @@ class Core:
                 if not is_write and isinstance(outcome, Refusal) and outcome.cause is Cause.RAFT_ENTRY_TOO_LARGE:
                     raise AnswerTooLarge(outcome.size_bytes)
                 history = history or History(now_ms)
+                history.sent(now_ms)
                 history.of_write = is_write
                 yield from self._handle_failure(
                     key, route, outcome, history, deadline_ms, is_write and not idempotent, has_ttl(command)
@@ -209,7 +211,7 @@ class Core:
             cure = "read the key to find out"
             if not self.options.idempotent:
                 cure += ", or write with idempotent=True if it may be applied twice"
-            raise _undetermined(key, region_id, history, text, cure)
+            raise self._at_deadline(_undetermined(key, region_id, history, text, cure), history, deadline_ms)
         if rule.ends and isinstance(outcome, Refusal):
             raise _fatal(cause, outcome, key, region_id)
         if self._redirect(rule, route, outcome, history):
@@ -234,6 +236,14 @@ class Core:
             self._first_failure_ms = self._first_failure_ms or self.now_ms()
             error.never_connected = self.now_ms() - self._first_failure_ms >= STARTING_MS_MAX
         return error
+
+    def _at_deadline(self, error: ClientError, history: History, deadline_ms: int) -> ClientError:
+        """``error``, which blames no server if the request had next to no time."""
+        had_ms = history.had_ms(deadline_ms)
+        if had_ms is None or self.now_ms() < deadline_ms or (had_ms > 0 and not self._has_met_pd):
+            return error
+        error._had_ms = had_ms
+        return explained(error, "the call had too much work for this timeout", ANSWER_MS)
 
     def _redirect(self, rule: Rule, route: Route, outcome: Failure, history: History) -> bool:
         """Choose the next replica from what the failure says. True if the next attempt need not wait."""
@@ -281,7 +291,7 @@ class Core:
         """Wait before the next attempt. Errors: TimeoutError or ConnectionError if the deadline has passed."""
         left_ms = deadline_ms - self.now_ms()
         if left_ms <= 0 or rule.ends:
-            raise self._given_up(key, region_id, history)
+            raise self._at_deadline(self._given_up(key, region_id, history), history, deadline_ms)
         if cause is Cause.PD_ABSENT and tries_before + 1 == FIRST_CONTACT_TRIES:
             is_patient = self.options.timeout_ms > FIRST_CONTACT_MS_MAX or left_ms > self.default_call_ms_max
             if not (self._has_met_pd or is_patient):

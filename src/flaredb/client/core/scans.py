@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from flaredb.client.core.deadlines import range_too_large
+from flaredb.client.core.errors import ClientError
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, Core
 from flaredb.client.core.steps import Plan
@@ -33,6 +35,8 @@ class Cursor:
     keys_only: bool = False
     page_rows: int = FIRST_PAGE_ROWS
     finished: bool = False
+    answered_for_ms: int = 0
+    """The deadline of the last request that was answered."""
 
     def __post_init__(self) -> None:
         if self.reverse and not self.high:
@@ -43,6 +47,10 @@ class Cursor:
     def command(self, low: bytes, high: bytes, limit: int) -> Any:
         """The command that reads up to ``limit`` rows of [low, high), which is within one region."""
         return Scan(self.cf, low, high, limit, self.reverse, self.keys_only)
+
+    def explain(self, error: ClientError, deadline_ms: int) -> ClientError:
+        """The error to raise for a failed page. Earlier pages may have used up its time."""
+        return range_too_large(error) if deadline_ms == self.answered_for_ms else error
 
 
 def next_page(core: Core, cursor: Cursor, deadline_ms: int) -> Plan:
@@ -60,6 +68,9 @@ def next_page(core: Core, cursor: Cursor, deadline_ms: int) -> Plan:
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
+        except ClientError as error:
+            raise cursor.explain(error, deadline_ms) from error.__cause__
+        cursor.answered_for_ms = deadline_ms
         advance(cursor, asked, rows)
         if rows:
             resize(core, cursor, rows)

@@ -8,7 +8,7 @@ from types import CoroutineType, TracebackType
 from typing import Any, Literal, TypeVar, overload
 
 from flaredb.client.aio_scan import AsyncScan
-from flaredb.client.core.errors import TransactionError
+from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.txn.operations import TxnOperations
@@ -329,6 +329,8 @@ async def run(
                 return _finished(await work(txn))
         except TransactionError as error:
             failure = error
+        except ClientError as error:
+            raise repeats.explain(error) from error.__cause__
         await client._run(repeats.pause(failure))
 
 

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
 from typing import Any, Literal, TypeVar, overload
 
-from flaredb.client.core.errors import TransactionError
+from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.txn.operations import TxnOperations
@@ -323,6 +323,8 @@ def run(
                 return _finished(work(txn))
         except TransactionError as error:
             failure = error
+        except ClientError as error:
+            raise repeats.explain(error) from error.__cause__
         client._run(repeats.pause(failure))
 
 

@@ -161,6 +161,10 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
             if repeats is None or (txn.reads is not None and txn.reads.is_outdated):  # a recipe's condition
                 raise
             yield from repeats.pause(error)
+        except ClientError as error:
+            if repeats is None:
+                raise
+            raise repeats.explain(error) from error.__cause__
         # Its writes depend on nothing that it has read, so they may as well come after those of the other transaction.
         txn.start_ts = txn.for_update_ts = 0
         txn.locks, txn.asked, txn.primary = {}, set(), None
@@ -301,7 +305,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
         except TimeoutError as error:
             if not history.has(*MAYBE_DONE):
                 waits.blame(error)
-            raise
+            raise waits.explain(error) from error.__cause__
         except AnswerTooLarge as error:
             if len(items) > 1:
                 raise

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from flaredb.client.core.deadlines import LARGE_ANSWER_MS, explained
 from flaredb.client.core.errors import ClientError, ConflictError, LockTimeoutError, TimeoutError, shown
 from flaredb.client.core.steps import Background, Plan, Wait
 from flaredb.client.core.txn.key_errors import AGAIN, error_of
@@ -95,6 +96,12 @@ class LockWait:
         if self._lock is not None and isinstance(error, TimeoutError) and not isinstance(error, LockTimeoutError):
             raise lock_timeout(self._lock) from error
 
+    def explain(self, error: ClientError) -> ClientError:
+        """In place of ``blame``, for a request that may have been carried out."""
+        if self._lock is None:
+            return error
+        return explained(error, f"another transaction held the lock on key {shown(self._lock.key)}", LARGE_ANSWER_MS)
+
     def blaming(self, read: Plan) -> Plan:
         """The plan of a read, whose deadline may pass while a store lets it wait for the same lock again."""
         return read if self._lock is None else self._blaming(read)
@@ -126,7 +133,7 @@ def look_past(
     waits.holder_ts = seen.holder_ts
     for lock in {lock.start_ts: lock for lock in locks}.values():
         was_seen = lock.start_ts in seen.resolved or lock.start_ts in seen.committed
-        status: Status = yield from status_of(core, lock, read_ts, deadline_ms)
+        status: Status = yield from waits.blaming(status_of(core, lock, read_ts, deadline_ms))
         if status.ttl_ms:
             if status.is_pushed and not was_seen:
                 seen.resolved.add(lock.start_ts)

@@ -6,6 +6,7 @@ from bisect import bisect_left
 from dataclasses import dataclass, field
 from typing import Any
 
+from flaredb.client.core.errors import ClientError
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAGE, Cursor, PageRequest, advance, resize
@@ -178,6 +179,8 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan:
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
+        except ClientError as error:
+            raise cursor.explain(error, deadline_ms) from error.__cause__
         rows, locks = _sorted_out(answer, at)
         if locks:
             yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline_ms)
@@ -189,6 +192,7 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan:
             asked.limit = good
         if cursor.expiries is not None:
             cursor.expiries = answer.expiries
+        cursor.answered_for_ms = deadline_ms
         advance(cursor, asked, rows)
         if rows:
             resize(core, cursor, rows)

@@ -6,11 +6,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from flaredb.client.core.backoff import RULES
-from flaredb.client.core.batches import cut
-from flaredb.client.core.errors import ClientError
+from flaredb.client.core.batches import cut, run_each
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
-from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Together
+from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan
 from flaredb.client.core.txn.state import TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
@@ -104,14 +103,12 @@ def run_by_region(core: TxnCore, items: Items, run: Callable[[Items], Plan], dea
 
 def run_parts(core: TxnCore, parts: Sequence[Items], run: Callable[[Items], Plan], deadline_ms: int) -> Plan:
     """Like run_by_region, for items that are already cut."""
-    if len(parts) == 1:
-        return (yield from _run_part(core, parts[0], run, deadline_ms))
-    plans = [_run_part(core, part, run, deadline_ms) for part in parts]
-    outcomes = yield Together(plans, core.options.batches_at_once)
-    errors = [outcome for outcome in outcomes if isinstance(outcome, Exception)]
+    results, errors = yield from run_each(
+        core, parts, lambda part: _run_part(core, part, run, deadline_ms), deadline_ms
+    )
     if errors:
-        raise next((error for error in errors if isinstance(error, ClientError) and error.undetermined), errors[0])
-    return [result for results in outcomes for result in results]
+        raise errors[0]
+    return results
 
 
 def _run_part(core: TxnCore, items: Items, run: Callable[[Items], Plan], deadline_ms: int) -> Plan:

@@ -7,8 +7,10 @@ attempt needs. So a transaction that hangs, or waits for another one that it has
 
 from __future__ import annotations
 
-from flaredb.client.core.errors import ConflictError, DeadlockError, TransactionError
+from flaredb.client.core.deadlines import conflicts
+from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError
 from flaredb.client.core.steps import Plan, Wait
+from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import LOCK_TTL_MS, TxnState
@@ -28,8 +30,9 @@ class Repeats:
     def __init__(self, core: TxnCore, until_ms: int) -> None:
         self._core = core
         self.until_ms = until_ms
-        self._began_ms = core.now_ms()
-        """Of the present attempt."""
+        self._first_ms = self._began_ms = core.now_ms()
+        """When the first and the present attempt began."""
+        self._lost = 0
         self._turn_ms = 0
         self._conflicts = 0
         self._pauses = 0
@@ -47,7 +50,13 @@ class Repeats:
         """
         now_ms = self._core.now_ms()
         left_ms = self.until_ms - now_ms
-        if not isinstance(error, TransactionError) or not error.retryable or left_ms <= 0:
+        if not isinstance(error, TransactionError) or not error.retryable:
+            raise error
+        self._lost += 1
+        if left_ms <= 0:
+            if isinstance(error, ConflictError | DeadlockError):
+                last = str(error).replace(AGAIN, "nothing was applied")
+                error.args = (f"the deadline passed after conflicts (attempts lost: {self._lost:,}); last: {last}",)
             raise error
         self._turn_ms = min(TURN_MS_MIN + 2 * (now_ms - self._began_ms), LOCK_TTL_MS)
         if not self._learn(error):
@@ -55,6 +64,10 @@ class Repeats:
             self._pauses += 1
             yield Wait(max(1, min(left_ms, int(full_ms * self._core.rng.random()))))
         self._began_ms = self._core.now_ms()
+
+    def explain(self, error: ClientError) -> ClientError:
+        """The error to raise for one that ends all attempts. The earlier ones may have used up the time."""
+        return conflicts(error, self._lost, self._began_ms - self._first_ms)
 
     def _learn(self, error: TransactionError) -> bool:
         """Note the key of a conflict. True if the next attempt avoids that conflict."""

@@ -110,6 +110,8 @@ def repeated(core: TxnCore, call: Call, timeout: float | None, then_locks: bool 
                 return (yield from plan)
             except TransactionError as error:
                 yield from repeats.pause(error)
+            except ClientError as error:
+                raise repeats.explain(error) from error.__cause__
             plan = _to_its_end(attempt(True)) if then_locks else attempt(False)
 
     return attempts(attempt(False))

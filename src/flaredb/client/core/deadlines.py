@@ -1,0 +1,68 @@
+"""Says what has used up a call's time.
+
+The request that is under way at the deadline gets no answer, however well its server works. If that request had little
+time, the error names what took the time before it: the size of the call, or conflicts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flaredb.client.core.errors import ClientError, TimeoutError, UndeterminedError, shown
+
+ANSWER_MS = 100
+"""A healthy server may need so long for a small request."""
+
+LARGE_ANSWER_MS = 1_500
+"""And so long for a page of a scan, or for one of many requests that were sent together."""
+
+KEYS_PER_MS = 5
+BYTES_PER_MS = 5_000
+"""About the least that a client and a healthy store get through."""
+
+
+def explained(error: ClientError, why: str, needed_ms: float) -> ClientError:
+    """``error`` with the reason ``why`` if it ended a request that had less than ``needed_ms``; otherwise as it is."""
+    had_ms, cause = error._had_ms, error.__cause__
+    if had_ms is None:
+        if error.undetermined and isinstance(cause, ClientError):  # its text quotes the cause
+            error.__cause__ = explained(cause, why, needed_ms)
+            error.args = (str(error).replace(str(cause), str(error.__cause__)),)
+        return error
+    if had_ms >= needed_ms:
+        return error
+    text = f"the deadline passed because {why}; the last request had only {max(had_ms, 0)} ms"
+    kind: type[ClientError] = TimeoutError
+    if error.undetermined:
+        about = "" if error.key is None else f" of key {shown(error.key)}"
+        kind, text = UndeterminedError, f"the outcome of the write{about} is unknown: {text}"
+        text += ". It may be applied now, later or never; read the key to find out"
+    found = kind(
+        f"{text}; a longer deadline: timeout=", key=error.key, region_id=error.region_id, history=error.history
+    )
+    found._had_ms = had_ms
+    return found
+
+
+def range_too_large(error: ClientError) -> ClientError:
+    """The error of a call whose earlier requests for the same range were answered."""
+    return explained(error, "the range is too large for this timeout", LARGE_ANSWER_MS)
+
+
+def conflicts(error: ClientError, attempts: int, took_ms: int) -> ClientError:
+    """The error of a call whose earlier attempts have lost to other writers, which took ``took_ms``."""
+    why = f"of conflicts with other writers (attempts lost: {attempts:,})"
+    return explained(error, why, min(ANSWER_MS + took_ms, LARGE_ANSWER_MS)) if attempts else error
+
+
+def too_many_keys(error: ClientError, parts: Sequence[Sequence[tuple[bytes, ...]]], quiet_ms: int) -> ClientError:
+    """The error of a call on the rows in ``parts``. ``quiet_ms``: from its last answer to its deadline."""
+    keys = sum(map(len, parts))
+    size_bytes = sum(len(data) for part in parts for row in part for data in row)
+    work_ms = keys // KEYS_PER_MS + size_bytes // BYTES_PER_MS
+    if work_ms < ANSWER_MS:
+        return error
+    if error._had_ms is not None:
+        error._had_ms = min(error._had_ms, quiet_ms)  # its request has waited behind the others
+    why = f"the call is too large for this timeout (keys: {keys:,}, bytes: {size_bytes:,})"
+    return explained(error, why, min(ANSWER_MS + work_ms, LARGE_ANSWER_MS))
