@@ -10,7 +10,7 @@ from flaredb.model.cluster import StoreProcess, StoreStats
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import Called, Note, PdErrorKind, PutStore, ReportRegion, ReportStore, Sync, SyncDone
-from flaredb.pd.cluster.schedule_messages import GetStoreStatus, ListOperators, RemoveStore
+from flaredb.pd.cluster.schedule_messages import BuryStores, GetStoreStatus, ListOperators, RemoveStore
 from tests.pd.helpers import Driver, cluster_of, heartbeat, store
 
 STORE_3 = StoreId(3)
@@ -206,3 +206,15 @@ def test_stores_of_0_2_are_refused_once_a_value_can_expire(by_heartbeat: bool) -
         assert "start FlareDB 0.3 or newer" in driver.ask(PutStore(store(store_id))).message
     assert driver.ask(ReportStore(StoreStats(STORE_3))).cluster_version == "6.5.1"
     assert driver.ask(PutStore(store(9, "6.5.1"))) is None
+
+
+def test_the_clusters_version_rises_when_the_last_old_store_is_removed() -> None:
+    driver = living_cluster()
+    for store_id, version in ((1, "6.5.1"), (2, "6.5.1"), (3, "6.5.1"), (9, "6.5.0")):
+        assert driver.ask(PutStore(store(store_id, version))) is None
+    assert driver.ask(ReportStore(StoreStats(STORE_3))).cluster_version == "6.5.0"
+    driver.now_ms += 60_000
+    beat(driver, 1, 2, 3)
+    assert driver.ask(BuryStores((StoreId(9),))) is None
+    assert driver.ask(ReportStore(StoreStats(STORE_3))).cluster_version == "6.5.1"
+    assert driver.restart().ask(ReportStore(StoreStats(STORE_3))).cluster_version == "6.5.1"

@@ -70,6 +70,7 @@ class Stores:
         self._records = {store.id: StoreRecord(store, silence_before_ms=store.silence_ms) for store in state.stores()}
         self.notes: list[Note] = []
         """Log lines that the core has not taken yet."""
+        self._refresh_version()  # the saved one is from the last registration, and stores may have left since
 
     @property
     def version(self) -> Version:
@@ -209,6 +210,7 @@ class Stores:
         """Change the store's state: Up, Offline or Tombstone."""
         record.meta = replace(record.meta, state=state, node_state=_NODE_STATES[state])
         self._state.put_store(record.meta)
+        self._refresh_version()
 
     def set_labels(self, record: StoreRecord, labels: tuple[tuple[str, str], ...], replace_all: bool) -> None:
         """Set labels; a value "" deletes the label. Errors: PdError for invalid labels."""
@@ -323,11 +325,8 @@ class Stores:
 
     def _refresh_version(self) -> bool:
         """Update the cluster's version; True if it changed. Invariant: its major and minor numbers never decrease."""
-        oldest = min(
-            parse_version(record.meta.version)
-            for record in self._records.values()
-            if record.meta.state != StoreState.TOMBSTONE
-        )
+        members = (record for record in self._records.values() if record.meta.state != StoreState.TOMBSTONE)
+        oldest = min((parse_version(record.meta.version) for record in members), default=self._version)
         changed = oldest != self._version and self._version.accepts(oldest)
         if changed:
             self._version = oldest
