@@ -12,6 +12,7 @@ from .backup_mutants import BACKUP_MUTANTS
 from .clock_mutants import CLOCK_MUTANTS
 from .database_mutants import DATABASE_MUTANTS
 from .expiry_mutants import EXPIRY_MUTANTS
+from .feature_mutants import FEATURE_MUTANTS
 from .link_mutants import LINK_MUTANTS
 from .merge_mutants import MERGE_MUTANTS
 from .mutants import MUTANTS, Mutant
@@ -20,7 +21,7 @@ from .txn_mutants import TXN_MUTANTS
 from .watch_mutants import WATCH_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
-ALL += DATABASE_MUTANTS + WATCH_MUTANTS
+ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS
 CONTROL_SECONDS = 10
 """Length of a run without the bug. The fresh seeds, which are longer, also run without it."""
 

@@ -30,6 +30,7 @@ from flaredb.sim.snapshot_isolation import Transaction
 from flaredb.sim.snapshots import SnapshotCarrier
 from flaredb.sim.store_node import StoreNode, summary
 from flaredb.sim.transactions import TxnClient, decide_again
+from flaredb.sim.upgrades import Upgrades
 from flaredb.sim.wall_clocks import WallClocks, machine_of
 from flaredb.sim.watcher import SimWatcher
 from flaredb.sim.workload import ClientKind, SimClient, cold_key, key
@@ -64,6 +65,7 @@ class SimCluster:
         self.mover = Mover(self)
         self.admin = Admin(self)
         self.stores = [StoreNode(self, number) for number in range(1, options.stores + 1)]
+        self.upgrades = Upgrades(self)
         self.clients: list[SimClient | TxnClient | ExpiringClient] = []
         self.transactions: list[Transaction] = []
         """Everything that clients with transactions have done and seen."""
@@ -278,4 +280,5 @@ class SimCluster:
             request = calls.pop(token, None)
             if request is not None:
                 self.invariants.after_answer(node, request, result)
+                self.upgrades.after_answer(node, request, result)
                 token(result)

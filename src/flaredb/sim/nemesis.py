@@ -76,6 +76,9 @@ class Nemesis:
             self._repeat("stall", faults.stall_ms, self._stall, self._stalls)
         if faults.pressure_ms:
             self._repeat("pressure", faults.pressure_ms, self._fall_behind, self._pressure)
+        if faults.upgrade_ms:
+            timings = self.world.rng("nemesis/upgrades")
+            self._repeat("upgrade", faults.upgrade_ms, self.cluster.upgrades.upgrade_one, timings)
 
     def stop(self) -> None:
         """End all faults. Pre: started."""
@@ -292,4 +295,5 @@ class Nemesis:
     def _split_keys(self, region: Region) -> tuple[bytes, ...]:
         rng = self._rng
         found = {b"k%03d" % rng.randrange(1_000) for _ in range(rng.choice((1, 1, 2, 4)))}
-        return tuple(sorted(key for key in found if region.contains(key) and key != region.start_key))
+        keys = map(self.cluster.upgrades.split_key, sorted(found))
+        return tuple(sorted(key for key in keys if region.contains(key) and key != region.start_key))

@@ -103,6 +103,9 @@ class Faults:
     stall_ms: int = 0
     """The disk of a store or of a member of PD hangs, for up to many election timeouts."""
 
+    upgrade_ms: int = 0
+    """Stores begin with an older release's version, and one of them is restarted with the next (upgrades.py)."""
+
     restart_ms_max: int = 3_000
     """Longest time until a process that ended is restarted."""
 
@@ -308,6 +311,7 @@ def draw(seed: int, seconds: int = 60) -> SimOptions:
     _let_values_expire(Random(f"{seed}/expiry"), options)
     _merge(Random(f"{seed}/merges"), options)
     _sicken(Random(f"{seed}/sickness"), options)
+    _upgrade(Random(f"{seed}/upgrades"), options.faults)
     return options
 
 
@@ -397,6 +401,12 @@ def _sicken(rng: Random, options: SimOptions) -> None:
         options.faults.stall_ms = rng.choice((3_000, 8_000))
     if rng.random() < 1 / 4:
         options.sickness = rng.choice(list(Sickness)).value
+
+
+def _upgrade(rng: Random, faults: Faults) -> None:
+    """Let a fifth of the seeds with faults begin with older stores."""
+    if rng.random() < 1 / 5 and len(faults.names()) > MOVES_ONLY + bool(faults.merge_ms):
+        faults.upgrade_ms = rng.choice((1_000, 3_000, 6_000))
 
 
 def _store(rng: Random, seed: int) -> StoreConfig:

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from flaredb.engine.base import Engine
 from flaredb.model.cluster import StoreMeta, StoreStats
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.ids import ClusterId
 from flaredb.model.pd_errors import PdError, PdStoreDuplicate
 from flaredb.sim.link_driver import SimDriver
@@ -60,10 +59,11 @@ class SimLink:
         if node.store is None:
             return
         heartbeat_ms = node.cluster.options.store_heartbeat_ms
+        version = node.cluster.upgrades.version_of(node)
         self._link = PdLink(
             self.pd,
             self._driver,
-            StoreMeta(store_id, f"{node.name}:20160", f"{node.name}:20170", version=STORE_VERSION),
+            StoreMeta(store_id, f"{node.name}:20160", f"{node.name}:20170", version=version),
             self._report_stats,
             node.submit,
             has_regions=node.store.is_started,

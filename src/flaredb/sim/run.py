@@ -60,6 +60,9 @@ class Report:
     engine_refusals: int = 0
     """Writes refused because of an engine's backlog."""
 
+    features: tuple[str, ...] = ()
+    """The features that were used after an upgrade."""
+
     strikes: dict[str, int] = field(default_factory=dict)
 
     def failure_at(self) -> str:
@@ -111,6 +114,7 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
     report.excused = sum(record.is_excused for record in cluster.history.records)
     report.transactions = sum(each.outcome is Outcome.DONE for each in cluster.transactions)
     report.engine_refusals = sum(node.engine_refusals for node in cluster.stores)
+    report.features = tuple(feature.name for feature in sorted(cluster.upgrades.used))
     report.strikes = dict(sorted(nemesis.strikes.items()))
     return report
 
@@ -140,6 +144,7 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     _see_enough(cluster)
     world.trace("all", "phase", "heal")
     cluster.heal()
+    cluster.upgrades.finish()
     convergence = Convergence(cluster)
     convergence.run()
     cluster.database_clients.check()

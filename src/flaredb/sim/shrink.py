@@ -22,6 +22,7 @@ _WORDS = 5
 
 FAULTS = (
     "power_cut_ms",
+    "upgrade_ms",
     "stall_ms",
     "wrong_clock_ms",
     "crash_ms",

@@ -194,6 +194,7 @@ class StoreNode(Process):
         self.world.trace(self.name, "step", f"{len(inputs)} {len(effects)}")
         if not (effects and isinstance(effects[0], Fatal)):
             self.cluster.invariants.after_step(self, store, effects)
+            self.cluster.upgrades.after_step(self, store)
             self.cluster.wall_clocks.check_store(self.name, store)
         if self._perform_all(store, effects):
             self._plan_next(store)

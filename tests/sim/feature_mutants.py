@@ -1,0 +1,51 @@
+"""Known bugs of clusters with mixed versions, inserted as mutants.py does it."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+from flaredb.client.core.txn import operations, single_calls
+from flaredb.model.features import STORE_VERSION, Feature, Features
+from flaredb.pd.cluster.stores import Stores
+from flaredb.pd.cluster.version import parse_version
+from flaredb.sim.options import Workload
+from flaredb.store.ranges import merging, split
+from flaredb.store.watches import commits
+
+from .mutants import Mutant
+from .shapes import with_faults
+
+
+def UPGRADES(options):
+    """Three stores without other faults, and clients that want every feature."""
+    shaped = with_faults(upgrade_ms=1_500, merge_ms=200, split_ms=500, order_ms=0)(replace(options, stores=3))
+    load = Workload(writers=1, once=0, pinned=0, watchers=1, serializable=1, expiring=1, database_watchers=1)
+    return replace(shaped, stores_max=3, workload=load, sickness=0)
+
+
+def _not_asked_in(module):
+    return lambda: [(module, "Feature", SimpleNamespace(**dict.fromkeys(Feature.__members__, Feature.BASE)))]
+
+
+def _pd_tells_its_own_version():
+    return [(Stores, "version", parse_version(STORE_VERSION))]
+
+
+def _version_is_learned_once():
+    true = Features.learn
+    return [(Features, "learn", lambda self, version: self.version or true(self, version))]
+
+
+FEATURE_MUTANTS = (
+    *(
+        Mutant(name, patches, 4, told, UPGRADES, seconds=8)
+        for name, patches, told in (
+            ("a split that old stores cannot apply", _not_asked_in(split), "RAW_BOUNDS"),
+            ("a merge that old stores cannot apply", _not_asked_in(merging), "WATCHED_MERGES"),
+            ("a watch beside stores that note no gaps", _not_asked_in(commits), "COMMIT_WATCHES"),
+            ("a ttl sent to old stores", _not_asked_in(operations), "EXPIRING_VERSIONS"),
+            ("a single get sent to old stores", _not_asked_in(single_calls), "SINGLE_GETS"),
+            ("a version that is learned once", _version_is_learned_once, "features stay off"),
+        )
+    ),
+    Mutant("PD overlooks old stores", _pd_tells_its_own_version, 10, "needs the feature", seconds=10, first_seed=27),
+)

@@ -1,0 +1,20 @@
+"""Runs whose stores begin with an older release's version."""
+
+from dataclasses import replace
+
+from flaredb.model.features import Feature
+from flaredb.sim.options import draw
+from flaredb.sim.run import run
+
+from .feature_mutants import UPGRADES
+
+
+def test_ordinary_seeds_have_upgrades():
+    assert 20 <= sum(bool(draw(seed).faults.upgrade_ms) for seed in range(200)) <= 60
+
+
+def test_every_feature_comes_on_after_the_upgrade():
+    options = UPGRADES(draw(1, 12))
+    report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
+    assert not report.failure, report.where
+    assert set(Feature.__members__) - set(report.features) == {"ROUNDED_IDS"}, "only gRPC servers round ids"
