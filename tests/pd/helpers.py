@@ -11,7 +11,18 @@ from flaredb.model.cluster import RegionHeartbeat, StoreMeta
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.pd.cluster.config import PdConfig
-from flaredb.pd.cluster.messages import Answer, Call, Called, Effect, Note, PutStore, Sync, SyncDone
+from flaredb.pd.cluster.messages import (
+    Answer,
+    Call,
+    Called,
+    Effect,
+    Note,
+    PutStore,
+    Sync,
+    SyncDone,
+    TakeTimestamps,
+    Timestamps,
+)
 from flaredb.pd.cluster.settings import ReplicationConfig
 from flaredb.pd.core import PdCore
 
@@ -74,6 +85,18 @@ class Driver:
         """The result of a call that is answered without waiting."""
         answers = self.settle(call)
         assert [token for token, _ in answers] == [call], f"not answered, or more than that: {answers}"
+        return answers[0][1]
+
+    def pass_time(self, duration_ms: int) -> None:
+        self.now_ms += duration_ms
+        self.wall_ms += duration_ms
+
+    def timestamps(self, count: int = 1) -> Timestamps:
+        """Take timestamps, and let the time pass for which the call waits."""
+        answers = self.settle(TakeTimestamps(count))
+        while not answers:
+            self.pass_time(max(1, self.core.next_deadline_ms() - self.now_ms))
+            answers = self.settle()
         return answers[0][1]
 
     def restart(self, config: PdConfig | None = None, *, power_cut: bool = False) -> Driver:

@@ -10,6 +10,7 @@ from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster import messages as m
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.gc import FOREVER_S, GC_WORKER
+from flaredb.pd.cluster.timekeeping import PATIENCE_MS
 from flaredb.pd.core import PdCore
 from tests.pd.helpers import WALL_MS, cluster_of
 
@@ -58,7 +59,10 @@ class Rig:
                 clock.hear(PD, self.ask(m.CompareClocks(number, clock.report(PD))))
 
     def timestamp_ms(self):
-        return self.ask(m.TakeTimestamps(1)).physical_ms
+        self.pd.wall_ms, before_ms = self.true_ms + self.errors.get(0, 0), self.pd.now_ms
+        stamp = self.pd.timestamps()
+        self.true_ms += self.pd.now_ms - before_ms
+        return stamp.physical_ms
 
     def collect_ms(self):
         """Run a round if one is due. Returns the time of the GC safe point."""
@@ -99,9 +103,33 @@ def test_timestamps_do_not_follow_a_clock_that_nobody_has_confirmed():
     rig.restart()
     rig.pd.wall_ms += DAY_MS
     assert rig.pd.settle(m.TakeTimestamps(1)) == []
-    rig.pd.now_ms += 2_000
+    rig.pd.now_ms += PATIENCE_MS
     ((_, stamp),) = rig.pd.settle()
     assert stamp.physical_ms < rig.true_ms + 10_000
+
+
+def test_after_a_long_outage_timestamps_wait_until_stores_have_confirmed_the_time():
+    """With one from before the outage, a new value would expire as soon as they have."""
+    rig = Rig((1, 2))
+    rig.timestamp_ms()
+    rig.skip(HOUR_MS)
+    rig.restart()
+    rig.pd.wall_ms = rig.true_ms
+    assert rig.pd.settle(m.TakeTimestamps(1)) == []
+    rig.pd.pass_time(3_000)
+    assert rig.pd.settle() == []
+
+
+def test_an_offset_from_an_unconfirmed_clock_is_not_saved():
+    rig = Rig()
+    rig.ask(m.RaiseTimestamps((rig.true_ms + HOUR_MS) << LOGICAL_BITS))
+    rig.errors[0] = -DAY_MS
+    rig.restart()
+    rig.timestamp_ms()
+    rig.errors[0] = 0
+    rig.restart()
+    rig.run(4_000)
+    assert rig.timestamp_ms() - rig.true_ms == pytest.approx(HOUR_MS, abs=100)
 
 
 def test_heartbeats_of_stores_before_0_3_outvote_pd():
@@ -136,7 +164,7 @@ def test_versions_get_old_although_timestamps_are_far_ahead():
     for _ in range(7):
         rig.run(5 * MINUTE_MS)
         collected.append(rig.collect_ms() >= written_ms)
-    assert (collected[:2], collected[-1]) == ([False, False], True)
+    assert (collected[0], collected[2]) == (False, True)
 
 
 @pytest.mark.parametrize(

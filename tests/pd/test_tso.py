@@ -1,14 +1,20 @@
-"""Timestamps only grow, over restarts, power cuts and clocks that jump."""
+"""Timestamps only grow, over restarts, power cuts and clocks that jump, and their time passes like true time."""
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from flaredb.model.timestamps import first_timestamp
 from flaredb.pd.cluster.config import PdConfig
-from flaredb.pd.cluster.messages import PdError, Sync, SyncDone, TakeTimestamps, Timestamps
+from flaredb.pd.cluster.messages import PdError, RaiseTimestamps, Sync, SyncDone, TakeTimestamps, Timestamps
+from flaredb.pd.cluster.state import EXPIRING_KEY, TSO_BOUND_KEY, PdState
 from flaredb.pd.cluster.tso import TIMESTAMPS_PER_MS
 from tests.pd.helpers import WALL_MS, Driver
+
+HOUR_MS = 3_600_000
+DAY_MS = 24 * HOUR_MS
 
 
 def test_a_batch_is_answered_by_its_last_timestamp() -> None:
@@ -25,26 +31,108 @@ def test_a_full_millisecond_is_followed_by_the_next_one() -> None:
     assert driver.ask(TakeTimestamps(2)) == Timestamps(WALL_MS + 1, 1, 2)
 
 
-def test_a_clock_set_back_does_not_show() -> None:
-    driver = Driver()
-    driver.ask(TakeTimestamps(1))
-    driver.wall_ms -= 3_600_000
-    assert driver.ask(TakeTimestamps(1)) == Timestamps(WALL_MS, 1, 1)
+def test_the_counter_tells_the_microsecond_of_the_call() -> None:
+    driver, asked_us = Driver(), WALL_MS * 1_000 + 700
+    stamp = driver.ask(TakeTimestamps(1, asked_us))
+    assert stamp.physical_ms << 18 | stamp.logical == first_timestamp(asked_us)
+    assert driver.ask(TakeTimestamps(1, asked_us - 1)).logical == stamp.logical + 1
+    driver.pass_time(1)
+    assert driver.ask(TakeTimestamps(1, asked_us)).logical == 0
 
 
-def test_time_goes_on_at_half_speed_until_the_clock_has_caught_up() -> None:
-    """Locks of transactions expire by timestamps. If these stood still, no lock of a dead client would."""
+@pytest.mark.parametrize("down_ms", [0, 200, 499, 500, 10_000])
+def test_a_new_leader_waits_for_the_bound_instead_of_leaping_to_it(down_ms: int) -> None:
     driver = Driver()
-    driver.ask(TakeTimestamps(1))
-    driver.wall_ms -= 3_600_000
-    for _ in range(1_000):
-        driver.now_ms += 9
-        driver.wall_ms += 9
-        driver.ask(TakeTimestamps(1))
-    assert driver.ask(TakeTimestamps(1)).physical_ms == WALL_MS + 4_500
-    driver.now_ms += 7_200_000
-    driver.wall_ms += 7_200_000
-    assert driver.ask(TakeTimestamps(1)) == Timestamps(driver.wall_ms, 0, 1)
+    driver.timestamps()
+    driver = driver.restart()
+    driver.pass_time(down_ms)
+    assert driver.timestamps() == Timestamps(driver.wall_ms, 0, 1)
+    assert driver.wall_ms == WALL_MS + max(down_ms, 500)
+
+
+@pytest.mark.parametrize("ahead_ms", [0, HOUR_MS])
+def test_the_bound_of_a_leader_before_0_4_is_waited_for(ahead_ms: int) -> None:
+    """It has left the other row as it was."""
+    driver = Driver()
+    driver.timestamps()
+    driver.pass_time(10_000)
+    state, bound_ms = PdState(driver.engine), driver.wall_ms + ahead_ms + 3_000
+    state.put(TSO_BOUND_KEY, bound_ms)
+    state.write_staged()
+    driver = driver.restart()
+    assert driver.timestamps().physical_ms == bound_ms
+    assert driver.now_ms - 10_000 == pytest.approx(3_000, abs=5)
+
+
+def set_back(by_ms: int) -> Driver:
+    """PD has issued a timestamp at WALL_MS, and then its clock was set back."""
+    driver = Driver()
+    driver.timestamps()
+    driver.wall_ms -= by_ms
+    assert driver.timestamps().physical_ms == WALL_MS
+    return driver
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_time_passes_as_before_after_the_clock_was_set_back(restarts: bool) -> None:
+    driver = set_back(DAY_MS)
+    for pause_ms in (1_000, 5_000, 6 * HOUR_MS, 1_000):
+        before_ms = driver.timestamps().physical_ms
+        driver = driver.restart(power_cut=True) if restarts else driver
+        driver.pass_time(pause_ms)
+        stamp = driver.timestamps()
+        assert pause_ms * 0.999 - 1 <= stamp.physical_ms - before_ms <= pause_ms
+        assert stamp.offset.physical_ms(driver.wall_ms) == stamp.physical_ms
+        assert stamp.offset.unix_ms(stamp.physical_ms) == pytest.approx(driver.wall_ms, abs=1)
+
+
+def test_time_in_which_nobody_asked_counts_when_the_clock_is_set_back() -> None:
+    driver = Driver()
+    driver.timestamps()
+    driver.pass_time(40_000)
+    driver.settle()
+    driver.wall_ms -= 30_000
+    assert driver.timestamps().physical_ms == WALL_MS + 40_000
+
+
+def test_a_clock_that_was_ahead_while_nobody_asked_leaves_no_offset() -> None:
+    driver = Driver()
+    driver.timestamps()
+    for jump_ms in (DAY_MS, -DAY_MS):
+        driver.wall_ms += jump_ms
+        driver.settle()
+        driver.pass_time(1_000)
+    assert driver.timestamps() == Timestamps(WALL_MS + 2_000, 0, 1)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("error_ms", [0, -20_000])
+def test_nothing_expires_early_when_a_clock_that_was_behind_is_corrected(restarts: bool, error_ms: int) -> None:
+    driver = set_back(DAY_MS)
+    driver = driver.restart() if restarts else driver
+    driver.pass_time(1_000)
+    driver.wall_ms += DAY_MS + error_ms
+    assert WALL_MS <= driver.timestamps().physical_ms <= WALL_MS + 1_000
+
+
+@pytest.mark.parametrize(("by_ms", "gone_after_ms"), [(800, 1_600), (HOUR_MS, 1_000 * HOUR_MS)])
+def test_an_offset_shrinks_until_it_is_gone(by_ms: int, gone_after_ms: int) -> None:
+    driver = set_back(by_ms)
+    driver.pass_time(gone_after_ms // 2)
+    assert driver.timestamps().physical_ms == driver.wall_ms + by_ms // 2
+    driver.pass_time(gone_after_ms // 2)
+    assert driver.timestamps() == Timestamps(driver.wall_ms, 0, 1)
+
+
+@pytest.mark.parametrize("has_expiring", [False, True])
+def test_a_backup_with_a_large_offset_fits_a_cluster_in_which_nothing_expires(has_expiring: bool) -> None:
+    driver, timestamp = Driver(), (WALL_MS + 7 * DAY_MS) << 18
+    state = PdState(driver.engine)
+    state.put(EXPIRING_KEY, has_expiring)
+    state.write_staged()
+    assert isinstance(driver.ask(RaiseTimestamps(timestamp)), PdError)
+    assert isinstance(driver.ask(RaiseTimestamps(timestamp, 7 * DAY_MS)), PdError) == has_expiring
+    assert (driver.timestamps().physical_ms << 18 > timestamp) != has_expiring
 
 
 def test_only_a_new_bound_costs_a_sync() -> None:
@@ -86,7 +174,7 @@ def test_every_timestamp_is_above_all_before(events: list[tuple[str, int]]) -> N
         elif event != "take":
             driver = driver.restart(PdConfig(tso_save_interval_ms=50), power_cut=event == "power cut")
         else:
-            stamps = driver.ask(TakeTimestamps(number))
+            stamps = driver.timestamps(number)
             first = (stamps.physical_ms << 18) + stamps.logical - number + 1
             assert stamps.count == number
             assert stamps.logical - number + 1 >= 0

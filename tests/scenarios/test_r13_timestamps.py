@@ -50,10 +50,10 @@ def clock_followed_back() -> AbstractContextManager[Any]:
     """A clock that was set back takes the timestamps along."""
     whole = TimestampOracle.take
 
-    def take(self: TimestampOracle, count: int, now_ms: int, wall_ms: int) -> Timestamps:
-        if wall_ms < self._physical_ms:
-            self._physical_ms, self._next_logical = wall_ms, 0
-        return whole(self, count, now_ms, wall_ms)
+    def take(self: TimestampOracle, *arguments: int) -> Timestamps:
+        if self._wall_ms < self._physical_ms:
+            self._physical_ms = self._time_ms = self._wall_ms
+        return whole(self, *arguments)
 
     return patch.object(TimestampOracle, "take", take)
 
@@ -87,11 +87,11 @@ def pd_changes() -> None:
     old = driver
     driver = driver.restart(CONFIG, power_cut=True)
     driver.wall_ms -= HOUR_MS
-    clients.take(driver.ask(TakeTimestamps(1)))
+    clients.take(driver.timestamps())
     driver.wall_ms += 2 * HOUR_MS
-    clients.take(driver.ask(TakeTimestamps(1)))
+    clients.take(driver.timestamps())
     driver.wall_ms -= 2 * HOUR_MS
-    clients.take(driver.ask(TakeTimestamps(1)))
+    clients.take(driver.timestamps())
     old.wall_ms += 3 * HOUR_MS
     effects = old.step(TakeTimestamps(1))
     promise([type(effect) for effect in effects] == [Fatal], f"the old PD goes on: {effects}")

@@ -40,3 +40,12 @@ def test_without_a_majority_both_are_named():
     verdict = judge(facts_of(group))
     assert f"that of PD member {group.await_leader().name}" in verdict.sentence
     assert verdict.notes[0].startswith("No majority")
+
+
+def test_timestamps_that_are_ahead_are_named_but_need_no_action():
+    ahead_s = decode_clocks({"time": 0, "wrong": [], "timestamps_ahead_seconds": 7_199.9}).timestamps_ahead_s
+    facts = ClusterFacts(
+        (StoreFacts(1),), (RegionFacts(1, (1,), leader=1),), replicas_wanted=1, timestamps_ahead_s=ahead_s
+    )
+    assert judge(facts).sentence.startswith("Healthy")
+    assert judge(facts).notes[0].startswith("Timestamps are 2 h ahead of the clock")

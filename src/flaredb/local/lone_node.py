@@ -67,9 +67,7 @@ def _pd_settings() -> PdSettings:
         "data-dir": layout.PD,
         "client-urls": f"https://{ANY_PORT}",
         "peer-urls": f"https://{ANY_PORT}",
-        # A restart goes on from the saved bound. Were that further ahead than a start takes, a series of short programs
-        # would drive the timestamps ahead of the clock.
-        "tso-save-interval": "200ms",
+        "tso-save-interval": "200ms",  # a restart waits for the saved bound, and takes longer than this anyway
         "tick-interval": "1s",  # ticks serve elections, which a lone member wins at once
         "election-interval": "10s",
         "replication": {"max-replicas": 1},

@@ -74,6 +74,8 @@ class PdCore:
         if self._state.write_staged():
             rows.sync()
         self._waiting = WaitingCalls(config.hold_ms, config.held_calls_max)
+        self._early: list[Called] = []
+        """Calls for timestamps in the first seconds of a leader, while the time is not known or below the bound."""
         self._sync_sequence = 0
         self._synced = 0
         self._unsynced: deque[tuple[int, list[Effect]]] = deque()
@@ -162,7 +164,7 @@ class PdCore:
     @property
     def held_calls(self) -> int:
         """Number of calls that wait because their answer is not known yet."""
-        return len(self._waiting)
+        return len(self._waiting) + len(self._early)
 
     def next_deadline_ms(self) -> int | None:
         """Latest time at which ``step`` must be called again even without inputs; None if it need not be."""
@@ -185,16 +187,22 @@ class PdCore:
         for item in inputs:
             if isinstance(item, SyncDone):
                 released += self._release(item.sequence)
+            elif type(item.call) is TakeTimestamps and (self._early or self._handlers.timestamps_due_ms > now_ms):
+                self._early.append(item)
             else:
                 self._call(item)
                 may_change = may_change or type(item.call) is not TakeTimestamps
-        if may_change or self._handlers.time.should_wait:  # timestamps come by the thousand, and change nothing else
+        if may_change or self._early:  # timestamps come by the thousand, and change nothing else
             self._go_on()
         return released + self._write(must_confirm)
 
     def _go_on(self) -> None:
         """Do what the inputs, or the time, have made possible."""
         handlers = self._handlers
+        if self._early and handlers.timestamps_due_ms <= self._now_ms:
+            early, self._early = self._early, []
+            for called in early:
+                self._call(called)
         if handlers.regions_changed:
             handlers.regions_changed = False
             self._look_again()
@@ -204,6 +212,7 @@ class PdCore:
         handlers.scheduling.run()
         self._effects = [*handlers.take_notes(), *self._effects, *handlers.scheduling.take_effects()]
         due = [self._waiting.next_deadline_ms, handlers.scheduling.next_due_ms]
+        due.append(handlers.timestamps_due_ms if self._early else None)
         self._due_ms = min((moment_ms for moment_ms in due if moment_ms is not None), default=None)
 
     def _release(self, sequence: int) -> list[Effect]:

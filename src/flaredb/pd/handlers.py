@@ -65,7 +65,7 @@ from flaredb.pd.cluster.messages import (
     UpdateServiceSafePoint,
 )
 from flaredb.pd.cluster.region_tree import RegionTree, StaleRegion, TreeChange
-from flaredb.pd.cluster.state import CLUSTER_KEY, IDENT_KEY, LAYOUT_KEY, PdState
+from flaredb.pd.cluster.state import CLUSTER_KEY, EXPIRING_KEY, IDENT_KEY, LAYOUT_KEY, PdState
 from flaredb.pd.cluster.stores import Stores, version_on_disk
 from flaredb.pd.cluster.timekeeping import Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
@@ -134,7 +134,8 @@ class Handlers:
         self._schedule_calls = ScheduleCalls(self.scheduling, self._save_max_replicas)
         self.tso = TimestampOracle(state, config.tso_save_interval_ms)
         self.gc = GcSafePoints(state)
-        self.time = Timekeeper(clock, self.stores, self.gc, self.tso.physical_ms or self.bootstrapped_at_ms or 0)
+        last_ms = self.tso.offset.unix_ms(self.tso.physical_ms) or self.bootstrapped_at_ms or 0
+        self.time = Timekeeper(clock, self.stores, self.gc, last_ms)
         self.version_gaps = VersionGaps(state)
         self.backups = BackupSchedule(state, self.settings)
         self.notes: list[Note] = []
@@ -170,7 +171,7 @@ class Handlers:
     def start_step(self, now_ms: int, wall_ms: int) -> None:
         """Set the time for everything that is handled in this step."""
         self._now_ms, self._wall_ms = now_ms, wall_ms
-        self.time.advance(now_ms, wall_ms)
+        self._advance_time()
         if self.stores.started_at_ms is None:
             self.stores.started_at_ms = now_ms
         self.regions.now_ms = now_ms
@@ -215,7 +216,7 @@ class Handlers:
             UpdateServiceSafePoint: lambda request: self.gc.claim(
                 request.service_id, request.ttl_s, request.safe_point, self.time.time_ms
             ),
-            RaiseTimestamps: lambda request: self.tso.raise_above(request.timestamp, self.time.time_ms),
+            RaiseTimestamps: self._raise_timestamps,
             GetVersionGaps: lambda _request: self.version_gaps.all,
             SetVersionGaps: lambda request: self.version_gaps.set(request, self.gc.safe_point),
             ReportBackup: self._report_backup,
@@ -243,17 +244,34 @@ class Handlers:
 
     # ------------------------------------------------------------ time
 
+    @property
+    def timestamps_due_ms(self) -> int:
+        """The monotonic time until which calls for timestamps wait, unless the cluster time becomes known before."""
+        return self._now_ms + max(self.tso.wait_ms, self.time.wait_ms)
+
+    def _advance_time(self) -> None:
+        self.time.advance(self._now_ms, self._wall_ms)
+        self.tso.advance(self._now_ms, self.time.time_ms, self.time.is_confirmed)
+        if self.time.is_confirmed and self.gc.offset != self.tso.offset:
+            self.gc.offset = offset = self.tso.offset
+            if offset.is_large:
+                ahead = ("by_ms", offset.at(self.time.time_ms))
+                self.notes.append(Note("timestamps are ahead of the clock, and go on from there", (ahead,), "WARNING"))
+
     def _compare_clocks(self, request: CompareClocks) -> Any:
         report = self.time.compare(request.store_id, request.report)
-        if self.time.should_wait:
-            self.time.advance(self._now_ms, self._wall_ms)
-            self.regions_changed = True  # calls for timestamps wait like lookups
+        if not self.time.is_confirmed:
+            self._advance_time()
         return report
 
-    def _take_timestamps(self, request: TakeTimestamps) -> Timestamps | NotYet:
+    def _take_timestamps(self, request: TakeTimestamps) -> Timestamps:
         # In an idle cluster the safe point passes the newest timestamp. A clock that is behind must not lead below it.
-        taken = self.tso.take(request.count, self._now_ms, max(self.time.time_ms, self.gc.readable_from_ms))
-        return NotYet(taken) if self.time.should_wait else taken
+        return self.tso.take(request.count, self.gc.readable_from_ms, request.asked_us)
+
+    def _raise_timestamps(self, request: RaiseTimestamps) -> None:
+        # The leap expires values, so only a cluster that has never had any takes over a backup's offset of any size.
+        has_expiring = self._state.read(EXPIRING_KEY, bool)
+        self.tso.raise_above(request.timestamp, 0 if has_expiring else request.offset_ms)
 
     def _get_gc_state(self, request: GetGcState) -> GcState:
         if request.is_poll:

@@ -23,6 +23,7 @@ from flaredb.pd.cluster.state import (
     REGIONS_START,
     ROWS_END,
     TSO_BOUND_KEY,
+    TSO_TIME_KEY,
 )
 from flaredb.pd_member.members import member_key, read_members
 from flaredb.pd_member.rows import delete_operation, put_operation
@@ -102,12 +103,15 @@ def recover_rows(engine: Engine, own_id: int, wall_ms: int) -> list[Operation]:
         data = engine.get(CF_DEFAULT, key)
         return load_record(data, int) if data is not None else 0
 
-    stamp_ms = max(bound(TSO_BOUND_KEY), wall_ms) + TIMESTAMPS_SKIPPED_MS
+    saved = engine.get(CF_DEFAULT, TSO_TIME_KEY)
+    offset_ms = load_record(saved, pd_states.TsoRecord).offset_ms if saved is not None else 0
+    stamp_ms = max(bound(TSO_BOUND_KEY), wall_ms + offset_ms) + TIMESTAMPS_SKIPPED_MS
     lost = [record.id for record in read_members(engine) if record.id != own_id]
     return [
         *(delete_operation(member_key(member_id)) for member_id in lost),
         put_operation(ID_BOUND_KEY, dump_record(bound(ID_BOUND_KEY) + IDS_SKIPPED)),
         put_operation(TSO_BOUND_KEY, dump_record(stamp_ms)),
+        put_operation(TSO_TIME_KEY, dump_record(pd_states.TsoRecord(stamp_ms, stamp_ms))),
     ]
 
 

@@ -25,6 +25,14 @@ def clock_note(clocks: Sequence[WrongClock]) -> str:
     return f"Expiry and timestamps follow the other clocks, but a second wrong one may outvote them: {SET_CLOCK}."
 
 
+def offset_note(ahead_s: float) -> str:
+    """What it means that timestamps are ahead of the cluster time."""
+    return (
+        f"Timestamps are {ago(round(ahead_s * 1.001))} ahead of the clock: it was set back, PD was rebuilt, or a "
+        "backup with such timestamps was restored. Values still expire on time, and the difference slowly shrinks."
+    )
+
+
 def _trouble(clock: WrongClock) -> str:
     side = "ahead" if clock.ahead_s > 0 else "behind"
     if clock.compared_with:

@@ -174,3 +174,6 @@ class ClusterFacts:
     wrong_clocks: tuple[WrongClock, ...] = ()
     of_first_release: tuple[int, ...] = ()
     """Stores that run FlareDB 0.1 beside newer ones."""
+
+    timestamps_ahead_s: float = 0
+    """How far PD's timestamps are ahead of the cluster time."""

@@ -121,6 +121,7 @@ def facts_of(
         of_first_release=_of_first_release(pd, [store for store in listed if store.id in held]),
         backups=_backups(pd, now_s, clocks.time_s),
         wrong_clocks=clocks.wrong,
+        timestamps_ahead_s=clocks.timestamps_ahead_s,
         halted=schedule.is_halted,
     )
 

@@ -300,12 +300,13 @@ class Clocks(NamedTuple):
 
     time_s: float
     wrong: tuple[WrongClock, ...] = ()
+    timestamps_ahead_s: float = 0
 
 
 def decode_clocks(raw: Json) -> Clocks:
     """The answer to /clocks."""
     wrong = (WrongClock(one["process"], one["ahead_seconds"], one["compared_with"]) for one in raw["wrong"])
-    return Clocks(raw["time"], tuple(wrong))
+    return Clocks(raw["time"], tuple(wrong), raw.get("timestamps_ahead_seconds", 0))
 
 
 class Explanation(NamedTuple):

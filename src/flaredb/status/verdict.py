@@ -8,7 +8,7 @@ from enum import IntEnum
 
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.backups import backup_note, backup_sentence
-from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles
+from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
@@ -442,6 +442,8 @@ def _dependent(facts: ClusterFacts) -> dict[str, list[RegionFacts]]:
 def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     if facts.wrong_clocks:
         yield clock_note(facts.wrong_clocks)
+    if facts.timestamps_ahead_s:
+        yield offset_note(facts.timestamps_ahead_s)
     yield from stall_notes(facts, gone)
     if gone and any(spare(region, gone) < 0 for region in facts.regions):
         yield f"Bring the missing stores back; {last_resort(gone)}."

@@ -60,6 +60,17 @@ class GcRecord(msgspec.Struct, array_like=True, frozen=True):
     """Unix time until which PD leaves garbage collection to a client."""
 
 
+class TsoRecord(msgspec.Struct, array_like=True, frozen=True):
+    """The time of timestamps. It is void if a leader before 0.4.0 has saved another bound since."""
+
+    bound_ms: int
+    reached_ms: int
+    """What timestamps showed when that bound was saved."""
+    offset_ms: int = 0
+    offset_since_ms: int = 0
+    """See model.timestamps.Offset."""
+
+
 class LayoutRecord(msgspec.Struct, array_like=True, frozen=True):
     """The initial layout of a cluster that has no regions yet, as the configuration of its first leader had it."""
 

@@ -217,7 +217,6 @@ def test_timestamps_that_are_ahead_since_the_clock_was() -> None:
     found = judge_clock([clock(-86_400)], pd_clock_ahead_s=0.0)
     assert found.severity == WARNING
     assert "timestamps are 24 h ahead of its clock" in found.what
-    assert "again on 1970-01-03 00:01 UTC" in found.what
     assert "NTP" not in found.fix
     assert "is 86,400,000 ms behind PD's" in judge_clock([clock(-86_400)], pd_clock_ahead_s=86_400.0).what
 

@@ -7,7 +7,6 @@ import re
 import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
 from flaredb.cli.doctor.findings import Finding, ok, problem, warning
 from flaredb.cli.status.view import size
@@ -65,7 +64,7 @@ def judge_clock(samples: Sequence[ClockSample], pd_clock_ahead_s: float | None =
         )
     best = min(samples, key=lambda sample: sample.doubt_s)
     if pd_clock_ahead_s is not None and -best.ahead_s - pd_clock_ahead_s > CLOCK_PROBLEM_S:
-        return _timestamps_ahead(-best.ahead_s - pd_clock_ahead_s, best.answered_s + pd_clock_ahead_s)
+        return _timestamps_ahead(-best.ahead_s - pd_clock_ahead_s)
     shown = f"{abs(best.ahead_s) * 1_000:,.0f} ms {'ahead of' if best.ahead_s > 0 else 'behind'} PD's"
     sure_s = abs(best.ahead_s) - best.doubt_s
     fix = "keep it set by NTP: timedatectl set-ntp true, or install chrony, on this machine and on PD's"
@@ -80,15 +79,14 @@ def judge_clock(samples: Sequence[ClockSample], pd_clock_ahead_s: float | None =
     )
 
 
-def _timestamps_ahead(ahead_s: float, now_s: float) -> Finding:
-    """PD's timestamps are ahead of its own clock. They run at half speed until the clock has reached them."""
-    until = datetime.fromtimestamp(now_s + 2 * ahead_s, UTC)
+def _timestamps_ahead(ahead_s: float) -> Finding:
+    """PD's timestamps are ahead of its own clock (ADR 49)."""
     return warning(
         "clock",
         f"PD's timestamps are {ago(ahead_s)} ahead of its clock: PD was recovered, or its clock was ahead; "
-        f"they never go back, and agree with it again on {until:%Y-%m-%d %H:%M} UTC",
-        "nothing has to be done: reads, writes and transactions work. Until then a snapshot of a given time lacks what "
-        "was written since, and backups cannot be restored as of one",
+        "they never go back, and the difference slowly shrinks",
+        "nothing has to be done: reads, writes, transactions and expiry work. With a client or PD before 0.4, "
+        "a snapshot of a given time lacks what was written since, and backups cannot be restored as of one",
     )
 
 

@@ -26,7 +26,7 @@ class PdConfig:
     initial_stores: int = 0
     """Stores that must register before the initial layout is made; 0: no layout, the first store bootstraps."""
 
-    tso_save_interval_ms: int = 3_000
+    tso_save_interval_ms: int = 500
     """How far ahead of the clock the upper bound of timestamps is saved."""
 
     hold_ms: int = 1_000

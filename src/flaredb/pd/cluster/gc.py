@@ -10,7 +10,7 @@ PD begins rounds itself unless a client does (ADR 35). ``wall_ms`` is the cluste
 from __future__ import annotations
 
 from flaredb.model.keys import format_key
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET
 from flaredb.pd.cluster.messages import AdvancedSafePoint, GcBarrier, GcState, PdError, PdErrorKind
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.cluster.state import GC_KEY, PdState
@@ -54,11 +54,8 @@ class GcSafePoints:
         self._polled_ms: int | None = None
         self._paused_ms: int | None = None
         self._leapt_ms: int | None = None
-        self._mark: tuple[int, int] | None = None
-        """A monotonic time, and the millisecond of the newest timestamp then."""
-        self._marked_life_ms = 0
-        self._aged_ms = 0
-        """Timestamps before this millisecond were given at least a life time ago, whatever they show."""
+        self.offset = NO_OFFSET
+        """That of the timestamps from ``wall_ms``."""
 
     @property
     def safe_point(self) -> int:
@@ -81,7 +78,7 @@ class GcSafePoints:
 
         Errors: PdError INVALID_VALUE if it would go back, or into the future.
         """
-        _check_past(target, max(wall_ms, self._aged_ms))
+        _check_past(target, self.offset.physical_ms(wall_ms))
         if target < self._txn:
             raise _invalid(f"the txn safe point cannot go back from {self._txn} to {target}")
         old = self._txn
@@ -108,7 +105,7 @@ class GcSafePoints:
 
         ``is_leap``: PD was not away, but the time has leapt, so versions look older than they are.
         """
-        self._paused_ms, self._mark = now_ms, None
+        self._paused_ms = now_ms
         if is_leap:
             self._leapt_ms = now_ms
         until_s = wall_ms // 1_000 + RENEWAL_S
@@ -127,27 +124,19 @@ class GcSafePoints:
         if life_ms == _DEFAULT_LIFE_MS and _is_within(self._polled_ms, GO_CLIENT_LIFE_MS, now_ms):
             life_ms = GO_CLIENT_LIFE_MS
         interval_ms = min(life_ms, INTERVAL_MS_MAX)
-        self._age_timestamps(life_ms, newest_ms, now_ms)
         if 0 < self._client_until_ms <= wall_ms:
             self._end_turn_of_client()
         is_paused = _is_within(self._paused_ms, interval_ms, now_ms) or _is_within(self._leapt_ms, life_ms, now_ms)
         if life_ms == 0 or is_paused or self._client_until_ms or newest_ms << LOGICAL_BITS <= self._gc:
             return None
-        target = max(wall_ms - life_ms, self._aged_ms) << LOGICAL_BITS
+        target = self.offset.physical_ms(wall_ms - life_ms) << LOGICAL_BITS
         if target < max(self._gc + (interval_ms << LOGICAL_BITS), self._txn):
             return None
         return self.advance_txn(target, wall_ms)
 
-    def _age_timestamps(self, life_ms: int, newest_ms: int, now_ms: int) -> None:
-        """Timestamps can be ahead of all clocks for long, after a recovery or a restore. Versions still get old."""
-        if self._mark is None or life_ms != self._marked_life_ms:
-            self._aged_ms, self._mark, self._marked_life_ms = 0, (now_ms, newest_ms), life_ms
-        elif now_ms - self._mark[0] >= life_ms:
-            self._aged_ms, self._mark = self._mark[1] - 1, (now_ms, newest_ms)
-
     def _leave_to_client(self, target: int, wall_ms: int) -> None:
         """Also for a target that the safe point has passed: that client wants to keep more. 0 only asks."""
-        _check_past(target, max(wall_ms, self._aged_ms))
+        _check_past(target, self.offset.physical_ms(wall_ms))
         if target and self._client_until_ms != wall_ms + CLIENT_TURN_MS:
             self._client_until_ms = wall_ms + CLIENT_TURN_MS
             self._write()

@@ -15,6 +15,7 @@ from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import NO_PROCESS, NodeState, RegionHeartbeat, StoreMeta, StoreProcess, StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region
+from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.schedule_messages import SchedulingCall, SendOrder
 
@@ -190,6 +191,8 @@ class TakeTimestamps:
     """Answer: Timestamps."""
 
     count: int
+    asked_us: int = 0
+    """Unix time of the call in microseconds, by this member's clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,6 +278,8 @@ class RaiseTimestamps:
     """Issue only timestamps above this one, so that readers see a restored backup. Answer: None."""
 
     timestamp: int
+    offset_ms: int = 0
+    """How far it was ahead of the clock when it was issued."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -405,6 +410,7 @@ class Timestamps:
     physical_ms: int
     logical: int
     count: int
+    offset: Offset = NO_OFFSET
 
 
 @dataclass(frozen=True, slots=True)

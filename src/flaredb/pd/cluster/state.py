@@ -9,6 +9,7 @@
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
     13                     upper bound of the issued timestamps, unix milliseconds
+    13 01                  time of timestamps: when that bound was saved, and their offset from the clock
     14                     garbage collection: safe point and claims of services
     15 store_id:u64be      store
     16 region_id:u64be     region
@@ -41,6 +42,7 @@ EXPIRING_KEY = b"\x10\x05"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"
 TSO_BOUND_KEY = b"\x13"
+TSO_TIME_KEY = b"\x13\x01"
 GC_KEY = b"\x14"
 _STORE_PREFIX = b"\x15"
 _REGION_PREFIX = b"\x16"

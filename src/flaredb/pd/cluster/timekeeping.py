@@ -16,7 +16,7 @@ PLAUSIBLE_MS = 60_000
 """How far an unconfirmed clock may be ahead of the last known time."""
 
 PATIENCE_MS = 5_000
-"""For so long calls for timestamps wait, each for a moment, if the clock is further ahead."""
+"""For so long calls for timestamps wait if the clock is further ahead."""
 
 STORES_INTERVAL_MS = 1_000
 HEARTBEAT_FRESH_MS = 25_000
@@ -34,8 +34,8 @@ class Timekeeper:
         self.time_ms = 0
         """Unix time of the step."""
         self.is_confirmed = True
-        self.should_wait = False
-        """``time_ms`` is probably far in the past, and a better one is about to be known."""
+        self.wait_ms = 0
+        """Above 0: ``time_ms`` is probably far in the past, and a better one should be known within this time."""
         self._last_ms = last_ms
         self._now_ms: int | None = None
         self._unconfirmed_ms = self._next_stores_ms = 0
@@ -62,7 +62,8 @@ class Timekeeper:
             self._last_ms = self._last_ms + passed_ms if self._last_ms else wall_ms
             self._unconfirmed_ms += 0 if was_confirmed else passed_ms
             self.time_ms = wall_ms if wall_ms <= self._last_ms + PLAUSIBLE_MS else self._last_ms
-        self.should_wait = not self.is_confirmed and self.time_ms != wall_ms and self._unconfirmed_ms < PATIENCE_MS
+        is_behind = not self.is_confirmed and self.time_ms != wall_ms
+        self.wait_ms = max(0, PATIENCE_MS - self._unconfirmed_ms) if is_behind else 0
         has_leapt = self.time_ms - before_ms - passed_ms > 2 * TOLERANCE_MS
         if not is_new_cluster and (self._now_ms is None or has_leapt or passed_ms == GAP_MS_MAX):
             self._gc.pause(now_ms, before_ms, self.time_ms, is_leap=was_confirmed and before_ms > 0 and has_leapt)

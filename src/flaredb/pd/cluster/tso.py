@@ -1,24 +1,29 @@
 """The timestamp oracle. Timestamps only grow, even over restarts and if the clock is set back.
 
 A timestamp is a millisecond and a counter of 18 bits within it. Before a millisecond is used, a later one is saved as
-the upper bound. After a restart the oracle goes on from that bound, whatever the clock says (wire facts 3.9).
+the upper bound, and the next leader issues nothing below it (wire facts 3.9).
 
-While the oracle is ahead of the clock, its time passes at half speed. It must not stand still, because the locks of
-transactions expire by it.
+Values and locks expire by timestamps, so their time must neither leap nor stand still (ADR 49). A new leader therefore
+waits until its time has reached the bound. If the cluster time goes back, the oracle's time goes on, at an offset that
+is saved too.
 """
 
 from __future__ import annotations
 
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.clocks import TOLERANCE_MS
+from flaredb.model.timestamps import LOGICAL_BITS, MICROSECOND_BITS, NO_OFFSET, Offset
 from flaredb.pd.cluster.messages import PdError, PdErrorKind, Timestamps
-from flaredb.pd.cluster.state import TSO_BOUND_KEY, PdState
+from flaredb.pd.cluster.state import TSO_BOUND_KEY, TSO_TIME_KEY, PdState
+from flaredb.wire.pd_states import TsoRecord
 
 TIMESTAMPS_PER_MS = 1 << LOGICAL_BITS
 RAISE_MS_MAX = 24 * 3_600_000
+OLD_SAVE_INTERVAL_MS = 3_000
+"""The default of leaders before 0.4.0, which save nothing but the bound."""
 
 
 class TimestampOracle:
-    """Issues all timestamps of the cluster.
+    """Issues all timestamps of the cluster. Call ``advance`` first in each step.
 
     Invariants: every issued timestamp has a millisecond < _bound_ms; the bound on disk is at least _bound_ms once the
     step's writes are synced; (_physical_ms, _next_logical) is above every issued timestamp.
@@ -27,49 +32,90 @@ class TimestampOracle:
     def __init__(self, state: PdState, save_interval_ms: int) -> None:
         self._state = state
         self._save_interval_ms = save_interval_ms
-        self._bound_ms = state.read(TSO_BOUND_KEY, int) or 0
-        self._physical_ms = self._bound_ms
+        self._bound_ms = self._first_ms = self._physical_ms = state.read(TSO_BOUND_KEY, int) or 0
         self._next_logical = 0
-        self._moved_at_ms: int | None = None
-        """Core time up to which _physical_ms has followed; None before the first timestamp."""
+        record = state.read(TSO_TIME_KEY, TsoRecord)
+        if record is None or record.bound_ms != self._bound_ms:
+            record = TsoRecord(self._bound_ms, self._bound_ms - max(OLD_SAVE_INTERVAL_MS, save_interval_ms))
+        self._reached_ms = record.reached_ms
+        self.offset = self._confirmed = Offset(record.offset_ms, record.offset_since_ms)
+        """Only an offset from a confirmed cluster time is saved, or used in a later step."""
+        self._time_ms = self._now_ms = self._wall_ms = 0
+        self._seen = self._issued = (record.reached_ms, -1)
+        """The oracle's time and the monotonic time: at the last confirmed step or timestamp; at the last timestamp."""
 
     @property
     def physical_ms(self) -> int:
         """Millisecond of the newest timestamp, for display; 0 before the first one ever."""
         return self._physical_ms
 
-    def raise_above(self, timestamp: int, wall_ms: int) -> None:
-        """Issue only later timestamps from now on. Errors: PdError INVALID_VALUE if it is too far ahead."""
+    @property
+    def wait_ms(self) -> int:
+        """How long it is until the first timestamp can be issued: at most the save interval of the last leader."""
+        return max(0, self._first_ms - self._time_ms)
+
+    def advance(self, now_ms: int, wall_ms: int, is_confirmed: bool) -> None:
+        """Take the time of a step. Units: ``now_ms`` is monotonic time; ``wall_ms`` is unix time, which may go back."""
+        if self._seen[1] < 0:
+            self._seen = self._issued = (self._reached_ms, now_ms)
+        self._now_ms, self._wall_ms = now_ms, wall_ms
+        offset, issued_ms = self._confirmed, self._issued[0]
+        ahead_ms = offset.at(wall_ms)
+        due_ms = self._seen[0] + now_ms - self._seen[1]
+        if wall_ms + ahead_ms > due_ms + TOLERANCE_MS and wall_ms >= due_ms - TOLERANCE_MS - ahead_ms // 100:
+            # The clock may have been behind, and be right again. Then keeping the offset would expire values early.
+            offset, ahead_ms = NO_OFFSET, 0
+        if wall_ms + ahead_ms < self._seen[0]:
+            ahead_ms = max(ahead_ms, max(issued_ms, min(due_ms, issued_ms + now_ms - self._issued[1])) - wall_ms)
+            offset = Offset(ahead_ms, wall_ms)
+        self.offset, self._time_ms = offset if ahead_ms else NO_OFFSET, wall_ms + ahead_ms
+        if is_confirmed:
+            self._seen = self._time_ms, now_ms
+            before, self._confirmed = self._confirmed, self.offset
+            if before != self.offset and (before.is_large or self.offset.is_large):
+                self._save()
+
+    def raise_above(self, timestamp: int, allowed_ms: int = 0) -> None:
+        """Issue only later timestamps from now on.
+
+        Errors: PdError INVALID_VALUE if it is more than a day and ``allowed_ms`` ahead.
+        """
         physical_ms = (timestamp >> LOGICAL_BITS) + 1
         if physical_ms <= self._physical_ms:
             return
-        if physical_ms > wall_ms + RAISE_MS_MAX:
+        if physical_ms > self._wall_ms + RAISE_MS_MAX + allowed_ms:
             raise PdError(PdErrorKind.INVALID_VALUE, f"timestamp {timestamp} is more than 24 h ahead of PD's clock")
-        self._physical_ms, self._next_logical = physical_ms, 0
-        self._bound_ms = max(self._bound_ms, physical_ms + self._save_interval_ms)
-        self._state.put(TSO_BOUND_KEY, self._bound_ms)
+        self._move_to(max(physical_ms, self._time_ms))
+        self.advance(self._now_ms, self._wall_ms, is_confirmed=True)
 
-    def take(self, count: int, now_ms: int, wall_ms: int) -> Timestamps:
-        """Issue ``count`` timestamps of one millisecond: the clock's, or a later one if the clock is behind.
+    def take(self, count: int, floor_ms: int = 0, asked_us: int = 0) -> Timestamps:
+        """Issue ``count`` timestamps of one millisecond, not below ``floor_ms``. Pre: ``wait_ms`` is 0.
 
-        Units: ``now_ms`` is monotonic time; ``wall_ms`` is unix time, which may go back.
         Errors: PdError INVALID_VALUE for a count that does not fit a millisecond.
         """
         if not 1 <= count <= TIMESTAMPS_PER_MS:
             raise PdError(
                 PdErrorKind.INVALID_VALUE, f"{count} timestamps asked at once; ask for 1 to {TIMESTAMPS_PER_MS}"
             )
-        if wall_ms > self._physical_ms or self._moved_at_ms is None:
-            self._moved_at_ms = now_ms
-        passed_ms = (now_ms - self._moved_at_ms) // 2
-        self._moved_at_ms += 2 * passed_ms
-        physical_ms = max(wall_ms, self._physical_ms + passed_ms)
+        physical_ms = max(self._time_ms, self._physical_ms, floor_ms)
         if physical_ms == self._physical_ms and self._next_logical + count > TIMESTAMPS_PER_MS:
             physical_ms += 1
+        self._move_to(physical_ms)
+        if asked_us // 1_000 == self._wall_ms:
+            lowest = min(asked_us % 1_000 << MICROSECOND_BITS, TIMESTAMPS_PER_MS - count)
+            self._next_logical = max(self._next_logical, lowest)
+        self._next_logical += count
+        return Timestamps(physical_ms, self._next_logical - 1, count, self.offset)
+
+    def _move_to(self, physical_ms: int) -> None:
+        self._seen = self._issued = physical_ms, self._now_ms
+        self._first_ms = 0
         if physical_ms > self._physical_ms:
             self._physical_ms, self._next_logical = physical_ms, 0
-        if self._physical_ms >= self._bound_ms:
-            self._bound_ms = self._physical_ms + self._save_interval_ms
-            self._state.put(TSO_BOUND_KEY, self._bound_ms)
-        self._next_logical += count
-        return Timestamps(self._physical_ms, self._next_logical - 1, count)
+        if physical_ms >= self._bound_ms:
+            self._reached_ms, self._bound_ms = physical_ms, physical_ms + self._save_interval_ms
+            self._save()
+
+    def _save(self) -> None:
+        self._state.put(TSO_BOUND_KEY, self._bound_ms)
+        self._state.put(TSO_TIME_KEY, TsoRecord(self._bound_ms, self._reached_ms, *self._confirmed))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import deque
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -257,7 +258,7 @@ class PdService:
 
     async def _get_min_ts(self, _: Any, stream: Stream) -> Any:
         self.bounds.note_timestamp(stream)
-        stamp = await self._loop.call(m.TakeTimestamps(1))
+        stamp = await self._loop.call(m.TakeTimestamps(1, time.time_ns() // 1_000))
         return pdpb_pb2.GetMinTSResponse(timestamp=_timestamp(stamp))
 
     # ------------------------------------------------ streams
@@ -269,7 +270,7 @@ class PdService:
             self._check_cluster(request)
             self.bounds.note_timestamp(stream)
             try:
-                stamp = await self._loop.call(m.TakeTimestamps(request.count))
+                stamp = await self._loop.call(m.TakeTimestamps(request.count, time.time_ns() // 1_000))
             except PdError as error:
                 raise CallFailed(Status.INVALID_ARGUMENT, error.message) from error
             response = pdpb_pb2.TsoResponse(count=request.count, timestamp=_timestamp(stamp))
@@ -361,4 +362,7 @@ def member_to_pb(record: MemberRecord) -> pdpb_pb2.Member:
 
 
 def _timestamp(stamp: m.Timestamps) -> pdpb_pb2.Timestamp:
-    return pdpb_pb2.Timestamp(physical=stamp.physical_ms, logical=stamp.logical)
+    found = pdpb_pb2.Timestamp(physical=stamp.physical_ms, logical=stamp.logical)
+    if stamp.offset.ms:
+        found.offset_ms, found.offset_since_ms = stamp.offset
+    return found

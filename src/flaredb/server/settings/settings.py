@@ -320,8 +320,9 @@ class PdSettings(Section, frozen=True, kw_only=True):
     """Connections to client-urls; further ones are refused. The process's limit of open files (ulimit -n) may allow
     fewer. Not in PD."""
 
-    tso_save_interval_ms: Positive = 3_000
-    """How far ahead of the clock PD stores the upper bound for timestamps."""
+    tso_save_interval_ms: Positive = 500
+    """How far ahead of the clock PD stores the upper bound for timestamps. After a change of leader, timestamps wait
+    until the clock has reached it. PD: 3s."""
 
     replication: ReplicationConfig = ReplicationConfig()
     schedule: ScheduleConfig = ScheduleConfig()

@@ -350,14 +350,18 @@ class TsoResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., count: _Optional[int] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ...) -> None: ...
 
 class Timestamp(_message.Message):
-    __slots__ = ("physical", "logical", "suffix_bits")
+    __slots__ = ("physical", "logical", "suffix_bits", "offset_ms", "offset_since_ms")
     PHYSICAL_FIELD_NUMBER: _ClassVar[int]
     LOGICAL_FIELD_NUMBER: _ClassVar[int]
     SUFFIX_BITS_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_MS_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     physical: int
     logical: int
     suffix_bits: int
-    def __init__(self, physical: _Optional[int] = ..., logical: _Optional[int] = ..., suffix_bits: _Optional[int] = ...) -> None: ...
+    offset_ms: int
+    offset_since_ms: int
+    def __init__(self, physical: _Optional[int] = ..., logical: _Optional[int] = ..., suffix_bits: _Optional[int] = ..., offset_ms: _Optional[int] = ..., offset_since_ms: _Optional[int] = ...) -> None: ...
 
 class GetMinTSRequest(_message.Message):
     __slots__ = ("header",)

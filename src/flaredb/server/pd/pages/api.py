@@ -132,9 +132,14 @@ class PdApi:
         }
 
     def clocks(self) -> dict[str, Any]:
-        """The cluster time in unix seconds, and the clocks that differ from it."""
+        """The cluster time in unix seconds, the clocks that differ from it, and how far timestamps are ahead of it."""
         kept = self.core.time
-        return {"time": kept.at(self._now_ms()) / 1_000, "wrong": wrong_clocks(self.loop.member, kept.clock)}
+        time_ms, offset = kept.at(self._now_ms()), self.loop.core.gc.offset
+        return {
+            "time": time_ms / 1_000,
+            "wrong": wrong_clocks(self.loop.member, kept.clock),
+            "timestamps_ahead_seconds": offset.at(time_ms) / 1_000 if offset.is_large else 0,
+        }
 
     async def try_backup_place(self, place: str) -> str:
         """Why backups cannot be kept at ``place``; "" if they can."""
