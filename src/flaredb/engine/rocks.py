@@ -1,4 +1,4 @@
-"""The engine on RocksDB. The only file that imports rocksdict.
+"""The engine on RocksDB. Only this file and rocks_setup.py import rocksdict.
 
 What the library does that this file works around (rocksdict 0.3.29):
 
@@ -19,13 +19,11 @@ What the library does that this file works around (rocksdict 0.3.29):
 - Releasing an iterator deletes the files that only it needed, with the interpreter lock held. Hence
   `avoid_unnecessary_blocking_io`.
 - A `get` of one key holds that lock while it waits for the disk; one of a list releases it.
-- It has no setters for some options, but it reads RocksDB's options files.
 """
 
 from __future__ import annotations
 
 import os
-import tempfile
 import threading
 from collections.abc import Sequence
 from types import TracebackType
@@ -37,8 +35,6 @@ import rocksdict as rd
 from flaredb.engine.base import (
     ALL_CFS,
     CF_DEFAULT,
-    CF_META,
-    CF_RAFT,
     KEY_SIZE_BYTES_MAX,
     STATS_KEYS,
     EngineClosed,
@@ -49,6 +45,7 @@ from flaredb.engine.base import (
     TooManyDeleted,
     WriteBatch,
 )
+from flaredb.engine.rocks_deleted import DeletedRanges
 from flaredb.engine.rocks_errors import (
     check_files,
     damage_in,
@@ -64,9 +61,10 @@ from flaredb.engine.rocks_memtables import Memtables
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_range import RocksRangeReader
 from flaredb.engine.rocks_scan import ByName, Reader
+from flaredb.engine.rocks_setup import library_options
 from flaredb.engine.rocks_size import Span, size_in_range, uncompressed_bytes
 from flaredb.engine.rocks_tables import Level0, Table, level0_files, tables_of
-from flaredb.model.limits import MIB
+from flaredb.model.commands import DATA_CFS
 
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
 _COUNTED_ROWS_MAX = 1_000
@@ -80,24 +78,6 @@ _SKIPPED_ROWS_MAX = 16_384
 """Most consecutive deleted rows that a new range reader skips: the engine's owner creates it, and must not block."""
 
 _RECORD_HEADER_BYTES = 12
-_LOG_OPTIONS = """\
-[Version]
-  rocksdb_version=9.8.4
-  options_file_version=1.1
-[DBOptions]
-  track_and_verify_wals_in_manifest=true
-  manual_wal_flush=true
-  avoid_unnecessary_blocking_io=true
-[CFOptions "default"]
-"""
-_FILE_BUFFER_BYTES_MAX = 16 * MIB
-"""Most data of the log, or of a table file being made, that waits in memory to be written to the file: more than the
-largest value, once as a log entry of a region and once as its row."""
-
-_NO_BLOOM_CFS = frozenset((CF_RAFT, CF_META))  # read by scans and by keys that exist
-_DATA_CFS = frozenset(ALL_CFS) - _NO_BLOOM_CFS
-_DENSE_DELETIONS = (1_000, 500, 0.0)
-"""(rows, deletions, share): a table file is compacted soon if so many consecutive rows contain so many deletions."""
 
 
 def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None) -> RocksEngine:
@@ -118,8 +98,8 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
         mark = SyncMark(directory, options.mark_every_s)
         opened.append(mark)
         mark.check_files()
-        families = _family_options(options)
-        database = rd.Rdict(directory, _database_options(options, directory), families)
+        common, families = library_options(options, directory)
+        database = rd.Rdict(directory, common, families)
         opened.append(database)
         mark.check_sequence(database.latest_sequence_number())
     except Exception as error:
@@ -132,18 +112,23 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
 class RocksBatch:
     """A `WriteBatch` that wraps one of the library."""
 
-    __slots__ = ("_handles", "native", "ranges")
+    __slots__ = ("_deleted", "_handles", "_saved", "native", "ranges")
 
     def __init__(self, handles: dict[str, Any]) -> None:
         self._handles = handles
         self.native = rd.WriteBatch(raw_mode=True)
         self.ranges: list[tuple[str, bytes, bytes]] = []
         """Ranges of users' data that this batch deletes, as (cf, start, end)."""
+        self._deleted: dict[str, DeletedRanges] = {}
+        self._saved = 0
+        """Operations that were added, less those of ``native``."""
 
     def put(self, cf: str, key: bytes, value: bytes) -> None:
         if len(key) > KEY_SIZE_BYTES_MAX:
             raise ValueError(f"key of {len(key)} bytes; the engine takes at most {KEY_SIZE_BYTES_MAX}")
         self.native.put(key, value, self._handles[cf])
+        if self._deleted and cf in self._deleted:
+            self._deleted[cf].note_put(key)
 
     def delete(self, cf: str, key: bytes) -> None:
         self.native.delete(key, self._handles[cf])
@@ -152,13 +137,19 @@ class RocksBatch:
         handle = self._handles[cf]
         if end is None:
             end = _ABOVE_EVERY_KEY
-        if start < end:
-            self.native.delete_range(start, end, handle)
-            if cf in _DATA_CFS:
-                self.ranges.append((cf, start, end))
+        if start >= end:
+            return
+        ranges, keys = self._deleted.setdefault(cf, DeletedRanges()).add(start, end)
+        self._saved += 1 - len(ranges) - len(keys)
+        for key in keys:
+            self.native.delete(key, handle)
+        for low, high in ranges:
+            self.native.delete_range(low, high, handle)
+            if cf in DATA_CFS:
+                self.ranges.append((cf, low, high))
 
     def __len__(self) -> int:
-        return int(self.native.len())
+        return int(self.native.len()) + self._saved
 
     @property
     def size_bytes(self) -> int:
@@ -166,8 +157,8 @@ class RocksBatch:
 
     def clear(self) -> None:
         self.native = rd.WriteBatch(raw_mode=True)
-        if self.ranges:
-            self.ranges = []
+        if self._deleted:
+            self.ranges, self._deleted, self._saved = [], {}, 0
 
 
 class RocksSnapshot(Reader):
@@ -303,6 +294,7 @@ class RocksEngine(Reader):
         try:
             if ranges:
                 self._flush_before_deletion(ranges)
+                self._memtables.note_ranges(len(ranges), self._sources)
             self._memtables.before_write(native.size_in_bytes(), self._sources)
             database.write(native)
         except Exception as error:
@@ -313,7 +305,7 @@ class RocksEngine(Reader):
 
         Scans skip deleted rows one by one if the range deletion is in the same memtable, and all at once otherwise.
         """
-        for cf in _DATA_CFS:
+        for cf in DATA_CFS:
             spans = [(start, end) for at, start, end in ranges if at == cf]
             if spans and _property(self._sources[cf], _MEMTABLE_ROWS[0]) >= _FLUSHED_ROWS_MIN:
                 if len(spans) > _RANGES_COUNTED_MAX or self._hold_many(cf, spans):
@@ -482,7 +474,7 @@ class RocksEngine(Reader):
 
     def _file_spans(self, cf: str, row_size_bytes: int) -> list[Span]:
         """Users' rows count uncompressed, as they do when they are written. Most entries of logs are deleted ones."""
-        sampled_bytes = row_size_bytes if cf in _DATA_CFS else 0
+        sampled_bytes = row_size_bytes if cf in DATA_CFS else 0
         return [
             Span(table.first_key, table.last_key, uncompressed_bytes(table.size_bytes, table.entries * sampled_bytes))
             for table in self.tables(cf)
@@ -514,86 +506,3 @@ class RocksEngine(Reader):
 
 def _property(family: Any, name: str) -> int:
     return family.property_int_value(name) or 0
-
-
-def _options_for_logs(directory: str) -> Any:
-    """Default options, except for the log.
-
-    The MANIFEST lists all synced logs that are no longer written, with their sizes. Opening the database then fails if
-    such a log is missing or shorter. Otherwise a log that was cut would look like an interrupted write, and would be
-    replayed up to the cut. And a write only fills a buffer: `sync` writes it to the file. Errors: OSError.
-    """
-    with tempfile.TemporaryDirectory(dir=os.path.join(directory, LOADING_DIRECTORY)) as home:
-        with open(os.path.join(home, "OPTIONS-000001"), "w", encoding="ascii") as file:
-            file.write(_LOG_OPTIONS)
-        options, _ = rd.Options.load_latest(home)
-    return options
-
-
-def _database_options(tuning: RocksOptions, directory: str) -> Any:
-    options = _options_for_logs(directory)
-    _set_common(options, tuning)
-    options.create_if_missing(True)
-    options.create_missing_column_families(True)
-    # The default mode silently ignores everything behind a damaged record in the middle of a log.
-    options.set_wal_recovery_mode(rd.DBRecoveryMode.tolerate_corrupted_tail_records())
-    options.set_paranoid_checks(True)
-    options.set_max_total_wal_size(tuning.wal_size_bytes_max)
-    options.set_db_write_buffer_size(tuning.write_buffers_size_bytes)
-    options.set_max_open_files(tuning.open_files_max)
-    options.set_max_background_jobs(tuning.background_jobs_max)
-    options.set_writable_file_max_buffer_size(_FILE_BUFFER_BYTES_MAX)
-    options.set_bytes_per_sync(1024 * 1024)  # spread the writeback of table files
-    options.set_keep_log_file_num(1)
-    options.set_max_log_file_size(1024 * 1024)
-    options.set_stats_dump_period_sec(0)
-    options.set_stats_persist_period_sec(0)
-    options.set_skip_stats_update_on_db_open(True)
-    return options
-
-
-def _family_options(tuning: RocksOptions) -> dict[str, Any]:
-    cache = rd.Cache(tuning.block_cache_size_bytes)  # one for all families
-    families = {}
-    for cf in ALL_CFS:
-        options = rd.Options(raw_mode=True)
-        _set_common(options, tuning)
-        options.set_block_based_table_factory(_table_options(tuning, cache, bloom=cf not in _NO_BLOOM_CFS))
-        if cf in _DATA_CFS:
-            options.add_compact_on_deletion_collector_factory(*_DENSE_DELETIONS)
-            options.set_memtable_prefix_bloom_ratio(tuning.memtable_filter_share)
-            options.set_memtable_whole_key_filtering(True)
-        families[cf] = options
-    return families
-
-
-def _set_common(options: Any, tuning: RocksOptions) -> None:
-    options.set_write_buffer_size(tuning.write_buffer_size_bytes)
-    options.set_max_write_buffer_number(tuning.write_buffers_unflushed_max)
-    options.set_level_compaction_dynamic_level_bytes(True)
-    options.set_max_bytes_for_level_base(tuning.level1_size_bytes)
-    options.set_target_file_size_base(tuning.sst_file_size_bytes)
-    options.set_level_zero_file_num_compaction_trigger(tuning.level0_compaction_trigger_files)
-    options.set_level_zero_slowdown_writes_trigger(tuning.level0_slowdown_files)
-    options.set_level_zero_stop_writes_trigger(tuning.level0_stop_files)
-    options.set_soft_pending_compaction_bytes_limit(tuning.pending_compaction_size_bytes_max)
-    options.set_hard_pending_compaction_bytes_limit(tuning.pending_compaction_size_bytes_max)
-    options.set_compression_type(getattr(rd.DBCompressionType, tuning.compression)())
-
-
-def _table_options(tuning: RocksOptions, cache: Any, *, bloom: bool) -> Any:
-    table = rd.BlockBasedOptions()
-    table.set_block_cache(cache)
-    table.set_cache_index_and_filter_blocks(True)
-    table.set_pin_l0_filter_and_index_blocks_in_cache(True)
-    table.set_block_size(tuning.block_size_bytes)
-    table.set_format_version(5)
-    # In parts: an index or filter that is larger than a shard of the cache would be read whole by every get.
-    table.set_index_type(rd.BlockBasedIndexType.two_level_index_search())
-    table.set_metadata_block_size(16 * 1024)
-    table.set_index_block_restart_interval(16)  # long keys share their prefixes
-    table.set_pin_top_level_index_and_filter(False)  # with very long keys, pinned blocks would exceed the cache
-    if bloom:
-        table.set_bloom_filter(tuning.bloom_bits_per_key, False)
-        table.set_partition_filters(True)
-    return table

@@ -16,13 +16,24 @@ from flaredb.model.commands import DATA_CFS
 _LOOKS = 32
 """How often sizes are looked up while the smallest memtables fill."""
 
+_LOGS_MAX = 32
+"""Each flush for range deletions begins a log file. After about so many, all families are flushed to delete them."""
+
 _FILLING = "rocksdb.cur-size-active-mem-table"
 
 
 class Memtables:
     """Watches the memtables of all column families."""
 
-    __slots__ = ("_counted_bytes", "_look_bytes", "_size_bytes_max", "_size_bytes_min", "_unlooked_bytes")
+    __slots__ = (
+        "_counted_bytes",
+        "_look_bytes",
+        "_ranges",
+        "_ranges_max",
+        "_size_bytes_max",
+        "_size_bytes_min",
+        "_unlooked_bytes",
+    )
 
     def __init__(self, options: RocksOptions) -> None:
         self._size_bytes_min = options.first_write_buffers_size_bytes
@@ -31,6 +42,16 @@ class Memtables:
         self._counted_bytes = max(self._size_bytes_min // 2, self._size_bytes_max // 4)
         self._look_bytes = self._size_bytes_min // _LOOKS
         self._unlooked_bytes = 0
+        self._ranges = 0
+        self._ranges_max = _LOGS_MAX * options.memtable_ranges_max
+
+    def note_ranges(self, count: int, families: Mapping[str, Any]) -> None:
+        """Note the range deletions of a batch. Errors: those of the library."""
+        self._ranges += count
+        if self._ranges >= self._ranges_max:
+            self._ranges = 0
+            for family in families.values():
+                family.flush(False)
 
     def before_write(self, size_bytes: int, families: Mapping[str, Any]) -> None:
         """Note a batch, and begin a flush if one is due. All families go together, so the log can be deleted.

@@ -46,6 +46,13 @@ class RocksOptions:
     write_buffers_unflushed_max: int = 16
     """Memtables of one column family, filling or waiting for their flush, before RocksDB stops writes."""
 
+    memtable_ranges_max: int = 256
+    """Range deletions after which a memtable of users' data is flushed, also while the log is replayed. The first read
+    after each one cuts them all into pieces anew: n * n / 2 if they overlap, as the trims of a log do."""
+
+    memtable_log_ranges_max: int = 1_024
+    """The same for the store's own column families, whose ranges seldom overlap."""
+
     block_size_bytes: int = 16 * 1024
     """What a get reads and decompresses if it misses the cache. Smaller blocks need larger indexes in the cache."""
 
