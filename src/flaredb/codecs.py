@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from json import dumps
 from typing import Any, Generic, Literal, TypeVar, cast
 
 import msgspec
@@ -21,7 +22,7 @@ Name = Literal["utf-8", "json", "msgpack"]
 class Codec(Generic[K, V]):
     """Four functions. Equal values must give equal bytes, or compare_and_swap finds them different.
 
-    Keys are ordered by their bytes, and a prefix is encoded like a key.
+    Keys are ordered by their bytes, and a prefix is encoded like a key. A view writes only what decodes again.
     """
 
     encode_key: Callable[[K], bytes]
@@ -43,9 +44,9 @@ def text() -> Codec[str, str]:
 def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     """Keys are str; values are ``kind``, as JSON: a dataclass, a TypedDict, list[int] ...; by default anything in JSON.
 
-    A value that does not fit ``kind`` is an error when it is read.
+    A value that does not fit ``kind`` is an error when it is written or read. JSON has no infinity and no NaN.
     """
-    return _typed(msgspec.json.Encoder(order="deterministic").encode, msgspec.json.Decoder(_any(kind)).decode)
+    return _typed(_encode_json, msgspec.json.Decoder(_any(kind)).decode)
 
 
 def msgpack(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
@@ -69,6 +70,17 @@ def _any(kind: Any) -> Any:
 
 def _typed(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Codec[str, Any]:
     return Codec(_encode_text, bytes.decode, encode, decode)
+
+
+def _encode_json(given: Any) -> bytes:
+    data = msgspec.json.encode(given, order="deterministic")
+    if b"null" in data:  # which is also what msgspec writes for a float that is not finite
+        plain = msgspec.to_builtins(given, builtin_types=[bytes], enc_hook=repr)
+        try:
+            dumps(plain, allow_nan=False, skipkeys=True, default=bool)
+        except ValueError:
+            raise ValueError("JSON cannot hold infinity or NaN: write None in its place, or use msgpack") from None
+    return data
 
 
 def _encode_text(given: str) -> bytes:

@@ -12,7 +12,9 @@ from typing import Any
 
 import pytest
 
+from flaredb.errors import UndeterminedError
 from flaredb.testing import Cluster, MemoryClient
+from tests.recipes.test_lost_answers import Lossy
 
 django = pytest.importorskip("django")
 
@@ -185,3 +187,13 @@ def test_a_command_that_used_the_cache_ends_quietly():
         )
         ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert ran.stderr == ""
+
+
+def test_an_idempotent_client_adds_once(cache: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    with Lossy().client() as db:
+        monkeypatch.setattr("flaredb.integrations.django._client", lambda _address: db)
+        for call in (lambda: cache.add("n", 1), lambda: cache.incr("n", 10), lambda: cache.decr("n")):
+            db.store.loses = b"django-cache/"
+            with pytest.raises(UndeterminedError):
+                call()
+        assert cache.get("n") == 10

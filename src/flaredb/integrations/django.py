@@ -21,7 +21,8 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.utils.module_loading import import_string
 
 import flaredb
-from flaredb.errors import NotSupportedError
+from flaredb.client.core.errors import partial_write
+from flaredb.errors import ClientError, NotSupportedError
 from flaredb.integrations import typed_json
 
 PREFIX = "django-cache/"
@@ -182,11 +183,14 @@ class FlareDBCache(BaseCache):
         before = self._db.get(made)
         if before is not None:
             before = self._without_type(made, before)
-            number = self._db.increment(made, delta, ttl=STRAY_TTL_S)
-            began_anew = number == delta and before != b"0" and (self._db.ttl(made) or 0) <= STRAY_TTL_S
-            if not began_anew:
-                return number
-            self._discard(made, b"%d" % number)
+            number = self._db.increment(made, delta, ttl=STRAY_TTL_S, idempotent=False)
+            try:
+                began_anew = number == delta and before != b"0" and (self._db.ttl(made) or 0) <= STRAY_TTL_S
+                if not began_anew:
+                    return number
+                self._discard(made, b"%d" % number)
+            except ClientError as error:
+                raise partial_write(error, f"{delta} was added, but the key may have had no value") from error
         raise ValueError(f"Key {key!r} not found")
 
     def _without_type(self, key: bytes, data: bytes) -> bytes:

@@ -70,6 +70,8 @@ def _name_of_call(plan: Plan) -> str:
     caller = sys._getframe(2)  # behind this function and start_traced
     if caller.f_code.co_qualname.startswith("Database._"):  # its single calls share these
         caller = sys._getframe(3)
+        if caller.f_code.co_name == "_exchange":  # of a view
+            caller = sys._getframe(4)
     owner, _, method = caller.f_code.co_qualname.partition(".")
     if owner.endswith("Watch"):
         return ""  # it waits for changes for as long as there are none

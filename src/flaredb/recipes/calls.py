@@ -28,6 +28,11 @@ def repeatable(db: Db) -> dict[str, Any]:
     return {} if isinstance(db, Database) else {"idempotent": True}
 
 
+def unrepeatable(db: Db) -> dict[str, Any]:
+    """The arguments of a write that counts: it must not be applied twice, whatever the client's default is."""
+    return {} if isinstance(db, Database) else {"idempotent": False}
+
+
 def transaction_of(db: Db, txn: Txn) -> Transaction:
     """The transaction that a recipe joins. Errors: TypeError on raw data; ValueError for another database."""
     if not isinstance(db, Database):

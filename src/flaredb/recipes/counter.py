@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from flaredb.client.core.limits import as_bytes
+from flaredb.codecs import Codec
 from flaredb.errors import NotSupportedError
-from flaredb.recipes.calls import Txn, transaction_of
+from flaredb.recipes.calls import Txn, transaction_of, unrepeatable
 from flaredb.recipes.threads import Db, check_client
+
+_NUMBERS: Codec[bytes, int] = Codec(bytes, bytes, lambda number: b"%d" % number, lambda data: int(data or 0))
 
 
 class Counter:
@@ -22,11 +25,14 @@ class Counter:
 
     def add(self, by: int = 1, *, txn: Txn | None = None) -> int:
         """Add ``by``, as a part of ``txn`` if given, and return the sum. After an UndeterminedError it may count."""
-        return (self._db if txn is None else transaction_of(self._db, txn)).increment(self._key, by)
+        if txn is None:
+            return self._db.increment(self._key, by, **unrepeatable(self._db))
+        return transaction_of(self._db, txn).increment(self._key, by)
 
     def reset(self) -> int:
         """Begin again at 0. Returns the number before; no change is lost between two resets."""
+        numbers = self._db.view(b"", _NUMBERS)  # it leaves a value that is no number
         try:
-            return int(self._db.get_and_delete(self._key) or 0)
+            return numbers.get_and_delete(self._key) or 0
         except NotSupportedError:  # TiKV
-            return int(self._db.get_and_set(self._key, b"0") or 0)
+            return numbers.get_and_set(self._key, 0) or 0

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import secrets
 import time
+from contextlib import suppress
 
+from flaredb.client.core.errors import ClientError, partial_write
 from flaredb.client.sync_calls import SyncCalls
 from flaredb.recipes.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.claims import Claim
@@ -46,14 +48,18 @@ class RawJobs:
         if data is not None:
             self._db.delete(self._prefix + b"tries/" + job_id, idempotent=True)
             self._db.put(self._jobs + job_id, data, idempotent=True)
-            self._db.delete(self._prefix + b"dead/" + job_id, idempotent=True)
+            try:
+                self._db.delete(self._prefix + b"dead/" + job_id, idempotent=True)
+            except ClientError as error:
+                raise partial_write(error, "the job is queued again, but may still be a dead letter too") from error
             self._hint_if_used(job_id, 0)
 
     def finish(self, job_id: bytes, owner: bytes) -> None:
         """The claim goes last, so that nobody claims what is done."""
-        for part in (b"job/", b"tries/"):
-            self._db.delete(self._prefix + part + job_id, idempotent=True)
-        vacate(self._db, self._claims + job_id, owner)
+        self._db.delete(self._jobs + job_id, idempotent=True)
+        with suppress(ClientError):  # the job is done, and these keys expire
+            self._db.delete(self._prefix + b"tries/" + job_id, idempotent=True)
+            vacate(self._db, self._claims + job_id, owner)
 
     def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
         """See Queue."""
@@ -72,7 +78,7 @@ class RawJobs:
 
     def unclaim(self, claim: Claim) -> None:
         """Give a job back that no worker has seen: the try does not count."""
-        self._db.increment(self._prefix + b"tries/" + claim.id, -1, ttl=TRIES_KEPT_S)
+        self._db.increment(self._prefix + b"tries/" + claim.id, -1, ttl=TRIES_KEPT_S, idempotent=False)
         self.give_back(claim.id, claim.owner, 0)
 
     # ------------------------------------------------ claiming
@@ -158,11 +164,13 @@ class RawJobs:
         owner = secrets.token_hex(8).encode()
         if not occupy(self._db, self._claims + job_id, owner, self._deadline):
             return False
-        data = self._db.get(self._jobs + job_id)
+        tries_key = self._prefix + b"tries/" + job_id
+        data, earlier = self._db.get_many([self._jobs + job_id, tries_key])
         if data is None:  # done since the scan
             vacate(self._db, self._claims + job_id, owner)
             return False
-        tries = self._db.increment(self._prefix + b"tries/" + job_id, ttl=TRIES_KEPT_S, idempotent=True)
+        tries = int(earlier or 0) + 1  # only the holder of the claim counts, and a put can be repeated
+        self._db.put(tries_key, b"%d" % tries, ttl=TRIES_KEPT_S, idempotent=True)
         if tries <= self._tries_max:
             claims.append(Claim(job_id, data, tries, owner))
             return True
@@ -181,12 +189,15 @@ class RawJobs:
     # ------------------------------------------------ hints
 
     def _hint_if_used(self, job_id: bytes, after: float) -> None:
-        if self._db.get(self._prefix + b"seen") is not None:
-            self._hint(job_id, after)
+        with suppress(ClientError):
+            if self._db.get(self._prefix + b"seen") is not None:
+                self._hint(job_id, after)
 
     def _hint(self, job_id: bytes, after: float) -> None:
+        """A failure is no error of the call, which has had its effect: the sweep finds the job."""
         key = self._wake_key(int(time.time() + after)) + job_id
-        self._db.put(key, b"due", ttl=after + HINTS_KEPT_S, idempotent=True)
+        with suppress(ClientError):
+            self._db.put(key, b"due", ttl=after + HINTS_KEPT_S, idempotent=True)
 
     def _wake_key(self, time_s: int) -> bytes:
         return self._wake + b"%012d/" % time_s

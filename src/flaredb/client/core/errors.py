@@ -182,7 +182,12 @@ class WrongLoopError(ClientError):
 
 
 class CodecError(ClientError, ValueError):
-    """A stored key or value does not decode with the client's codec. ``__cause__`` is the codec's error."""
+    """A key or value does not decode with the client's codec: a stored one, or one that was to be written.
+
+    Nothing was applied, unless ``undetermined`` is set. ``__cause__`` is the codec's error, ``data`` what it was given.
+    """
+
+    data: bytes = b""
 
 
 def partial_write(cause: ClientError, what_was_done: str) -> PartialWriteError:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import suppress
 from datetime import timedelta
+from itertools import starmap, tee
 from typing import Any, Literal, TypeVar, Unpack, overload
 
-from flaredb.client.core.errors import RequestRefusedError, shown
-from flaredb.client.core.limits import check_deleted_range, check_number
+from flaredb.client.core.errors import RequestRefusedError, ValueTooLargeError, shown
+from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
 from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites
 from flaredb.client.views.joining import client_of
@@ -17,6 +19,9 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 Ttl = float | timedelta
+
+SWAPS_MAX = 3
+"""How often get_and_set and get_and_delete try compare-and-swap on raw data. Many callers on one key would starve."""
 
 
 class TypedReads(AsyncTypedDictReads[K, V]):
@@ -44,8 +49,8 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> list[V | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
-        names = self._coding.names(keys)
-        found = await self._calls.get_many(names, **given(raw, timeout=timeout))
+        asked, names = tee(self._coding.names(keys))
+        found = await self._calls.get_many(asked, **given(raw, timeout=timeout))
         return [self._coding.value(name, data) for name, data in zip(names, found, strict=True)]
 
     async def get_dict(
@@ -126,13 +131,16 @@ async def _decoded(rows: AsyncIterator[Any], decode: Callable[[Any], Any]) -> As
 
 
 class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
-    """Reads and writes of the keys below a prefix. ``ttl``: seconds or a timedelta until a value expires."""
+    """Reads and writes of the keys below a prefix. ``ttl``: seconds or a timedelta until a value expires.
+
+    Errors: also CodecError, for a key or value that could not be read back.
+    """
 
     async def put(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> None:
         """Write a pair."""
-        await self._calls.put(*self._row(key, value), **given(raw, ttl=ttl, timeout=timeout))
+        await self._calls.put(*self._coding.row(key, value), **given(raw, ttl=ttl, timeout=timeout))
 
     async def put_many(
         self,
@@ -144,8 +152,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     ) -> None:
         """Write many pairs. On a raw client that is not atomic."""
         items: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else pairs
-        rows = [self._row(key, value) for key, value in items]
-        await self._calls.put_many(rows, **given(raw, ttl=ttl, timeout=timeout))
+        await self._calls.put_many(starmap(self._coding.row, items), **given(raw, ttl=ttl, timeout=timeout))
 
     async def delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
         """Remove a key."""
@@ -190,21 +197,19 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
-        written: bool = await self._calls.put_if_absent(*self._row(key, value), **given(raw, ttl=ttl, timeout=timeout))
+        row = self._coding.row(key, value)
+        written: bool = await self._calls.put_if_absent(*row, **given(raw, ttl=ttl, timeout=timeout))
         return written
 
     async def get_and_set(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> V | None:
-        """Write a pair and return the value before."""
-        name, data = self._row(key, value)
-        before = await self._calls.get_and_set(name, data, **given(raw, ttl=ttl, timeout=timeout))
-        return self._coding.value(name, before)
+        """Write a pair and return the value before. One that does not decode stays."""
+        return await self._exchange(*self._coding.row(key, value), ttl, given(raw, timeout=timeout))
 
     async def get_and_delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
-        """Remove a key and return the value that it had."""
-        name = self._coding.name(key)
-        return self._coding.value(name, await self._calls.get_and_delete(name, **given(raw, timeout=timeout)))
+        """Remove a key and return the value that it had. One that does not decode stays."""
+        return await self._exchange(self._coding.name(key), None, None, given(raw, timeout=timeout))
 
     async def compare_and_swap(
         self,
@@ -221,7 +226,8 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         A stored value that decodes to ``old`` matches, even if another program has spelled it differently.
         """
         coding, options = self._coding, given(raw, ttl=ttl, timeout=timeout)
-        name, wanted, data = coding.name(key), coding.data(old), coding.data(new)
+        name = coding.name(key) if new is None else coding.new_name(key)
+        wanted, data = coding.data(name, old), coding.data(name, new)
         expected = wanted
         while True:
             result = await self._calls.compare_and_swap(name, expected, data, **options)
@@ -238,17 +244,17 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         ``change`` is called again whenever another client has written the key meanwhile, so it must do nothing else.
         Errors: TypeError if it has changed the value that it got, and returned None, unless nothing is left in it.
         """
-        coding, name = self._coding, self._coding.name(key)
+        coding, name = self._coding, self._coding.new_name(key)
         before = await self._read_to_change(name, given(timeout=timeout))
         while True:
             old = coding.value(name, before)
             value = change(old)
-            if value is None and old and coding.data(old) != coding.data(coding.value(name, before)):
+            if value is None and old and coding.data(name, old) != coding.data(name, coding.value(name, before)):
                 raise TypeError(
                     "the function has changed the value, but returned None, which removes it: return the value"
                 )
             options = given(ttl=ttl, timeout=timeout)
-            swapped = await self._calls.compare_and_swap(name, before, coding.data(value), **options)
+            swapped = await self._calls.compare_and_swap(name, before, coding.data(name, value), **options)
             if swapped:
                 return value
             before = swapped.previous
@@ -281,21 +287,42 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
 
         Errors: TypeError for another ``value``; RequestRefusedError if the key's value is of another kind.
         """
-        name, options = self._coding.name(key), given(raw, ttl=ttl, timeout=timeout)
+        name, options = self._coding.new_name(key), given(raw, ttl=ttl, timeout=timeout)
         if self._coding.joins_bytes(value):
-            length: int = await self._calls.append(*self._row(key, value), **options)
+            length: int = await self._calls.append(*self._coding.row(key, value), **options)
             return length
         if not isinstance(value, str | bytes | list):
             raise TypeError(f"only text, bytes and lists can be appended, not {type(value).__name__}")
         return len(await self._combine(name, lambda old, more: old + more, value, options))
 
+    async def _exchange(self, name: bytes, data: bytes | None, ttl: Ttl | None, options: dict[str, Any]) -> V | None:
+        """Replace or, for None, remove a value, but only one that decodes. Returns it."""
+        coding, calls, write = self._coding, self._calls, given(options, ttl=ttl)
+        check_exact_ttl(ttl)
+        if hasattr(calls, "_repeated") and options.keys() <= {"timeout"}:  # a database
+            old: V | None = await calls._repeated(
+                lambda txn: coding.exchange(txn, name, data, ttl), write.get("timeout")
+            )
+            return old
+        if not coding.reads_everything:
+            before = await self._read_to_change(name, options)
+            old = coding.value(name, before)
+            with suppress(ValueTooLargeError):  # a swap carries both values
+                for _ in range(SWAPS_MAX):
+                    if before is data is None or (swap := await calls.compare_and_swap(name, before, data, **write)):
+                        return old
+                    before, old = swap.previous, coding.value(name, swap.previous)
+        if data is None:
+            return coding.replaced(name, await calls.get_and_delete(name, **write))
+        return coding.replaced(name, await calls.get_and_set(name, data, **write))
+
     async def _count(
         self, call: str, combine: Callable[[int, int], int], key: K, number: int, options: dict[str, Any]
     ) -> int:
-        name = self._coding.name(key)
+        name = self._coding.new_name(key)
         if self._coding.reads_counters:
             return int(await getattr(self._calls, call)(name, number, **options))
-        self._coding.check_holds_integers()
+        self._coding.check_holds_integers(number)
         check_number(number)
         data = await self._combine(name, combine, number, options)
         counted: Any = self._coding.value(name, data)
@@ -317,7 +344,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
                     raise RequestRefusedError(f"the value of key {shown(name)} is {kinds}", key=name)
                 value = combine(old, operand)
                 ttl = None if "cf" in options else await self._calls.ttl(name, **options)
-            data = self._coding.codec.encode_value(value)
+            data = self._coding.encoded(name, value)
             kept = None if ttl == math.inf else ttl
             if await self._calls.compare_and_swap(name, before, data, **given(options, ttl=kept)):
                 return data
@@ -325,6 +352,3 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     async def _read_to_change(self, name: bytes, options: dict[str, Any]) -> bytes | None:
         data: bytes | None = await self._calls.get(name, **options)
         return data
-
-    def _row(self, key: K, value: V) -> tuple[bytes, bytes]:
-        return self._coding.name(key), self._coding.codec.encode_value(value)

@@ -80,7 +80,7 @@ class TypedTransaction(TypedWrites[K, V]):
 
     async def insert(self, key: K, value: V, *, ttl: Ttl | None = None) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError."""
-        await self._calls.insert(*self._row(key, value), **given(ttl=ttl))
+        await self._calls.insert(*self._coding.row(key, value), **given(ttl=ttl))
 
     async def get_for_update(self, key: K) -> V | None:
         """The value of a key that no other transaction may change before this one ends."""

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
 from flaredb.client.core.errors import CodecError, shown
 from flaredb.client.core.limits import Buffer, as_bytes, prefix_end
+from flaredb.client.core.steps import Plan
 from flaredb.codecs import Codec, Name, codec_of
+from flaredb.model.modify import INTEGER_MAX, Action
+
+if TYPE_CHECKING:
+    from flaredb.client.core.txn.operations import TxnOperations
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -56,15 +63,38 @@ class Coding(Generic[K, V]):
         """The stored key."""
         return self.prefix + self.codec.encode_key(key)
 
-    def names(self, keys: Any) -> list[bytes]:
-        """The stored keys. Errors: TypeError for one key in place of many."""
+    def names(self, keys: Any) -> Iterator[bytes]:
+        """The stored keys, lazily. Errors: TypeError for one key in place of many."""
         if isinstance(keys, str | bytes | bytearray | memoryview):
             raise TypeError("keys must be a list (or another iterable) of keys, not one key; write [key]")
-        return [self.name(key) for key in keys]
+        return map(self.name, keys)
 
-    def data(self, value: V | None) -> bytes | None:
-        """The stored value, where None stands for no value."""
-        return None if value is None else self.codec.encode_value(value)
+    def new_name(self, key: K) -> bytes:
+        """The stored key, for a write. Errors: CodecError if a scan could not read it."""
+        data = self.codec.encode_key(key)
+        try:
+            self.codec.decode_key(data)
+        except Exception as error:
+            raise _unreadable("the key", self.prefix + data, data, error) from error
+        return self.prefix + data
+
+    def encoded(self, name: bytes, value: V) -> bytes:
+        """The stored value. Errors: CodecError if it could not be read back."""
+        data = self.codec.encode_value(value)
+        try:
+            self.codec.decode_value(data)
+        except Exception as error:
+            raise _unreadable("the value for key", name, data, error) from error
+        return data
+
+    def data(self, name: bytes, value: V | None) -> bytes | None:
+        """Like encoded, where None stands for no value."""
+        return None if value is None else self.encoded(name, value)
+
+    def row(self, key: K, value: V) -> tuple[bytes, bytes]:
+        """The stored pair. Errors: CodecError if it could not be read back."""
+        name = self.new_name(key)
+        return name, self.encoded(name, value)
 
     def bounds(self, *keys: K | None) -> list[bytes | None]:
         """Start, end and prefix of a range as bytes, without the view's prefix."""
@@ -86,7 +116,7 @@ class Coding(Generic[K, V]):
         try:
             return self.codec.decode_key(name[len(self.prefix) :])
         except Exception as error:
-            raise _undecoded(name, error) from error
+            raise _undecoded(name, name[len(self.prefix) :], error) from error
 
     def value(self, name: bytes, data: bytes | None) -> V | None:
         """The value of a stored value, None of none."""
@@ -100,33 +130,63 @@ class Coding(Generic[K, V]):
         try:
             return self.codec.decode_value(data)
         except Exception as error:
-            raise _undecoded(name, error) from error
+            raise _undecoded(name, data, error) from error
+
+    def exchange(self, txn: TxnOperations, name: bytes, data: bytes | None, ttl: Any) -> Plan:
+        """Replace or, for None, remove a value. Result: the value before, decoded ahead of the commit."""
+        change = txn.change(Action.REMOVE if data is None else Action.REPLACE, name, data or b"", ttl)
+        return self.value(name, (yield from change))
+
+    def replaced(self, name: bytes, data: bytes | None) -> V | None:
+        """Like value, for one that a write has already replaced. The error says so."""
+        try:
+            return self.value(name, data)
+        except CodecError as error:
+            error.undetermined = True
+            error.args = (f"the write was applied, and the value that it replaced is in this error's .data: {error}",)
+            raise
 
     # ------------------------------------------------------------ what the stores can compute themselves
 
+    @property
+    def reads_everything(self) -> bool:
+        """True if all bytes are a value."""
+        return self.codec.decode_value is bytes
+
     @cached_property
     def reads_counters(self) -> bool:
-        """True if the codec understands the stores' counters, which are decimal text."""
+        """True if the codec understands all counters of the stores, which are decimal text."""
         try:
+            for number in (0, INTEGER_MAX, -INTEGER_MAX - 1):
+                self.codec.decode_value(b"%d" % number)
             return self.codec.decode_value(b"-12") in (-12, "-12", b"-12")
         except Exception:
             return False
 
-    def check_holds_integers(self) -> None:
-        """Errors: TypeError if a counter would be a value that the codec cannot read."""
+    def check_holds_integers(self, number: int) -> None:
+        """Errors: TypeError if the codec can read neither ``number`` nor other small integers."""
         codec: Codec[K, Any] = self.codec
-        try:
-            holds = codec.decode_value(codec.encode_value(-12)) == -12
-        except Exception:
-            holds = False
-        if not holds:
-            raise TypeError("this codec's values are no integers: keep counters in another view, with codecs.json(int)")
+        for sample in (number, 1, -12):
+            with suppress(Exception):
+                if codec.decode_value(codec.encode_value(sample)) == sample:
+                    return
+        raise TypeError("this codec's values are no integers: keep counters in another view, with codecs.json(int)")
 
     def joins_bytes(self, value: Any) -> bool:
-        """True if the codec stores a value like this as it is, so that appending its bytes appends it."""
+        """True if the codec stores a value like this as it is, and reads whatever appending its bytes makes."""
         plain = value.encode() if isinstance(value, str) else value
-        return bool(self.codec.encode_value(value) == plain)
+        return self.codec.decode_value in (bytes, bytes.decode) and bool(self.codec.encode_value(value) == plain)
 
 
-def _undecoded(name: bytes, error: Exception) -> CodecError:
-    return CodecError(f"the pair of key {shown(name)} does not decode: {error}", key=name)
+def _undecoded(name: bytes, data: bytes, error: Exception) -> CodecError:
+    return _codec_error(f"the pair of key {shown(name)} does not decode: {error}", name, data)
+
+
+def _unreadable(what: str, name: bytes, data: bytes, error: Exception) -> CodecError:
+    return _codec_error(f"{what} {shown(name)} could not be read back, so nothing was written: {error}", name, data)
+
+
+def _codec_error(text: str, name: bytes, data: bytes) -> CodecError:
+    error = CodecError(text, key=name)
+    error.data = data
+    return error

@@ -52,7 +52,7 @@ class TypedDictWrites(Generic[K, V]):
     _coding: Coding[K, V]
 
     def __setitem__(self, key: K, value: V) -> None:
-        self._calls.put(self._coding.name(key), self._coding.codec.encode_value(value))
+        self._calls.put(*self._coding.row(key, value))
 
     def __delitem__(self, key: K) -> None:
         """Remove a key. Unlike with a dict, it need not exist."""

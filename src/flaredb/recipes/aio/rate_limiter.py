@@ -6,6 +6,7 @@ import math
 from datetime import timedelta
 
 from flaredb.client.core.limits import as_bytes
+from flaredb.recipes.aio.calls import unrepeatable
 from flaredb.recipes.aio.tasks import Db, check_client
 from flaredb.recipes.arguments import check_at_least, seconds_of
 
@@ -24,7 +25,8 @@ class RateLimiter:
 
     async def allow(self, name: str) -> bool:
         """Count one try. False if there were ``limit`` in this window already."""
-        return await self._db.increment(self._prefix + name.encode(), ttl=self._per) <= self._limit
+        tries = await self._db.increment(self._prefix + name.encode(), ttl=self._per, **unrepeatable(self._db))
+        return tries <= self._limit
 
     async def wait(self, name: str) -> float:
         """Seconds until the next try can be allowed; 0: it can be now."""

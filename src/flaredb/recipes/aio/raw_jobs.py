@@ -12,8 +12,10 @@ from __future__ import annotations
 
 import secrets
 import time
+from contextlib import suppress
 
 from flaredb.client.aio_calls import AsyncCalls
+from flaredb.client.core.errors import ClientError, partial_write
 from flaredb.recipes.aio.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.aio.tasks import whole
 from flaredb.recipes.claims import Claim
@@ -55,14 +57,18 @@ class RawJobs:
         if data is not None:
             await self._db.delete(self._prefix + b"tries/" + job_id, idempotent=True)
             await self._db.put(self._jobs + job_id, data, idempotent=True)
-            await self._db.delete(self._prefix + b"dead/" + job_id, idempotent=True)
+            try:
+                await self._db.delete(self._prefix + b"dead/" + job_id, idempotent=True)
+            except ClientError as error:
+                raise partial_write(error, "the job is queued again, but may still be a dead letter too") from error
             await self._hint_if_used(job_id, 0)
 
     async def finish(self, job_id: bytes, owner: bytes) -> None:
         """The claim goes last, so that nobody claims what is done."""
-        for part in (b"job/", b"tries/"):
-            await self._db.delete(self._prefix + part + job_id, idempotent=True)
-        await vacate(self._db, self._claims + job_id, owner)
+        await self._db.delete(self._jobs + job_id, idempotent=True)
+        with suppress(ClientError):  # the job is done, and these keys expire
+            await self._db.delete(self._prefix + b"tries/" + job_id, idempotent=True)
+            await vacate(self._db, self._claims + job_id, owner)
 
     async def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
         """See Queue."""
@@ -81,7 +87,7 @@ class RawJobs:
 
     async def unclaim(self, claim: Claim) -> None:
         """Give a job back that no worker has seen: the try does not count."""
-        await self._db.increment(self._prefix + b"tries/" + claim.id, -1, ttl=TRIES_KEPT_S)
+        await self._db.increment(self._prefix + b"tries/" + claim.id, -1, ttl=TRIES_KEPT_S, idempotent=False)
         await self.give_back(claim.id, claim.owner, 0)
 
     # ------------------------------------------------ claiming
@@ -167,11 +173,13 @@ class RawJobs:
         owner = secrets.token_hex(8).encode()
         if not await occupy(self._db, self._claims + job_id, owner, self._deadline):
             return False
-        data = await self._db.get(self._jobs + job_id)
+        tries_key = self._prefix + b"tries/" + job_id
+        data, earlier = await self._db.get_many([self._jobs + job_id, tries_key])
         if data is None:  # done since the scan
             await vacate(self._db, self._claims + job_id, owner)
             return False
-        tries = await self._db.increment(self._prefix + b"tries/" + job_id, ttl=TRIES_KEPT_S, idempotent=True)
+        tries = int(earlier or 0) + 1  # only the holder of the claim counts, and a put can be repeated
+        await self._db.put(tries_key, b"%d" % tries, ttl=TRIES_KEPT_S, idempotent=True)
         if tries <= self._tries_max:
             claims.append(Claim(job_id, data, tries, owner))
             return True
@@ -190,12 +198,15 @@ class RawJobs:
     # ------------------------------------------------ hints
 
     async def _hint_if_used(self, job_id: bytes, after: float) -> None:
-        if await self._db.get(self._prefix + b"seen") is not None:
-            await self._hint(job_id, after)
+        with suppress(ClientError):
+            if await self._db.get(self._prefix + b"seen") is not None:
+                await self._hint(job_id, after)
 
     async def _hint(self, job_id: bytes, after: float) -> None:
+        """A failure is no error of the call, which has had its effect: the sweep finds the job."""
         key = self._wake_key(int(time.time() + after)) + job_id
-        await self._db.put(key, b"due", ttl=after + HINTS_KEPT_S, idempotent=True)
+        with suppress(ClientError):
+            await self._db.put(key, b"due", ttl=after + HINTS_KEPT_S, idempotent=True)
 
     def _wake_key(self, time_s: int) -> bytes:
         return self._wake + b"%012d/" % time_s
