@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import random
+from bisect import insort
 from collections.abc import Callable
+from concurrent.futures import Future
+from operator import itemgetter
 from typing import Any
 
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskPd, AskStore, Plan, Together, Wait
+from flaredb.client.plan_driver import PlanDriver
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region, RegionEpoch
@@ -58,6 +62,37 @@ class Script:
             return advance()
         except StopIteration as stop:
             return "done", stop.value
+
+
+class TimedDriver(PlanDriver):
+    """The client's driver in a script's time. Requests wait in ``asked`` until the test answers them."""
+
+    def __init__(self, **options):
+        self.script = Script(**options)
+        super().__init__(self.script.core)
+        self.asked = []
+        self.timers = []
+
+    def perform(self, step, run):
+        self.asked.append(run)
+
+    def call_later(self, delay_ms, callback):
+        insort(self.timers, (self.script.now_ms + delay_ms, callback), key=itemgetter(0))
+
+    def must_raise(self, error, answer):
+        return False
+
+    def run(self, plan):
+        answer = Future()
+        self.start(plan, answer)
+        return answer
+
+    def pass_time(self, duration_ms):
+        end_ms = self.script.now_ms + duration_ms
+        while self.timers and self.timers[0][0] <= end_ms:
+            self.script.now_ms, callback = self.timers.pop(0)
+            callback(None)
+        self.script.now_ms = end_ms
 
 
 def store_of(step: Any) -> int:

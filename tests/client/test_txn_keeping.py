@@ -2,65 +2,68 @@
 
 import pytest
 
-from flaredb.client.core.steps import AskTimestamp, Background, KeepVersions, Together, Wait
+from flaredb.client.core.steps import AskTimestamp, KeepVersions
 from flaredb.client.core.txn import watch_barrier
-from flaredb.client.core.txn.keeping import VERSIONS_TTL_S
+from flaredb.client.core.txn.keeping import RENEWAL_MS, TICK_MS, VERSIONS_TTL_S
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.model.outcomes import Cause, NotSent
+from flaredb.errors import ClosedError, RequestRefusedError, SnapshotTooOldError
+from flaredb.model.outcomes import Cause, NotSent, Rejected
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.gc import BARRIERS_MAX
-from flaredb.pd.cluster.messages import AdvanceTxnSafePoint, GetGcState, TakeTimestamps, UpdateServiceSafePoint
-from tests.client.driving import Script
+from flaredb.pd.cluster.messages import AdvanceTxnSafePoint, GetGcState, PdError, TakeTimestamps, UpdateServiceSafePoint
+from flaredb.txn.answers import HeartBeatAnswer
+from tests.client.driving import TimedDriver, region, route
 from tests.pd.helpers import Driver
 
 
-class Rig:
-    def __init__(self):
-        self.pd, self.script = Driver(), Script()
-        self.core = TxnCore(self.script.core)
-        self.waiting = []
+class Rig(TimedDriver):
+    def __init__(self, pd=None):
+        super().__init__()
+        self.pd, self.txns = pd or Driver(), TxnCore(self.core)
+        self.txns.rng.seed(self.timestamp())
+        self.txns.learn([route(region(1))])
         self.is_cut_off = False
         self.claims = 0
+        self.claim_ms = 0
+        self.beats = []
+        self.on_beat = lambda run: run.answered(HeartBeatAnswer(1))
 
     def timestamp(self):
         stamp = self.pd.ask(TakeTimestamps(1))
         return stamp.physical_ms << LOGICAL_BITS | stamp.logical
 
-    def run(self, plan):
-        step = next(plan, None)
-        while step is not None:
-            if isinstance(step, Wait):
-                self.waiting.append(plan)
-                return
-            try:
-                step = plan.send(self.perform(step))
-            except StopIteration:
-                return
-
-    def perform(self, step):
+    def perform(self, step, run):
         if isinstance(step, AskTimestamp):
-            return self.timestamp()
-        if isinstance(step, Background | Together):
-            return [self.run(part) for part in (step.plans if isinstance(step, Together) else [step.plan])]
-        assert isinstance(step, KeepVersions)
-        self.claims += 1
-        if self.is_cut_off:
-            return NotSent("cut off", Cause.PD_UNREACHABLE)
-        return self.pd.ask(UpdateServiceSafePoint(step.reader.encode(), step.ttl_s, step.ts)).ts
+            run.answered(self.timestamp())
+        elif isinstance(step, KeepVersions):
+            self.claims += 1
+            outcome = NotSent("cut off", Cause.PD_UNREACHABLE) if self.is_cut_off else self.claim(step)
+            self.call_later(self.claim_ms, lambda _: run.answered(outcome)) if self.claim_ms else run.answered(outcome)
+        else:
+            self.beats.append((step.command.primary_key, self.script.now_ms))
+            self.on_beat(run)
 
-    def open(self):
-        snapshot = TxnOperations(self.core, False, None)
-        self.run(snapshot.open_snapshot())
+    def claim(self, step):
+        answer = self.pd.ask(UpdateServiceSafePoint(step.reader.encode(), step.ttl_s, step.ts))
+        return Rejected(answer.message) if isinstance(answer, PdError) else answer.ts
+
+    def open(self, at=None):
+        snapshot = TxnOperations(self.txns, False, None, past_ts=at)
+        self.run(snapshot.open_snapshot()).result(0)
         return snapshot
+
+    def lock(self, key):
+        txn = self.open().txn
+        txn.primary = key
+
+    def barriers(self):
+        return [barrier.ts for barrier in self.pd.ask(GetGcState()).barriers]
 
     def idle(self, seconds):
         for _ in range(2 * seconds):
-            self.script.now_ms += 500
             self.pd.wall_ms += 500
-            plans, self.waiting = self.waiting, []
-            for plan in plans:
-                self.run(plan)
+            self.pass_time(500)
 
     def collect(self):
         return self.pd.ask(AdvanceTxnSafePoint(self.timestamp())).new
@@ -79,14 +82,14 @@ def test_an_idle_snapshot_holds_the_safe_point_until_it_ends(end):
     rig.is_cut_off = end == "dead"
     rig.idle(VERSIONS_TTL_S if end == "dead" else 1)
     assert rig.collect() > snapshot.txn.start_ts
-    assert bool(rig.waiting) == (end == "dead")
+    assert bool(rig.timers) == (end == "dead")
 
 
 def test_short_transactions_cost_pd_nothing():
     rig = Rig()
     rig.run(rig.open().roll_back())
     rig.idle(10)
-    assert (rig.claims, rig.core.kept) == (0, {})
+    assert (rig.claims, rig.txns.kept) == (0, {})
 
 
 def test_all_share_one_barrier_which_follows_the_oldest():
@@ -95,7 +98,7 @@ def test_all_share_one_barrier_which_follows_the_oldest():
     rig.idle(2)
     rig.run(first.roll_back())
     rig.idle(7)
-    assert [barrier.ts for barrier in rig.pd.ask(GetGcState()).barriers] == [second.txn.start_ts - 1]
+    assert rig.barriers() == [second.txn.start_ts - 1]
 
 
 def test_one_that_is_too_old_does_not_cost_the_others_their_barrier():
@@ -110,7 +113,7 @@ def test_one_that_is_too_old_does_not_cost_the_others_their_barrier():
 def test_a_watch_holds_the_safe_point_at_its_position_while_it_is_used(monkeypatch):
     monkeypatch.setattr(watch_barrier, "UNUSED_MS", 100_000)
     rig = Rig()
-    barrier = watch_barrier.WatchBarrier(rig.core)
+    barrier = watch_barrier.WatchBarrier(rig.txns)
     for _ in range(2):
         position = rig.timestamp()
         rig.run(barrier.hold(position, is_old=False))
@@ -118,3 +121,83 @@ def test_a_watch_holds_the_safe_point_at_its_position_while_it_is_used(monkeypat
         assert rig.collect() == position
     rig.idle(15)
     assert rig.collect() > position
+
+
+def test_snapshots_of_the_past_share_that_barrier():
+    rig = Rig()
+    moments = [rig.timestamp() for _ in range(BARRIERS_MAX + 1)]
+    rig.claim_ms = 2
+    snapshots = [TxnOperations(rig.txns, False, None, past_ts=ts) for ts in reversed(moments)]
+    openings = [rig.run(snapshot.open_snapshot()) for snapshot in snapshots]
+    rig.pass_time(100)
+    assert [opening.result(0) for opening in openings] == [None] * len(moments)
+    assert (rig.barriers(), rig.claims) == ([moments[0]], 2)
+    rig.run(snapshots.pop().roll_back())
+    rig.idle(2 * VERSIONS_TTL_S)
+    assert rig.collect() == moments[1]
+
+
+def test_a_snapshot_of_the_past_that_is_too_old_leaves_the_barrier_to_the_others():
+    rig = Rig()
+    gone, _, kept = rig.timestamp(), rig.collect(), rig.timestamp()
+    rig.open(kept)
+    with pytest.raises(SnapshotTooOldError):
+        rig.open(gone)
+    rig.idle(2 * VERSIONS_TTL_S)
+    assert rig.collect() == kept
+
+
+def test_a_snapshot_of_the_past_ends_if_its_barrier_has_lapsed():
+    rig = Rig()
+    snapshot = rig.open(rig.timestamp())
+    rig.is_cut_off = True
+    rig.idle(VERSIONS_TTL_S + 1)
+    rig.collect()
+    rig.is_cut_off = False
+    rig.idle(7)
+    with pytest.raises(ClosedError, match="too old"):
+        rig.run(snapshot.get(b"k")).result(0)
+
+
+def test_a_barrier_that_pd_refuses_is_reported_with_the_limit_and_asked_for_again(caplog):
+    rig = Rig()
+    ts = rig.timestamp()
+    for number in range(BARRIERS_MAX):
+        rig.pd.ask(UpdateServiceSafePoint(b"other %d" % number, 30, ts))
+    with pytest.raises(RequestRefusedError, match=f"{BARRIERS_MAX} barriers"):
+        rig.open(ts)
+    rig.idle(20)
+    assert [f"{BARRIERS_MAX} barriers" in message for message in caplog.messages] == [True]
+    rig.idle(20)
+    assert rig.barriers() == [ts]
+
+
+@pytest.mark.parametrize("trouble", ["raises", "hangs"])
+def test_one_heartbeat_neither_ends_nor_delays_the_others(trouble, caplog):
+    rig = Rig()
+
+    def on_beat(run):
+        if rig.beats[-1][0] == b"good":
+            run.answered(HeartBeatAnswer(1))
+        elif trouble == "raises":
+            raise ZeroDivisionError
+
+    rig.on_beat = on_beat
+    rig.lock(b"bad")
+    rig.open(), rig.open()
+    rig.lock(b"good")
+    rig.idle(2 * VERSIONS_TTL_S)
+    times = [at_ms for key, at_ms in rig.beats if key == b"good"]
+    assert len(times) >= 2 * VERSIONS_TTL_S * 1000 // (RENEWAL_MS + TICK_MS)
+    assert len(rig.barriers()) == 1
+    assert ("ZeroDivisionError" in caplog.text) == (trouble == "raises")
+
+
+def test_a_call_that_is_dropped_before_it_starts_the_keeper_does_not_keep_the_next_from_it():
+    rig = Rig()
+    dropped = watch_barrier.WatchBarrier(rig.txns).hold(rig.timestamp(), is_old=False)
+    next(dropped)
+    dropped.close()
+    rig.lock(b"k")
+    rig.idle(7)
+    assert rig.beats

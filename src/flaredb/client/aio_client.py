@@ -16,9 +16,10 @@ from flaredb.client.core.errors import WrongLoopError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.steps import Plan
-from flaredb.client.driver import Driver, closed_error, make_core, no_copy_error
+from flaredb.client.driver import Driver, make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.pending import AsyncPending, FuturePending
+from flaredb.client.plan_driver import closed_error
 
 if TYPE_CHECKING:
     from flaredb.client.aio_typed import AsyncTypedClient

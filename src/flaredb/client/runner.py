@@ -27,8 +27,9 @@ from flaredb.client.core.errors import ClosedError, UndeterminedError, WrongLoop
 from flaredb.client.core.region_cache import RegionCache
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
-from flaredb.client.driver import Driver, closed_error
+from flaredb.client.driver import Driver
 from flaredb.client.forks import fork_error
+from flaredb.client.plan_driver import closed_error
 from flaredb.client.turn_loop import READ, Bell, Events, TurnLoop, new_poll, start_thread
 
 PARK_MS = 5

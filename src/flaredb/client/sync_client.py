@@ -14,9 +14,10 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.steps import Plan
 from flaredb.client.dict_syntax import DictReads, DictWrites
-from flaredb.client.driver import closed_error, make_core, no_copy_error
+from flaredb.client.driver import make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.pending import SyncPending
+from flaredb.client.plan_driver import closed_error
 from flaredb.client.runner import Runner
 from flaredb.client.sync_calls import SyncCalls
 

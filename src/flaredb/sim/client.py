@@ -1,6 +1,6 @@
 """Clients of the simulator: the real client core, and two kinds of simple clients.
 
-The plans of the real core (flaredb.client.core) are driven in virtual time, as client/driver.py drives them on asyncio.
+The plans of the real core (flaredb.client.core) run on the real driver (client/plan_driver.py), in virtual time.
 Their requests and responses pass through the real encoders. Simple clients find bugs that the core's retries hide:
 pinned readers ask only one store, because a retry at the leader hides stale reads, and once-only clients never retry.
 No client repeats a write with an unknown outcome.
@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import AnyOf, AskPd, AskStore, Plan, Together, Wait
+from flaredb.client.core.steps import AskPd, AskStore, Plan
+from flaredb.client.plan_driver import Answer, PlanDriver, PlanRun
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import Command, Request, Write
 from flaredb.model.errors import FlareDBError, RegionError, UndeterminedResult
@@ -64,61 +65,51 @@ class Unknown:
 # ---------------------------------------------------------------- the real core
 
 
-class Driver:
-    """Drives the plans of one client core in virtual time."""
+class _Told:
+    """Passes a plan's result, or the error that it raised, to a function."""
+
+    def __init__(self, finish: Finish) -> None:
+        self._finish = finish
+
+    def done(self) -> bool:
+        return False
+
+    def set_result(self, result: Any, /) -> None:
+        self._finish(result)
+
+    def set_exception(self, error: Exception, /) -> None:
+        self._finish(error)
+
+
+class Driver(PlanDriver):
+    """The client's own driver, with I/O in virtual time."""
 
     def __init__(self, cluster: SimCluster, name: str, core: Core) -> None:
+        super().__init__(core)
         self._cluster = cluster
         self._name = name
-        self._core = core
         self._routes = RouteReader(1)
         self._rules = RequestRules(rows_at_once=cluster.options.store.apply_operations_max)
 
-    def start(self, plan: Plan, finish: Finish) -> None:
-        """Drive ``plan`` to its end. ``finish`` gets its result or the exception that it raised."""
-        self._advance(plan, None, finish)
+    def start(self, plan: Plan, answer: Answer | Finish) -> None:
+        """Run ``plan``. ``answer`` may be a function, which gets its result or the error that it raised."""
+        super().start(plan, _Told(answer) if callable(answer) else answer)
 
-    def _advance(self, plan: Plan, outcome: Any, finish: Finish) -> None:
-        try:
-            step = plan.send(outcome)
-        except StopIteration as done:
-            finish(done.value)
-            return
-        except FlareDBError as error:
-            finish(error)
-            return
-
-        def go_on(result: Any) -> None:
-            self._advance(plan, result, finish)
-
+    def perform(self, step: Any, run: PlanRun) -> None:
+        """See PlanDriver."""
         if isinstance(step, AskStore):
-            self._ask_store(step, go_on)
-        elif isinstance(step, AskPd):
-            self._ask_pd(step, go_on)
-        elif isinstance(step, Wait):
-            self._cluster.world.after(step.duration_ms * MS, lambda: go_on(None))
-        elif isinstance(step, AnyOf):
-            self._await_any(step, go_on)
-        elif isinstance(step, Together):
-            self._together(step, go_on)
+            self._ask_store(step, run.answered)
         else:
-            self._take_other(step, go_on)
+            assert isinstance(step, AskPd), f"unknown step {step!r}"
+            self._ask_pd(step, run.answered)
 
-    def _await_any(self, step: AnyOf, done: Finish) -> None:
-        group = step.group
-        for plan in step.plans:
-            self._advance(plan, None, group.end)
-        if group.ended:
-            done(None)
-            return
-        group.waiter = done
-        if step.due_ms is not None:
-            left_ms = max(step.due_ms - self._core.now_ms(), 0)
-            self._cluster.world.after(left_ms * MS, lambda: group.wake() if group.waiter is done else None)
+    def call_later(self, delay_ms: int, callback: Callable[[None], None]) -> None:
+        """See PlanDriver."""
+        self._cluster.world.after(delay_ms * MS, lambda: callback(None))
 
-    def _take_other(self, step: Any, _done: Finish) -> None:
-        """Carry out a step that only some plans yield."""
-        raise AssertionError(f"unknown step {step!r}")
+    def must_raise(self, error: Exception, answer: Answer | None) -> bool:
+        """Whatever is no documented outcome of a call ends the run, also in the background."""
+        return answer is None or not isinstance(error, FlareDBError)
 
     def _encode(self, step: AskStore) -> tuple[RawMethod, bytes, RawCall]:
         """The request of a step, and the call on both sides."""
@@ -147,13 +138,13 @@ class Driver:
                 done(method.decode(call.answer(result)))
 
         request = Request(None, command, *self._routes.read(message.context))
-        self._cluster.call_store(self._name, request, answered, max(step.due_ms - self._core.now_ms(), 0))
+        self._cluster.call_store(self._name, request, answered, max(step.due_ms - self.core.now_ms(), 0))
 
     def _ask_pd(self, step: AskPd, done: Finish) -> None:
         """Look regions up, as client/lookups.py and rpc/pd.py do."""
 
         def ask(call: Call) -> None:
-            timeout_ms = min(PD_TIMEOUT_MS, max(step.due_ms - self._core.now_ms(), 0))
+            timeout_ms = min(PD_TIMEOUT_MS, max(step.due_ms - self.core.now_ms(), 0))
             self._cluster.pd.call(self._name, call, answered, timeout_ms)
 
         def answered(found: Any) -> None:
@@ -161,38 +152,15 @@ class Driver:
                 if step.below and found.region.start_key == step.key:
                     ask(GetPrevRegion(step.key))
                     return
-                self._core.learn([found])
+                self.core.learn([found])
             elif isinstance(found, tuple):
-                self._core.learn(list(found))
+                self.core.learn(list(found))
             elif found is not None:
                 done(NotSent(f"PD: {found}", Cause.PD_UNREACHABLE))
                 return
             done(None)
 
         ask(GetRegion(step.key) if step.below else ScanRegions((KeyRange(step.key, b""),), limit=step.count))
-
-    def _together(self, step: Together, done: Finish) -> None:
-        outcomes: list[Any] = [None] * len(step.plans)
-        waiting = list(enumerate(step.plans))[::-1]
-        left = len(step.plans)
-
-        def begin() -> None:
-            number, plan = waiting.pop()
-
-            def finish(outcome: Any) -> None:
-                nonlocal left
-                outcomes[number] = outcome
-                left -= 1
-                if not left:
-                    done(outcomes)
-                elif waiting:
-                    begin()
-
-            self._advance(plan, None, finish)
-
-        for _ in range(min(step.at_once, len(step.plans))):
-            if waiting:  # a plan that ends at once has begun the next
-                begin()
 
 
 # ---------------------------------------------------------------- simple clients

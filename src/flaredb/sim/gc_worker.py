@@ -40,7 +40,7 @@ class SimGcWorker:
         self._core = TxnCore(Core(ClientOptions(), lambda: self._world.now_us // MS, rng))
         self._driver = TxnDriver(self._cluster, "gc", self._core)
         self._look()
-        OldReader(self._cluster).begin()
+        OldReader(self._cluster).take_turn()
 
     def _look(self) -> None:
         self._cluster.pd.call("gc", BeginGc(), self._on_begun, CALL_TIMEOUT_MS)

@@ -80,9 +80,7 @@ class _FailingDriver(TxnDriver):
             region, key = step.route.region, self.split_key
             if region.contains(key):
                 epoch = replace(region.epoch, version=region.epoch.version + 1)
-                self._core.cache.learn(
-                    RegionRoute(replace(region, end_key=key, epoch=epoch), None), self._core.now_ms()
-                )
+                self.core.cache.learn(RegionRoute(replace(region, end_key=key, epoch=epoch), None), self.core.now_ms())
             done(ResponseLost("cut off"))
 
         super()._ask_store(step, lose if self.is_cut_off and not self.requests_left else done)

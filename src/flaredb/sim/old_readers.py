@@ -38,7 +38,7 @@ class OldReader(TxnDriver):
         self._life_ms = cluster.options.pd.schedule.gc_life_time_ms
         self._was_hindered = False
 
-    def begin(self) -> None:
+    def take_turn(self) -> None:
         """Take one turn. Garbage is collected as usual before and after it."""
         if not self._cluster.options.faults.pd_copy_ms:  # an old copy of PD has forgotten this client
             is_idle = self._life_ms >= LIFE_MS_MIN and self._turns.random() < 0.7
@@ -70,13 +70,13 @@ class OldReader(TxnDriver):
         self._cluster.world.after((2 * self._life_ms + 1_000) * MS, lambda: self._ask(GetGcState(), check))
 
     def _ask(self, call: Call, answered: Finish) -> None:
-        self._call_pd(call, self._core.now_ms() + CALL_TIMEOUT_MS, answered)
+        self._call_pd(call, self.core.now_ms() + CALL_TIMEOUT_MS, answered)
 
     def _call_pd(self, call: Call, due_ms: int, answered: Finish) -> None:
-        began_ms = self._core.now_ms()
+        began_ms = self.core.now_ms()
 
         def finish(answer: Any) -> None:
-            self._was_hindered |= isinstance(answer, str | PdError) or self._core.now_ms() - began_ms > QUICK_MS
+            self._was_hindered |= isinstance(answer, str | PdError) or self.core.now_ms() - began_ms > QUICK_MS
             answered(answer)
 
         super()._call_pd(call, due_ms, finish)

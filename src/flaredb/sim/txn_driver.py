@@ -1,11 +1,12 @@
-"""Drives the plans of transactions in virtual time, as client/txn/performer.py does on asyncio."""
+"""The I/O of transactions in virtual time, which client/txn/performer.py does on asyncio."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client.core.steps import AskPd, AskStore, AskTimestamp, Background, KeepVersions, Plan
+from flaredb.client.core.steps import AskPd, AskStore, AskTimestamp, KeepVersions
 from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.plan_driver import PlanRun
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.keys import encode_memcomparable, plain_key_from
 from flaredb.model.outcomes import Cause, NotSent
@@ -32,8 +33,22 @@ if TYPE_CHECKING:
 NEVER = 1 << 62
 
 
+class _MortalRun(PlanRun):
+    """A plan that stands still once its client has died."""
+
+    __slots__ = ()
+    _driver: TxnDriver
+
+    def answered(self, outcome: Any) -> None:
+        if self._driver.steps_left:
+            self._driver.steps_left -= 1
+            super().answered(outcome)
+
+
 class TxnDriver(Driver):
     """Drives the plans of one client's transactions. The client can die between any two of their steps."""
+
+    run_type = _MortalRun
 
     follows_rule = True
     """False: stores take the client for one of TiKV's."""
@@ -46,11 +61,6 @@ class TxnDriver(Driver):
         self.steps_left = NEVER
         """After so many steps the client is dead: none of its plans goes on, those in the background included."""
 
-    def _advance(self, plan: Plan, outcome: Any, finish: Finish) -> None:
-        if self.steps_left:
-            self.steps_left -= 1
-            super()._advance(plan, outcome, finish)
-
     def _encode(self, step: AskStore) -> tuple[RawMethod, bytes, RawCall]:
         method, data = encode_txn_request(step.command, context_of(step.route), self.follows_rule)
         return method, data, DATA_CALLS[method.name]
@@ -60,13 +70,13 @@ class TxnDriver(Driver):
 
         def answered(found: Any) -> None:
             if isinstance(found, tuple):
-                self._core.learn(list(found))
+                self.core.learn(list(found))
             elif isinstance(found, RegionRoute):
                 start = found.region.start_key
                 if start and plain_key_from(start) >= step.key:
                     self._call_pd(GetPrevRegion(start), step.due_ms, answered)  # no key of a transaction is in it
                     return
-                self._core.learn([found])
+                self.core.learn([found])
             elif found is not None:
                 done(_unreachable(found))
                 return
@@ -76,29 +86,27 @@ class TxnDriver(Driver):
         call = GetRegion(key) if step.below else ScanRegions((KeyRange(key, b""),), limit=step.count)
         self._call_pd(call, step.due_ms, answered)
 
-    def _take_other(self, step: Any, done: Finish) -> None:
-        if isinstance(step, Background):
-            self._advance(step.plan, None, lambda _result: None)
-            done(None)
-            return
+    def perform(self, step: Any, run: PlanRun) -> None:
+        """See PlanDriver."""
 
         def answered(found: Any) -> None:
             if isinstance(found, Timestamps):
-                done(found.physical_ms << LOGICAL_BITS | found.logical)
+                run.answered(found.physical_ms << LOGICAL_BITS | found.logical)
             else:
-                done(found if isinstance(found, int) else _unreachable(found))
+                run.answered(found if isinstance(found, int) else _unreachable(found))
 
         if isinstance(step, AskTimestamp):
             self._call_pd(TakeTimestamps(1), step.due_ms, answered)
-        elif isinstance(step, KeepVersions) and not self.sets_barriers:
-            done(0)
+        elif not isinstance(step, KeepVersions):
+            super().perform(step, run)
+        elif not self.sets_barriers:
+            run.answered(0)
         else:
-            assert isinstance(step, KeepVersions), f"unknown step {step!r}"
             call = UpdateServiceSafePoint(step.reader.encode(), step.ttl_s, step.ts)
             self._call_pd(call, step.due_ms, lambda barrier: answered(getattr(barrier, "ts", barrier)))
 
     def _call_pd(self, call: Call, due_ms: int, answered: Finish) -> None:
-        timeout_ms = min(PD_TIMEOUT_MS, max(due_ms - self._core.now_ms(), 0))
+        timeout_ms = min(PD_TIMEOUT_MS, max(due_ms - self.core.now_ms(), 0))
         self._cluster.pd.call(self._name, call, answered, timeout_ms)
 
 

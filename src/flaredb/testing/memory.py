@@ -27,9 +27,10 @@ from flaredb.client.core.steps import (
     Together,
     Wait,
 )
-from flaredb.client.driver import closed_error, make_core
+from flaredb.client.driver import make_core
 from flaredb.client.options import client_options
 from flaredb.client.pending import AsyncPending, SyncPending
+from flaredb.client.plan_driver import closed_error
 from flaredb.client.sync_client import MappingCalls
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.cluster import RegionRoute

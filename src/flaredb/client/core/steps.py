@@ -12,7 +12,7 @@ Only transactions yield these:
     AskTxnStore     the command's answer (txn/answers.py), or a Failure
     AskTxnPd        as AskPd
     AskTimestamp    a timestamp; NotSent: PD could not be asked
-    KeepVersions    the timestamp from which on PD keeps versions; NotSent: PD could not be asked
+    KeepVersions    the timestamp from which on PD keeps versions; NotSent: PD could not be asked; Rejected
     Background      None, at once
 
 A plan ends with its result, or by raising a ClientError.
@@ -129,7 +129,7 @@ class KeepVersions:
 
 @dataclass(slots=True)
 class Background:
-    """Start a plan without waiting for it. Its result and errors are ignored."""
+    """Start a plan without waiting for it. Its result is ignored, and so is a ClientError; others are logged."""
 
     plan: Plan
     is_finished: bool = True

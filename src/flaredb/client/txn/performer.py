@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from typing import Any
 
-from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions, Plan
-from flaredb.client.core.txn.keeping import keep_alive
+from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
+from flaredb.client.core.txn.keeping import keep_all
 from flaredb.client.lookups import Lookups
-from flaredb.client.runs import Answer, Run
+from flaredb.client.plan_driver import PlanDriver, PlanRun
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import encode_memcomparable, plain_key_from
-from flaredb.model.outcomes import Cause, NotSent
+from flaredb.model.outcomes import Cause, NotSent, Rejected
+from flaredb.model.pd_errors import PdRefused
 from flaredb.rpc.kv import KvLinks
 from flaredb.rpc.pd import PdClient
 from flaredb.rpc.pd_errors import not_sent
@@ -33,17 +32,16 @@ SKIPPED_MAX = 100
 class TxnPerformer:
     """Performs steps on the driver's connections, on its event loop."""
 
-    def __init__(self, core: Core, pd: PdClient, links: KvLinks, begin: Callable[[Plan, Answer], None]) -> None:
-        self._core = txn_core(core)
+    def __init__(self, driver: PlanDriver, pd: PdClient, links: KvLinks) -> None:
+        self._driver = driver
+        self._core = txn_core(driver.core)
         self._pd = pd
         self._links = links
-        self._begin = begin
         self._timestamps = Timestamps(pd)
-        self._lookups = _TxnLookups(pd, self._core, core.now_ms)
-        self._unfinished: set[_Ignored] = set()
+        self._lookups = _TxnLookups(pd, self._core, self._core.now_ms)
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def take(self, step: Any, run: Run) -> None:
+    def take(self, step: Any, run: PlanRun) -> None:
         """Carry out one step of ``run``."""
         if type(step) is AskTxnStore:
             route = step.route
@@ -55,10 +53,6 @@ class TxnPerformer:
             self._timestamps.ask(run.answered, step.due_ms - self._core.now_ms())
         elif type(step) is AskTxnPd:
             self._lookups.ask(step, run.answered)
-        elif type(step) is Background:
-            ignored = _Ignored(self._unfinished if step.is_finished else set())
-            self._begin(step.plan, ignored)
-            run.answered(None)
         else:
             assert type(step) is KeepVersions, step
             task = asyncio.create_task(self._keep_versions(step, run))
@@ -68,26 +62,25 @@ class TxnPerformer:
     def resume_keeping(self) -> None:
         """Look after the open transactions from here. The driver that did so has ended."""
         self._core.is_keeping = False
-        for txn in list(self._core.kept.values())[:1]:
-            self._begin(keep_alive(self._core, txn), _Ignored(set()))
+        self._driver.begin_background(Background(keep_all(self._core), is_finished=False))
 
     async def close(self) -> None:
         """Wait a moment for commits, then end everything."""
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + CLOSE_WAIT_S
-        while (self._unfinished or self._core.commits) and loop.time() < deadline_s:
+        while (self._driver.unfinished or self._core.commits) and loop.time() < deadline_s:
             await asyncio.sleep(0.002)
         for task in list(self._tasks):
             task.cancel()
         self._timestamps.close()
         self._lookups.close()
 
-    async def _keep_versions(self, step: KeepVersions, run: Run) -> None:
-        outcome: int | NotSent
+    async def _keep_versions(self, step: KeepVersions, run: PlanRun) -> None:
+        outcome: int | NotSent | Rejected
         try:
             outcome = await self._pd.update_service_safe_point(step.reader, step.ttl_s, step.ts)
         except FlareDBError as error:
-            outcome = not_sent(error)
+            outcome = Rejected(str(error)) if type(error) is PdRefused else not_sent(error)
         except asyncio.CancelledError:
             outcome = NotSent("the client was closed", Cause.PD_UNREACHABLE)
         except Exception as error:
@@ -112,20 +105,3 @@ class _TxnLookups(Lookups):
             if not key or plain_key_from(key) < step.key:
                 return [found]
         return []
-
-
-class _Ignored:
-    """Takes the outcome of a plan in the background. A failure leaves locks that the next client resolves."""
-
-    def __init__(self, unfinished: set[_Ignored]) -> None:
-        self._unfinished = unfinished
-        unfinished.add(self)
-
-    def done(self) -> bool:
-        return False
-
-    def set_result(self, _result: Any, /) -> None:
-        self._unfinished.discard(self)
-
-    def set_exception(self, _error: Exception, /) -> None:
-        self._unfinished.discard(self)

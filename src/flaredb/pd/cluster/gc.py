@@ -182,7 +182,10 @@ class GcSafePoints:
         if ts < self._txn:
             raise _invalid(f"too late for a barrier at {ts}: the txn safe point is at {self._txn}")
         if name not in barriers and len(barriers) >= BARRIERS_MAX:
-            raise _invalid(f"{BARRIERS_MAX} barriers are set; delete some first")
+            raise _invalid(
+                f"{BARRIERS_MAX} barriers are set, the most that PD keeps. Each backup takes one, and each client with "
+                "a long transaction, a snapshot or a watch: close some, or delete their barriers"
+            )
         expires_at_s = _NEVER if ttl_s >= FOREVER_S - now_s else now_s + ttl_s
         barriers[name] = ServiceClaim(ts, expires_at_s)
         self._save(self._txn, self._gc, barriers)

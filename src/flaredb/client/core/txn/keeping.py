@@ -1,16 +1,20 @@
 """What must go on while a transaction or snapshot is open: heartbeats of its locks, and PD keeping old versions.
 
-One plan in the background does it for all transactions of a client. They share one barrier, at the oldest of them; a
-snapshot of the past has its own.
+One plan in the background does it for all transactions, snapshots and watches of a client. They share one GC barrier,
+at the oldest of them. That plan sends no request itself, so no failed or slow one can end or delay it.
 """
 
 from __future__ import annotations
 
-from flaredb.client.core.errors import ClientError, SnapshotTooOldError
-from flaredb.client.core.steps import Background, KeepVersions, Plan, Together, Wait
+import logging
+
+from flaredb.client.core.errors import RequestRefusedError, SnapshotTooOldError, TimeoutError
+from flaredb.client.core.steps import Background, KeepVersions, Plan, Wait
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.txn.commands import TxnHeartBeat
+
+log = logging.getLogger(__name__)
 
 TICK_MS = 500
 RENEWAL_MS = 6_000
@@ -23,6 +27,9 @@ SHORT_MS = 1_000
 VERSIONS_TTL_S = 60
 """How long the barrier of a dead client stays."""
 
+POLL_MS = 5
+"""How often a snapshot of the past looks whether the barrier's request under way has ended."""
+
 
 def keep_alive(core: TxnCore, txn: TxnState) -> Plan:
     """Look after ``txn`` in the background until it ends."""
@@ -30,108 +37,113 @@ def keep_alive(core: TxnCore, txn: TxnState) -> Plan:
         txn.kept_ms = core.now_ms()
         core.kept[txn.id] = txn
     if not core.is_keeping:
-        core.is_keeping = True
-        yield Background(_keep_all(core), is_finished=False)
+        yield Background(keep_all(core), is_finished=False)
 
 
 def keep_versions(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
-    """Have PD keep the versions that a snapshot of the past reads. Errors: SnapshotTooOldError; TimeoutError."""
+    """Have PD keep the versions that a snapshot of the past reads.
+
+    Errors: SnapshotTooOldError; RequestRefusedError if PD takes no more barriers; TimeoutError, ConnectionError.
+    """
     assert txn.view is not None
-    yield from _claim(core, txn, deadline_ms)
+    barrier = core.barrier
+    ts = txn.past_ts = txn.view.ts
+    yield from keep_alive(core, txn)  # from here on the barrier does not move above it
+    while not (0 < barrier.ts <= ts and core.now_ms() < barrier.renew_ms):
+        if core.now_ms() >= barrier.asking_until_ms:
+            yield from _set_barrier(core, min(_oldest_needed(core) or ts, ts), deadline_ms)
+            if barrier.kept_from > ts:
+                raise SnapshotTooOldError(
+                    f"the snapshot at {ts} is too old: versions before {barrier.kept_from} may have been removed"
+                )
+        elif core.now_ms() >= deadline_ms:
+            raise TimeoutError(f"PD has not confirmed in time that it keeps the versions of the snapshot at {ts}")
+        else:
+            yield Wait(POLL_MS)
     txn.keeps_versions = True
-    yield from keep_alive(core, txn)
 
 
-class _Barrier:
-    """The barrier of all transactions and snapshots that began in the present."""
-
-    def __init__(self, core: TxnCore) -> None:
-        self._core = core
-        self._name = f"flaredb-client-{core.rng.getrandbits(64):016x}"
-        self.ts = 0
-        """Where it was last set, or tried to; 0: it is not set."""
-        self.is_asking = False
-        self._renew_ms = 0
-        self._kept_from = 0
-        """PD's txn safe point. Transactions that began before it cannot be helped, and must not hinder the others."""
-
-    def tend(self) -> Plan:
-        """Set, move, renew or delete it if that is due. Heartbeats of locks do not wait for PD's response."""
-        now_ms = self._core.now_ms()
-        starts = [
-            txn.start_ts
-            for txn in self._core.kept.values()
-            if not txn.keeps_versions and now_ms - txn.began_ms >= SHORT_MS and txn.start_ts >= self._kept_from
-        ]
-        # Garbage collection rolls back transactions that began at the safe point itself.
-        ts = max(min(starts) - 1, self._kept_from) if starts else 0
-        if not self.is_asking and (ts < self.ts or (ts and (not self.ts or now_ms >= self._renew_ms))):
-            self.is_asking = True
-            yield Background(self._set(ts, now_ms), is_finished=False)
-
-    def _set(self, ts: int, now_ms: int) -> Plan:
-        self.ts, self._renew_ms = ts, 0
-        try:
-            kept_from = yield KeepVersions(self._name, ts, VERSIONS_TTL_S if ts else 0, now_ms + RENEWAL_MS)
-        finally:
-            self.is_asking = False
-        if type(kept_from) is int:
-            self._kept_from = kept_from
-            if kept_from <= ts:
-                self._renew_ms = now_ms + RENEWAL_MS
-
-
-def _keep_all(core: TxnCore) -> Plan:
-    barrier = _Barrier(core)
+def keep_all(core: TxnCore) -> Plan:
+    """The plan in the background. It ends when nothing is left to look after, or at once if another one runs."""
+    if core.is_keeping:
+        return
+    core.is_keeping = True
     try:
-        while core.kept or barrier.ts:
+        while core.kept or core.barrier.ts:
             yield Wait(TICK_MS)
-            now_ms = core.now_ms()
-            plans = []
-            for txn in list(core.kept.values()):
-                is_left = txn.is_abandoned or (txn.kept_until_ms is not None and now_ms >= txn.kept_until_ms)
-                if txn.phase not in (Phase.OPEN, Phase.COMMITTING) or is_left:
-                    del core.kept[txn.id]
-                    if txn.keeps_versions and txn.view is not None:
-                        plans.append(_unclaim(txn, txn.view.ts, now_ms + RENEWAL_MS))
-                elif now_ms - txn.kept_ms >= RENEWAL_MS:
-                    plans.append(_renew(core, txn))
-            yield from barrier.tend()
-            if plans:
-                yield Together(plans, core.options.batches_at_once)
+            yield from _tend_transactions(core)
+            yield from _tend_barrier(core)
     finally:
         core.is_keeping = False
 
 
-def _unclaim(txn: TxnState, ts: int, deadline_ms: int) -> Plan:
-    yield KeepVersions(_name(txn), ts, 0, deadline_ms)
-
-
-def _renew(core: TxnCore, txn: TxnState) -> Plan:
-    now_ms = txn.kept_ms = core.now_ms()
-    try:
-        if txn.primary is not None and now_ms - txn.began_ms <= LIFE_MS_MAX:
-            beat = TxnHeartBeat(txn.primary, txn.start_ts, now_ms - txn.began_ms + LOCK_TTL_MS)
-            yield from ask_region(core, [(txn.primary,)], lambda: beat, now_ms + RENEWAL_MS)
-        if txn.keeps_versions:
-            yield from _claim(core, txn, now_ms + RENEWAL_MS)
-    except SnapshotTooOldError:
-        if txn.phase is Phase.OPEN:
+def _tend_transactions(core: TxnCore) -> Plan:
+    now_ms = core.now_ms()
+    for txn in list(core.kept.values()):
+        if txn.keeps_versions and txn.past_ts < core.barrier.kept_from and txn.phase is Phase.OPEN:
             txn.phase = Phase.TOO_OLD
-    except ClientError:
-        pass  # the next round tries again, long before the lock or the claim expires
+        is_left = txn.is_abandoned or (txn.kept_until_ms is not None and now_ms >= txn.kept_until_ms)
+        if txn.phase not in (Phase.OPEN, Phase.COMMITTING) or is_left:
+            core.kept.pop(txn.id, None)
+        elif txn.primary is not None and now_ms - txn.kept_ms >= RENEWAL_MS and now_ms - txn.began_ms <= LIFE_MS_MAX:
+            txn.kept_ms = now_ms
+            yield Background(_beat(core, txn.primary, txn, now_ms))
 
 
-def _claim(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
-    assert txn.view is not None
-    kept_from = yield from core.ask_pd_for(
-        KeepVersions(_name(txn), txn.view.ts, VERSIONS_TTL_S, deadline_ms), deadline_ms
-    )
-    if kept_from > txn.view.ts:
-        raise SnapshotTooOldError(
-            f"the snapshot at {txn.view.ts} is too old: versions before {kept_from} may have been removed"
-        )
+def _beat(core: TxnCore, primary: bytes, txn: TxnState, now_ms: int) -> Plan:
+    """If this heartbeat fails, the next one still comes long before the lock expires."""
+    beat = TxnHeartBeat(primary, txn.start_ts, now_ms - txn.began_ms + LOCK_TTL_MS)
+    yield from ask_region(core, [(primary,)], lambda: beat, now_ms + RENEWAL_MS)
 
 
-def _name(txn: TxnState) -> str:
-    return f"flaredb-client-{txn.id}"
+# ---------------------------------------------------------------- the barrier
+
+
+def _oldest_needed(core: TxnCore) -> int:
+    """Where the barrier belongs; 0: nowhere. Those that are too old already must not hinder the others."""
+    now_ms, kept_from = core.now_ms(), core.barrier.kept_from
+    starts = [
+        txn.past_ts + 1 if txn.past_ts else txn.start_ts
+        for txn in list(core.kept.values())
+        if (txn.past_ts >= kept_from if txn.past_ts else now_ms - txn.began_ms >= SHORT_MS)
+    ]
+    oldest = min((ts for ts in starts if ts >= kept_from), default=0)
+    # Garbage collection rolls back transactions that began at the safe point itself.
+    return max(oldest - 1, kept_from) if oldest else 0
+
+
+def _tend_barrier(core: TxnCore) -> Plan:
+    """Set, move, renew or delete it if that is due."""
+    barrier, now_ms = core.barrier, core.now_ms()
+    if now_ms >= max(barrier.asking_until_ms, barrier.refused_until_ms):
+        ts = _oldest_needed(core)
+        if ts < barrier.ts or (ts and (not barrier.ts or now_ms >= barrier.renew_ms)):
+            yield Background(_set_in_background(core, ts, now_ms + RENEWAL_MS))
+
+
+def _set_in_background(core: TxnCore, ts: int, deadline_ms: int) -> Plan:
+    barrier = core.barrier
+    try:
+        yield from _set_barrier(core, ts, deadline_ms)
+    except RequestRefusedError as error:
+        if not barrier.refused_until_ms:
+            log.warning("open transactions, snapshots and watches are not protected from garbage collection: %s", error)
+        barrier.refused_until_ms = deadline_ms
+    else:
+        barrier.refused_until_ms = 0
+
+
+def _set_barrier(core: TxnCore, ts: int, deadline_ms: int) -> Plan:
+    """Move the barrier to ``ts``; 0 deletes it. Pre: no other request is under way, which could overtake this one."""
+    barrier, began_ms = core.barrier, core.now_ms()
+    barrier.name = barrier.name or f"flaredb-client-{core.rng.getrandbits(64):016x}"
+    barrier.ts, barrier.renew_ms = ts, 0
+    barrier.asking_until_ms = deadline_ms = min(deadline_ms, began_ms + RENEWAL_MS)
+    try:
+        step = KeepVersions(barrier.name, ts, VERSIONS_TTL_S if ts else 0, deadline_ms)
+        barrier.kept_from = yield from core.ask_pd_for(step, deadline_ms)
+    finally:
+        if barrier.asking_until_ms == deadline_ms:
+            barrier.asking_until_ms = 0
+    if barrier.kept_from <= ts and barrier.ts == ts:
+        barrier.renew_ms = began_ms + RENEWAL_MS

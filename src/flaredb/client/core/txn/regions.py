@@ -7,14 +7,15 @@ from dataclasses import replace
 
 from flaredb.client.core.backoff import RULES
 from flaredb.client.core.batches import cut, run_each
+from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan
-from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.state import Barrier, TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
 from flaredb.model.keys import plain_key_from
-from flaredb.model.outcomes import Cause
+from flaredb.model.outcomes import Cause, Rejected
 
 FINISHED_MAX = 2_048
 """Most transactions whose outcome the client remembers."""
@@ -47,6 +48,7 @@ class TxnCore(Core):
         """What all stores can do. They are asked again whenever a call lacks a feature."""
 
         self.is_keeping = False
+        self.barrier = Barrier()
         self.commits = 0
         """Commits under way."""
 
@@ -76,6 +78,8 @@ class TxnCore(Core):
             if type(outcome) is int:
                 self._has_met_pd = True
                 return outcome
+            if type(outcome) is Rejected:
+                raise RequestRefusedError(outcome.message)
             now_ms = self.now_ms()
             history = history or History(now_ms)
             cause: Cause = outcome.cause

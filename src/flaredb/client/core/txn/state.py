@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import NamedTuple
@@ -48,6 +49,27 @@ class Expiry(NamedTuple):
     ms: int
     is_from_commit: bool
     """``ms`` count from the commit. Otherwise they are a Unix time."""
+
+
+@dataclass(slots=True)
+class Barrier:
+    """The GC barrier that all transactions, snapshots and watches of a client share (keeping.py)."""
+
+    name: str = ""
+    ts: int = 0
+    """Where it was last set, or tried to; 0: it is not set."""
+
+    renew_ms: int = 0
+    """PD has confirmed ``ts``, and need not be asked again before this time; 0: it has not."""
+
+    asking_until_ms: int = 0
+    """The deadline of the request under way; 0: there is none."""
+
+    refused_until_ms: int = 0
+    """PD has refused it: when to try again."""
+
+    kept_from: int = 0
+    """PD's txn safe point at its last response."""
 
 
 @dataclass(slots=True, eq=False)
@@ -125,8 +147,11 @@ class TxnState:
     kept_until_ms: int | None = None
     """When it counts as abandoned; None: never."""
 
+    past_ts: int = 0
+    """Of a snapshot of the past: the timestamp whose versions PD is asked to keep."""
+
     keeps_versions: bool = False
-    """PD has been asked to keep the versions that it reads."""
+    """PD has confirmed that."""
 
     @property
     def commit_bytes(self) -> int:
@@ -145,17 +170,35 @@ class TxnState:
 
     def write(self, key: bytes, value: bytes | None, expiry: Expiry | None = None) -> None:
         """Buffer a write; None deletes. Errors: TransactionTooLargeError; nothing is buffered then."""
-        before = self.writes.get(key)
-        size_bytes = self.size_bytes + len(value or b"") - len(before or b"")
-        if key not in self.writes:
-            size_bytes += len(key) + PAIR_OVERHEAD_BYTES
+        self.write_all({key: value}, expiry)
+
+    def write_all(self, pairs: Changes, expiry: Expiry | None = None) -> None:
+        """Buffer all of these writes or, after TransactionTooLargeError, none."""
+        self.size_bytes = self.size_with(pairs)
+        self.writes.update(pairs)
+        for key, value in pairs.items() if expiry is not None or self.expiries else ():
+            if expiry is not None and value is not None:
+                self.expiries[key] = expiry
+            else:
+                self.expiries.pop(key, None)
+
+    def size_with(self, pairs: Changes) -> int:
+        """What ``size_bytes`` would be after these writes. Errors: TransactionTooLargeError."""
+        size_bytes, key = self.size_bytes, b""
+        for key, value in pairs.items():
+            size_bytes += _growth(self.writes, key, value)
         self.check_size(size_bytes, key)
-        self.writes[key] = value
-        self.size_bytes = size_bytes
-        if expiry is not None and value is not None:
-            self.expiries[key] = expiry
-        elif self.expiries:
-            self.expiries.pop(key, None)
+        return size_bytes
+
+    def collect(self, given: Iterable[tuple[bytes, bytes | None]]) -> Changes:
+        """The writes of one call. Errors: TransactionTooLargeError, without reading further than the limit."""
+        pairs: Changes = {}
+        size_bytes = self.size_bytes
+        for key, value in given:
+            size_bytes += _growth(pairs if key in pairs else self.writes, key, value)
+            self.check_size(size_bytes, key)
+            pairs[key] = value
+        return pairs
 
     def check_size(self, size_bytes: int, key: bytes) -> None:
         """Errors: TransactionTooLargeError if a transaction cannot have writes of this size."""
@@ -185,6 +228,12 @@ class TxnState:
     def was_read(self, key: bytes) -> bool:
         """Whether a plain read has seen the key."""
         return key in self.read_keys or any(low <= key and (not high or key < high) for low, high in self.read_ranges)
+
+
+def _growth(writes: Changes, key: bytes, value: bytes | None) -> int:
+    """By how many bytes ``writes`` grow if the key gets this value."""
+    before = len(writes[key] or b"") if key in writes else -len(key) - PAIR_OVERHEAD_BYTES
+    return len(value or b"") - before
 
 
 def changed_since_read(key: bytes) -> ConflictError:

@@ -1,0 +1,291 @@
+"""Runs plans: one step after the other, in parallel, and in the background.
+
+It does no I/O itself. driver.py supplies requests and timers on asyncio, and sim/client.py in virtual time.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from flaredb.client.core.errors import BusyError, ClientError, ClosedError
+from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import AnyOf, Background, Group, Plan, Together, Wait
+from flaredb.client.rescue import RoutedCall
+
+log = logging.getLogger(__name__)
+
+_WITHOUT_REQUEST = frozenset((Wait, AnyOf, Together, Background))
+
+
+class Answer(Protocol):
+    """Receives a plan's result or error; asyncio.Future is one."""
+
+    def done(self) -> bool:
+        """True if the caller does not wait any more."""
+
+    def set_result(self, result: Any, /) -> None:
+        """Take the plan's result."""
+
+    def set_exception(self, error: Exception, /) -> None:
+        """Take the error that the plan raised."""
+
+
+class PlanRun(RoutedCall):
+    """One plan that is running. It takes the outcome of each step by ``answered``."""
+
+    __slots__ = ("_answer", "_driver", "_plan")
+
+    def __init__(self, driver: PlanDriver, plan: Plan, answer: Answer) -> None:
+        self._driver = driver
+        self._plan = plan
+        self._answer = answer
+
+    def answered(self, outcome: Any) -> None:
+        """Send the step's outcome to the plan, and carry out the step that it yields next."""
+        answer, driver = self._answer, self._driver
+        if answer.done():
+            self.end(None)
+            return
+        try:
+            step = self._plan.send(outcome)
+            while type(step) is Background and not driver.closed:  # a loop, because there may be thousands in a row
+                driver.begin_background(step)
+                step = self._plan.send(None)
+        except StopIteration as stop:
+            driver.ended()
+            answer.set_result(stop.value)
+        except Exception as error:
+            if driver.must_raise(error, answer):
+                raise
+            error.__suppress_context__ = True  # hides the driver's own errors: the message describes them
+            self.end(error)
+        else:
+            self.go_on(step)
+
+    def go_on(self, step: Any) -> None:
+        """Carry out the step that the plan has yielded, unless the client is closed."""
+        driver = self._driver
+        if driver.closed:
+            self._interrupt(closed_error())
+            return
+        try:
+            if type(step) not in _WITHOUT_REQUEST:
+                driver.perform(step, self)
+            elif type(step) is Wait:
+                driver.call_later(step.duration_ms, self.answered)
+            elif type(step) is AnyOf:
+                driver.await_any(step, self.answered)
+            elif type(step) is Together:
+                _ParallelPlans(driver, step, self).go_on()
+            else:
+                driver.begin_background(step)
+                self.answered(None)
+        except Exception as error:
+            if driver.must_raise(error, None):
+                raise
+            self.end(error)  # nothing else would answer the caller
+
+    def _interrupt(self, error: Exception) -> None:
+        """Raise ``error`` inside the plan and stop it. Only the plan knows whether a write was applied, or may be."""
+        try:
+            self._plan.throw(error)
+        except StopIteration as stop:
+            self._driver.ended()
+            self._answer.set_result(stop.value)
+            return
+        except Exception as told:
+            error = told
+        self.end(error)
+
+    def is_given_up(self) -> bool:
+        """True if the caller does not wait for the plan any more."""
+        return self._answer.done()
+
+    def end(self, error: Exception | None) -> None:
+        """Stop the plan; the caller gets ``error``, which is None only if it has given up."""
+        answer = self._answer
+        self._plan.close()
+        self._driver.ended()
+        if error is not None and not answer.done():
+            answer.set_exception(error)
+        elif type(answer) is _Part:
+            answer.set_result(None)  # the plan that waits for its parts has to end too
+
+
+class _ParallelPlans:
+    """Plans that run in parallel as one step of another plan."""
+
+    def __init__(self, driver: PlanDriver, step: Together, run: PlanRun) -> None:
+        self._driver = driver
+        self._step = step
+        self.run = run
+        self._outcomes: list[Any] = [None] * len(step.plans)
+        self._begun = self._ended = 0
+        self._is_beginning = False
+
+    def go_on(self) -> None:
+        """Begin as many plans as may run, and answer after the last one. A plan may end as soon as it begins."""
+        plans = self._step.plans
+        self._is_beginning = True
+        while self._begun < min(len(plans), self._ended + self._step.at_once):
+            self._begun += 1
+            self._driver.begin(plans[self._begun - 1], _Part(self, self._begun - 1))
+        self._is_beginning = False
+        if self._ended == len(plans):
+            self.run.answered(self._outcomes)
+
+    def finish(self, number: int, outcome: Any) -> None:
+        self._outcomes[number] = outcome
+        self._ended += 1
+        if not self._is_beginning:
+            self.go_on()
+
+
+class _Part:
+    """Receives the result of one of the parallel plans."""
+
+    __slots__ = ("_group", "_number")
+
+    def __init__(self, group: _ParallelPlans, number: int) -> None:
+        self._group = group
+        self._number = number
+
+    def done(self) -> bool:
+        return self._group.run.is_given_up()
+
+    def set_result(self, result: Any, /) -> None:
+        self._group.finish(self._number, result)
+
+    def set_exception(self, error: Exception, /) -> None:
+        self._group.finish(self._number, error)
+
+
+class _Member:
+    """Receives the result of a plan that runs beside the one that waits for it."""
+
+    __slots__ = ("_group",)
+
+    def __init__(self, group: Group) -> None:
+        self._group = group
+
+    def done(self) -> bool:
+        return False
+
+    def set_result(self, result: Any, /) -> None:
+        self._group.end(result)
+
+    def set_exception(self, error: Exception, /) -> None:
+        self._group.end(error)
+
+
+class _Unawaited:
+    """Takes the outcome of a plan in the background. A ClientError leaves locks that the next client resolves."""
+
+    __slots__ = ("_unfinished",)
+
+    def __init__(self, unfinished: set[Answer]) -> None:
+        self._unfinished = unfinished
+        unfinished.add(self)
+
+    def done(self) -> bool:
+        return False
+
+    def set_result(self, _result: Any, /) -> None:
+        self._unfinished.discard(self)
+
+    def set_exception(self, error: Exception, /) -> None:
+        self._unfinished.discard(self)
+        if not isinstance(error, ClientError):
+            log.error("background work of the client has failed", exc_info=error)
+
+
+class PlanDriver:
+    """The plans of one client. A subclass supplies the I/O: ``perform``, ``call_later`` and ``must_raise``."""
+
+    run_type = PlanRun
+
+    def __init__(self, core: Core) -> None:
+        self.core = core
+        self.closed = False
+        self.unfinished: set[Answer] = set()
+        """The plans in the background for which closing waits a moment."""
+
+        self._under_way = 0
+
+    def perform(self, step: Any, run: PlanRun) -> None:
+        """Send a step's request to a store or to PD, and call ``run.answered`` once with the outcome."""
+        raise NotImplementedError
+
+    def call_later(self, delay_ms: int, callback: Callable[[None], None]) -> None:
+        """Call ``callback(None)`` after a delay."""
+        raise NotImplementedError
+
+    def must_raise(self, error: Exception, answer: Answer | None) -> bool:
+        """Whether an error goes to the code that runs the driver, instead of ending its plan.
+
+        ``answer`` is that of the plan that raised it; None if it arose while a step was carried out.
+        """
+        raise NotImplementedError
+
+    def start(self, plan: Plan, answer: Answer) -> None:
+        """Run ``plan``. ``answer`` receives its result, at once or later."""
+        if self.closed:
+            plan.close()
+            answer.set_exception(closed_error())
+        elif self._under_way >= self.core.options.calls_max:
+            plan.close()
+            answer.set_exception(
+                BusyError(
+                    f"this client has {self._under_way} calls under way, the most it may (client option calls_max); "
+                    "await some before you start more"
+                )
+            )
+        else:
+            self.begin(plan, answer)
+
+    def begin(self, plan: Plan, answer: Answer) -> None:
+        """Like start, for a part of a running plan: ``calls_max`` does not apply."""
+        self._under_way += 1
+        self.run_type(self, plan, answer).answered(None)
+
+    def begin_background(self, step: Background) -> None:
+        """Begin a plan for which nobody waits."""
+        self.begin(step.plan, _Unawaited(self.unfinished if step.is_finished else set()))
+
+    def adopt(self, plan: Plan, step: Any, answer: Answer) -> None:
+        """Like begin, for a plan that has yielded its first step already."""
+        self._under_way += 1
+        self.run_type(self, plan, answer).go_on(step)
+
+    def admits(self, more: int) -> bool:
+        """Whether ``start`` would run a plan, after ``more`` others."""
+        return not self.closed and self._under_way + more < self.core.options.calls_max
+
+    def await_any(self, step: AnyOf, answered: Callable[[None], None]) -> None:
+        """Carry out an AnyOf. A plan that waited for the group before has been given up, and ends."""
+        group = step.group
+        group.wake()
+        for plan in step.plans:
+            self.begin(plan, _Member(group))
+        if group.ended:
+            answered(None)
+            return
+        group.waiter = answered
+        if step.due_ms is not None:
+
+            def give_up(_outcome: None) -> None:
+                if group.waiter is answered:
+                    group.wake()
+
+            self.call_later(max(step.due_ms - self.core.now_ms(), 0), give_up)
+
+    def ended(self) -> None:
+        """Count a plan as ended."""
+        self._under_way -= 1
+
+
+def closed_error() -> ClosedError:
+    """The error for any use after close."""
+    return ClosedError("this client is closed; get a new one as before, by flaredb.open() or flaredb.connect()")
