@@ -5,18 +5,22 @@ it leads it reads the family ``expiry``, a slice per step, and proposes the dele
 meanwhile gives such a key a new value comes earlier in the log, so the deletion does nothing (writes/rows.py). After a
 region was read, the store leaves it alone for about a hundred times as long as it took to read the rows that stay.
 
+A watch hears of an expiry by its deletion. So the store looks ten times as often for watched regions in which a row has
+expired (RegionStats.next_expiry_ms), and reads them first. All of them together get about a tenth of its time.
+
 So that deletions keep up with any rate of writes, a slice is larger by the keys written to the region since the last.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from itertools import islice
 
 from flaredb.engine.base import CF_EXPIRY, Engine, TooManyDeleted
 from flaredb.model.commands import DROP_EXPIRED, Request, Write
 from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
-from flaredb.store.expiry.rows import encode_expiry
+from flaredb.store.expiry.rows import decode_expiry, encode_expiry
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.moment import DELETED_MAX
@@ -28,6 +32,9 @@ SLICE_ROWS_MAX = 8_192
 ROWS_PER_PAUSE_MS = 10
 """A region rests for one millisecond per so many rows that stay, of which each takes about a microsecond to read."""
 
+WATCHED_HASTE = 10
+"""So many times shorter are the interval and the pauses for watched regions."""
+
 
 class Sweeps:
     """The regions to be read, one at a time."""
@@ -38,6 +45,7 @@ class Sweeps:
         "_engine",
         "_expired",
         "_is_held",
+        "_next_watched_look_ms",
         "_queue",
         "_rests_until_ms",
         "_written",
@@ -47,6 +55,7 @@ class Sweeps:
     def __init__(self, engine: Engine, next_look_ms: int) -> None:
         self._engine = engine
         self.next_look_ms = next_look_ms
+        self._next_watched_look_ms = 0
         self._queue: deque[RegionId] = deque()
         self._rests_until_ms: dict[RegionId, int] = {}
         self._cursor = b""
@@ -68,12 +77,15 @@ class Sweeps:
         """Look for regions if it is time, and read one slice."""
         if store.now_ms >= self.next_look_ms:
             self._look(store)
+        if store.now_ms >= self._next_watched_look_ms:
+            self._look_for_watched(store)
         if not self._queue:
             return
         peer = store.peers.get(self._queue[0])
         if peer is None or not peer.stats.has_expiring or (isinstance(peer, Peer) and peer.install is not None):
             self._finish(store)
         elif not peer.is_leader:
+            peer.stats.note_expiry(0)  # it may have led when the sweep began
             self._read(store, peer, 1)
             self._finish(store)
         else:
@@ -85,9 +97,14 @@ class Sweeps:
         written, expired = peer.stats.traffic.keys_written, self._expired
         since = 0 if self._written is None else max(written - self._written, 0)
         limit = min(SLICE_ROWS + 2 * since, SLICE_ROWS_MAX)
+        if not self._cursor:
+            peer.stats.sweep_begun()
         count = self._read(store, peer, limit)
         self._written = written if 2 * (self._expired - expired) > count else None
         if count < limit:
+            if peer.history is not None:
+                pause_ms = (self._count - self._expired) // (ROWS_PER_PAUSE_MS * WATCHED_HASTE)
+                self._next_watched_look_ms = max(self._next_watched_look_ms, store.now_ms) + pause_ms
             self._finish(store)
 
     def _look(self, store: StoreState) -> None:
@@ -95,6 +112,21 @@ class Sweeps:
         self._rests_until_ms = {at: until for at, until in self._rests_until_ms.items() if until > store.now_ms}
         known = {*self._rests_until_ms, *self._queue}
         self._queue += [at for at, peer in store.peers.items() if peer.stats.has_expiring and at not in known]
+
+    def _look_for_watched(self, store: StoreState) -> None:
+        self._next_watched_look_ms = store.now_ms + store.config.sweep_interval_ms // WATCHED_HASTE
+        due = dict.fromkeys(
+            at
+            for at, peer in store.peers.items()
+            if peer.history is not None
+            and peer.is_leader
+            and peer.stats.has_expiring
+            and peer.stats.next_expiry_ms <= store.wall_ms
+        )
+        if due and store.time.is_known:
+            # Watched regions that wait already keep their turn.
+            waiting = [at for at in self._queue if at in due]
+            self._queue = deque(dict.fromkeys((*islice(self._queue, 1), *waiting, *due, *self._queue)))
 
     def _finish(self, store: StoreState) -> None:
         region_id = self._queue.popleft()
@@ -109,6 +141,7 @@ class Sweeps:
         try:
             rows = list(self._engine.scan(CF_EXPIRY, start, end, limit=limit, deleted_max=DELETED_MAX))
         except TooManyDeleted:
+            peer.stats.note_expiry(0)
             store.emit(PurgeRange(region.id, CF_EXPIRY, region.start_key, end))
             return 0
         if not rows:
@@ -117,6 +150,7 @@ class Sweeps:
             return 0
         self._count += len(rows)
         self._cursor = rows[-1][0] + b"\0"
+        peer.stats.note_expiry(decode_expiry(min([expiry for _, expiry in rows])))
         if peer.is_leader and store.time.is_known:
             now = encode_expiry(store.wall_ms)
             keys = [key for key, expiry in rows if expiry <= now]

@@ -15,6 +15,7 @@ from flaredb.model.region import Region
 from flaredb.store.expiry.rows import has_expiring_rows
 
 SAMPLED_ROWS = 16
+_NEVER_MS = 1 << 64
 
 
 @dataclass(slots=True)
@@ -63,6 +64,9 @@ class RegionStats:
     has_expiring: bool = False
     """Whether rows may expire. If False, the family ``expiry`` has no row in the region's range."""
 
+    next_expiry_ms: int = 0
+    """No row expires before this Unix time; 0: not known. It only lets sweeps come earlier (expiry/sweeps.py)."""
+
     is_damaged: bool = False
     """Some rows could not be read in the background."""
 
@@ -82,7 +86,7 @@ class RegionStats:
         """Start from rows that no split check has seen, such as those of a snapshot."""
         self.size_bytes = self.grown_bytes = size_bytes
         self.keys = keys
-        self.has_expiring = has_expiring
+        self.has_expiring, self.next_expiry_ms = has_expiring, 0
         self.is_damaged = False
         self.deletions_counted()
 
@@ -110,6 +114,7 @@ class RegionStats:
         self.is_miscounted |= source.is_miscounted
         self.deleted += source.deleted
         self.has_expiring |= source.has_expiring
+        self.note_expiry(source.next_expiry_ms)
         self.is_damaged |= source.is_damaged
 
     # ------------------------------------------------ writes
@@ -132,6 +137,10 @@ class RegionStats:
         """Count a new row of the family ``expiry``."""
         self.has_expiring = True
         self.size_bytes += size_bytes
+
+    def note_expiry(self, expiry_ms: int) -> None:
+        """Note when a row expires; 0: there are rows whose time is not known."""
+        self.next_expiry_ms = min(self.next_expiry_ms, expiry_ms)
 
     def range_deleted(self) -> None:
         """Note that an unknown number of rows is gone."""
@@ -177,6 +186,10 @@ class RegionStats:
     def rows_checked(self, is_damaged: bool) -> None:
         """Note whether all rows can be read."""
         self.is_damaged = is_damaged
+
+    def sweep_begun(self) -> None:
+        """Note that a sweep will see all rows that expire, and report their times by ``note_expiry``."""
+        self.next_expiry_ms = _NEVER_MS
 
     def nothing_expires(self) -> None:
         """Note that the family ``expiry`` was found empty. Pre: the step's batch is written."""

@@ -115,6 +115,7 @@ class RowWriter:
             if cf:
                 if cf == EXPIRY:  # a backup is being restored
                     stats.count_expiry(0)
+                    stats.note_expiry(decode_expiry(value))
                     has_expiring = True
             elif has_expiring:
                 self._set_expiry(target, key, 0)
@@ -173,6 +174,7 @@ class RowWriter:
             value = encode_expiry(expiry_ms)
             self._batch.put(CF_EXPIRY, key, value)
             self._pending.keys[EXPIRY, key] = value
+            target.stats.note_expiry(expiry_ms)
             if known is None:
                 target.stats.count_expiry(len(key) + EXPIRY_BYTES)
         elif known is not None:
