@@ -165,6 +165,7 @@ def test_the_cluster_is_asked_for_what_an_old_range_backup_lacks(shop, tmp_path)
 @pytest.mark.parametrize("is_gone", [False, pytest.param(True, marks=pytest.mark.thorough)])
 def test_a_commit_just_after_an_old_range_backup_does_not_come_back_in_part(shop, tmp_path, is_async, is_gone):
     keys = [b"account/1", b"order/1", b"order/2"]
+    shop.db.run_transaction(lambda txn: txn.put(b"order/0", b"before"))
     shop.die(keys, committed=3, is_async=is_async, pause=lambda: shop.backup("create", tmp_path, *PREFIX))
     rewrite(tmp_path, outcomes=[], timestamp=shop.now_ts())
     if is_async:  # its commit timestamp can be older than its last prewrite
@@ -174,7 +175,7 @@ def test_a_commit_just_after_an_old_range_backup_does_not_come_back_in_part(shop
         assert "--undecided" in shop.backup("restore", tmp_path, "--replace", code=1)
     else:
         shop.backup("restore", tmp_path, "--replace")
-    assert shop.committed() == {b"account/1": LONG}
+    assert shop.committed() == {b"account/1": LONG} | ({} if is_gone else {b"order/0": b"before"})
 
 
 def test_as_of_refuses_the_versions_that_an_earlier_restore_removed(shop, tmp_path):
@@ -342,3 +343,57 @@ def test_a_watch_is_told_of_a_restore_in_its_range(shop, tmp_path, is_emptied):
         orders = db.watch(prefix=b"order/")
         shop.write(b"new")
         assert [orders.next(HANG_S).value, accounts.next(HANG_S).value] == [b"new", b"new"]
+
+
+@pytest.mark.parametrize("left", ["nothing", "deletion", "expired value", "expired raw value", "lock"])
+def test_a_range_is_not_replaced_with_nothing(shop, tmp_path, left):
+    def newest():
+        shop.backup("create", tmp_path)
+        return find_backup(DirectoryStorage(tmp_path), "").id
+
+    shop.write(b"old")
+    useful = newest()
+    shop.db.run_transaction(lambda txn: txn.delete(b"order/0"))
+    if left != "deletion":
+        shop.wipe(b"order/")
+    if left == "lock":
+        shop.die([b"order/1", b"order/2"])
+    elif left == "expired value":
+        shop.db.run_transaction(lambda txn: txn.put(b"order/1", b"", ttl=0.5))
+    elif left == "expired raw value":
+        shop.db.put(b"order/1", b"", ttl=1)
+    useless = newest()
+    if left.startswith("expired"):
+        assert wait_until(lambda: shop.db.get(b"order/1") is None and b"order/1" not in shop.committed(), HANG_S)
+    shop.wipe(b"order/")
+    assert useful in shop.backup("restore", tmp_path, *PREFIX)
+    shop.write(b"new")
+    told = shop.backup("restore", tmp_path, *PREFIX, "--replace", code=1)
+    assert f"backup {useless} has no live row" in told
+    assert f"The newest backup that has some is {useful}" in told
+    assert shop.committed()[b"order/0"] == b"new"
+    shop.backup("restore", tmp_path, useful, *PREFIX, "--replace")
+    assert shop.committed()[b"order/0"] == b"old"
+
+
+def test_a_range_is_not_taken_back_to_before_its_first_row(shop, tmp_path):
+    moment = shop.write(b"1")
+    shop.db.put(b"user/raw", b"")
+    shop.db.run_transaction(lambda txn: txn.put(b"user/1", b"Ada"))
+    shop.backup("create", tmp_path)
+    told = shop.backup("restore", tmp_path, "--prefix", "user/", "--as-of", moment, "--replace", code=1)
+    assert "has some at another moment" in told
+    assert shop.committed()[b"user/1"] == b"Ada"
+
+
+@pytest.mark.parametrize("lacking", ["raw", "transactional"])
+def test_one_kind_of_data_is_not_replaced_with_nothing(shop, tmp_path, lacking):
+    writes = [lambda: shop.write(b"1"), lambda: shop.db.put(b"order/0", b"1")]
+    writes.pop(0 if lacking == "raw" else 1)()
+    shop.backup("create", tmp_path)
+    shop.backup("restore", tmp_path, "--replace")
+    writes[0]()
+    told = shop.backup("restore", tmp_path, "--replace", code=1)
+    assert f"no live {lacking} row" in told
+    assert "No backup here has any" in told
+    assert (shop.committed()[b"order/0"], shop.db.get(b"order/0")) == (b"1", b"1")

@@ -16,7 +16,8 @@ from flaredb.backup.clearing import delete_txn_rows, family_with_rows, has_txn_v
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.contents import is_key
 from flaredb.backup.gaps import gaps_after_restore, gaps_in, shown_gap
-from flaredb.backup.manifest import Chunk, Manifest, RegionBackup, backup_ids, read_chunk
+from flaredb.backup.live_rows import KINDS, RAW, TRANSACTIONAL, has_live_row, known_outcomes, other_backup, regions_of
+from flaredb.backup.manifest import Chunk, Manifest, backup_ids, read_chunk
 from flaredb.backup.markers import BackupMarker
 from flaredb.backup.outcomes import Inquiry, Outcomes, Row, WrittenKeys
 from flaredb.backup.sections import stored_sections
@@ -68,7 +69,7 @@ class Options:
     """Restore transactional data only, as readers at this timestamp saw it. 0: all data, of the backup's moment."""
 
     replaces: bool = False
-    """Delete what the range holds now. Otherwise a range with rows is refused."""
+    """Delete what the range holds now. Otherwise a range with rows is refused. Nothing is replaced with nothing."""
 
     on_progress: Callable[[Told], None] = lambda _told: None
     warn: Callable[[str], None] = lambda _text: None
@@ -92,13 +93,15 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
     ends = [end for end in (options.end, bytes.fromhex(manifest.end_key)) if end]
     end = min(ends, default=b"")
     if end and start >= end:
-        raise CannotRestore(f"the backup has nothing of {format_range(options.start, options.end)}")
+        now_ms = time.time_ns() // 1_000_000
+        other = await asyncio.to_thread(other_backup, storage, options.start, options.end, KINDS, options.as_of, now_ms)
+        raise CannotRestore(f"the backup has nothing of {format_range(options.start, options.end)}. {other}")
     unknown = set(manifest.families) - set(DATA_CFS)
     if unknown:
         raise CannotRestore(f"the backup has column families that this version does not know: {', '.join(unknown)}")
     _check_as_of(manifest, options.as_of)
     _check_gaps(manifest, start, end, options.as_of)
-    regions = _regions_of(manifest, start, end)
+    regions = regions_of(manifest, start, end)
     chunks = [chunk for region in regions for chunk in region.chunks]
     if any(chunk.expires for chunk in chunks):
         await _check_stores(pd)
@@ -111,6 +114,7 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
         async with ClusterRows(pd) as rows:
             outcomes = await _find_outcomes(rows, storage, manifest, selection, options)
             now_ms = min(time.time_ns() // 1_000_000, await pd.min_ts() >> LOGICAL_BITS)  # one clock may be wrong
+            await _check_live_rows(rows, storage, manifest, selection, outcomes, options, now_ms)
             versions = await _prepare(rows, storage, manifest, chunks, start, end, options)
             await _split_like(pd, manifest, start, end)
             raw_keys = () if options.as_of else selection.raw_keys(now_ms)
@@ -126,14 +130,45 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
     return told
 
 
-def _regions_of(manifest: Manifest, start: bytes, end: bytes) -> list[RegionBackup]:
-    last = rows_range(TXN_LATEST, start, end)[1]
-    return [
-        region
-        for region in manifest.regions
-        if (not last or bytes.fromhex(region.start_key) < last)
-        and (not region.end_key or start < bytes.fromhex(region.end_key))
-    ]
+async def _check_live_rows(
+    rows: ClusterRows,
+    storage: Storage,
+    manifest: Manifest,
+    selection: Selection,
+    outcomes: Outcomes,
+    options: Options,
+    now_ms: int,
+) -> None:
+    """Errors: CannotRestore if the range, or one kind of data in it, would be replaced with nothing."""
+    start, end, as_of = selection.start, selection.end, options.as_of
+    wanted = (TRANSACTIONAL,) if as_of else KINDS
+    clocks = {RAW: now_ms, TRANSACTIONAL: max(await rows.pd.min_ts(), manifest.timestamp) >> LOGICAL_BITS}
+    lacking = await asyncio.to_thread(
+        lambda: tuple(kind for kind in wanted if not has_live_row(selection, kind, outcomes, as_of, clocks[kind]))
+    )
+    if not lacking:
+        return
+    what, cure = "row", ""
+    if lacking != wanted:
+        if not options.replaces or not await _holds(rows, lacking[0], start, end):
+            return
+        what = f"{lacking[0]} row"
+        cure = (
+            f'. If that data is to go, delete it first by "flaredb kv delete --{"no-txn" if RAW in lacking else "txn"}"'
+        )
+    lack = f"backup {manifest.id} has no live {what} of {format_range(start, end)}"
+    if as_of:
+        lack += f" as of {shown_time(as_of)} (--as-of restores transactional data only)"
+    other = await asyncio.to_thread(other_backup, storage, options.start, options.end, lacking, as_of, now_ms)
+    if options.replaces:
+        raise CannotRestore(f"{lack}: --replace would only delete, so nothing was changed. {other}{cure}")
+    options.warn(f"{lack}. {other}")
+
+
+async def _holds(rows: ClusterRows, kind: str, start: bytes, end: bytes) -> bool:
+    if kind == RAW:
+        return await family_with_rows(rows, range(len(CLIENT_CFS)), start, end) is not None
+    return await has_txn_values(rows, start, end)
 
 
 async def _check_stores(pd: PdClient) -> None:
@@ -208,9 +243,8 @@ async def _find_outcomes(
     rows: ClusterRows, storage: Storage, manifest: Manifest, selection: Selection, options: Options
 ) -> Outcomes:
     """What had become of the transactions with locks in the range. Errors: CannotRestore if nothing shows it."""
-    known = {(start_ts, bytes.fromhex(primary)): commit_ts for start_ts, primary, commit_ts in manifest.outcomes}
     sections = stored_sections(storage, manifest.regions, bytes.fromhex(manifest.start_key))
-    inquiry = await asyncio.to_thread(Inquiry, selection.locks(), known, options.as_of)
+    inquiry = await asyncio.to_thread(Inquiry, selection.locks(), known_outcomes(manifest), options.as_of)
     if await asyncio.to_thread(inquiry.search, sections):
         await asyncio.to_thread(inquiry.search_commits, sections)
     lacking = len(inquiry.open)

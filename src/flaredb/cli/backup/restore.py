@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from functools import partial
 from typing import Any, Literal
 
 import click
 
 from flaredb.backup.as_of import timestamp_of
+from flaredb.backup.live_rows import KINDS, other_backup
 from flaredb.backup.manifest import Manifest, find_backup
 from flaredb.backup.restore import CannotRestore, Options, Told, restore_backup
 from flaredb.backup.storage import open_storage
@@ -73,9 +75,8 @@ def restore(
     storage = open_storage(place)
     manifest = find_backup(storage, backup_id)
     if replace and manifest.is_empty:
-        raise CannotRestore(
-            f'backup {manifest.id} is empty: --replace would only delete. Choose another from "flaredb backup list"'
-        )
+        other = other_backup(storage, low, high, KINDS, as_of, time.time_ns() // 1_000_000)
+        raise CannotRestore(f"backup {manifest.id} is empty: --replace would only delete. {other}")
     lack = _lack(manifest, low, high)
     if lack:
         warn(f'backup {manifest.id} {lack}; "flaredb backup list" shows the others')
