@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import AsyncIterator
 
+import grpc
 import pytest
 
 from flaredb import aio
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.watching import encode_revision
-from flaredb.errors import ConnectionError, NotSupportedError
+from flaredb.errors import ConnectionError, NotSupportedError, RequestRefusedError
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region, RegionEpoch
+from flaredb.server.grpc.call import Route
+from flaredb.server.grpc.server import Http2Server
 from flaredb.wire import coprocessor
 from flaredb.wire.commit_calls import COMMITS_PLUGIN
+from flaredb.wire.http2 import Status
 from flaredb.wire.pb import metapb_pb2 as metapb
 from flaredb.wire.watch_calls import WATCH_PLUGIN
 from tests.server.fake_pd import FakePd
@@ -48,6 +53,26 @@ async def test_nothing_is_written_where_tikv_keeps_its_transactions(rig: Rig, pd
     assert [
         request.command.operations[0][1] for request in rig.store.requests if hasattr(request.command, "operations")
     ] == [0]
+
+
+@pytest.mark.parametrize("status", [Status.PERMISSION_DENIED, Status.UNAUTHENTICATED])
+async def test_a_missing_right_ends_a_call(pd: FakePd, monkeypatch: pytest.MonkeyPatch, status: Status) -> None:
+    def deny(server: Http2Server, _rights: object) -> dict[bytes, Route]:
+        return {path: Route(route.kind, None, "not you", status) for path, route in server._routes.items()}
+
+    monkeypatch.setattr(Http2Server, "routes_for", deny)
+    async with aio.connect(pd.address, timeout=60) as db:
+        for call in (lambda: db.put(b"k", b"v"), lambda: db.get(b"k"), lambda: db.increment(b"k"), db.watch):
+            with pytest.raises(RequestRefusedError, match="not you") as caught:
+                await call()
+            assert type(caught.value) is RequestRefusedError
+    pd.abort["GetMembers"] = grpc.StatusCode[status.name], "not you"
+    with socket.socket() as absent:
+        absent.bind(("127.0.0.1", 0))
+        async with aio.connect(f"{pd.address},127.0.0.1:{absent.getsockname()[1]}", timeout=60) as db:
+            with pytest.raises(ConnectionError, match="not you") as denied:
+                await db.get(b"k")
+    assert not denied.value.retryable
 
 
 async def test_tikv_has_no_watches(rig: Rig, pd: FakePd, monkeypatch: pytest.MonkeyPatch) -> None:

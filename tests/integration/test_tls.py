@@ -24,6 +24,7 @@ from flaredb.status.not_pd import describe_strangers
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import ask_store
 from flaredb.wire.peer_stream import MAGIC, FrameKind, encode_frame
+from tests.cli.rig import Ran, run
 from tests.integration.cluster import PORTS
 from tests.patience import HANG_S
 from tests.server.tls_rig import foreign, long_ago
@@ -119,6 +120,24 @@ def test_only_operators_give_orders(cluster: LocalCluster, certificates: dict[st
     with pytest.raises(PdRefused, match="use an operator's certificate"):
         Pd(url("a client's")).post("/config", {"schedule.leader-schedule-limit": 5})
     Pd(url("an operator's")).post("/config", {"schedule.leader-schedule-limit": 5})
+
+
+def test_only_operators_back_up_and_restore(
+    cluster: LocalCluster, certificates: dict[str, Tls], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def backup(who: str, *words: str) -> Ran:
+        files = certificates[who].files
+        options = "--pd", cluster.plan.pd_address, "--cacert", files.ca, "--cert", files.cert, "--key", files.key
+        return run("backup", *words, str(tmp_path), *options)
+
+    with flaredb.connect(cluster.url, timeout=HANG_S) as db:
+        db.put(b"kept", b"1")
+    assert backup("an operator's", "create").code == 0
+    monkeypatch.delattr("flaredb.backup.create.ATTEMPT_PAUSE_S")  # so that a second attempt fails
+    monkeypatch.delattr("flaredb.backup.cluster_rows.RETRY_PAUSE_S")
+    for words in (["create"], ["restore", "--replace"]):
+        ran = backup("a client's", *words)
+        assert (ran.code, "lacks the right" in ran.err, "no store leads" in ran.err) == (1, True, False), ran
 
 
 def test_clients_need_certificates(cluster: LocalCluster) -> None:

@@ -14,8 +14,9 @@ from flaredb.backup.selection import WRITE_ORDER, Write
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import format_range
+from flaredb.model.pd_errors import PdDenied
 from flaredb.model.region import Peer, Region
-from flaredb.rpc.admin import CommandRefused, StoreAdmin, StoreUnreachable
+from flaredb.rpc.admin import CommandDenied, CommandRefused, StoreAdmin, StoreUnreachable
 from flaredb.rpc.pd import PdClient
 from flaredb.wire.admin import NO_COMMAND, DeleteRows, ReadRows, RowsCommand, Target, WriteFamilies, WriteRows
 
@@ -102,6 +103,8 @@ class ClusterRows:
             try:
                 place = await self._find(key)
                 return place, await (await self._store(place.leader.store_id)).call(make(place))
+            except (CommandDenied, PdDenied):
+                raise
             except FlareDBError as error:
                 refusals += not error.retryable
                 if refusals >= REFUSALS_MAX or NO_COMMAND in str(error) or time.monotonic() > deadline_s:

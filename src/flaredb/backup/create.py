@@ -40,7 +40,7 @@ from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_range, rows_range
 from flaredb.model.region import Region
 from flaredb.model.version_gaps import VersionGap
-from flaredb.rpc.backup import BackupFailed, StoreBackup
+from flaredb.rpc.backup import BackupDenied, BackupFailed, StoreBackup
 from flaredb.rpc.pd import PdClient
 from flaredb.wire.backup_stream import Held, Hold, Led, Read, Release, Released, RowsChunk
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
@@ -122,7 +122,8 @@ class _Moment:
 async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Manifest:
     """Back up the cluster. Returns the manifest once it is written. Pre: ``pd`` is connected.
 
-    Errors: BackupFailed if the regions have no leaders for long, or stores fail again and again; StorageError; PdError.
+    Errors: BackupFailed if the regions have no leaders for long, or stores fail again and again; BackupDenied;
+    StorageError; PdError.
     """
     marker = BackupMarker(storage)
     try:
@@ -230,6 +231,9 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
     timestamp, *released = await asyncio.gather(
         pd.min_ts(), *(stream.ask(Release()) for stream, _ in held), return_exceptions=True
     )
+    for denial in answers:
+        if isinstance(denial, BackupDenied):
+            raise denial
     for stream, answer in held:
         for led in answer.led:
             region = decode_region(led.region)

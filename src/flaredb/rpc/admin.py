@@ -25,6 +25,10 @@ class CommandRefused(FlareDBError):
     """The store did not carry out the command; the text says why."""
 
 
+class CommandDenied(CommandRefused):
+    """The caller lacks the right to give commands."""
+
+
 class StoreAdmin:
     """The administrators' calls of one store. Use it as an async context manager."""
 
@@ -59,4 +63,5 @@ class StoreAdmin:
             return StoreUnreachable(f"the store at {self._address} does not answer: {error.details}")
         if error.code is Status.UNIMPLEMENTED:
             return CommandRefused(f"the store at {self._address} has no such call: it is TiKV's, or an older version")
-        return CommandRefused(f"the store at {self._address} refuses: {error.details}")
+        kind = CommandDenied if error.is_denied else CommandRefused
+        return kind(f"the store at {self._address} refuses: {error.details or error.code.name}")

@@ -22,6 +22,10 @@ class BackupFailed(FlareDBError):
     retryable = True
 
 
+class BackupDenied(FlareDBError):
+    """The caller lacks the right to make a backup."""
+
+
 class StoreBackup:
     """One stream. When it is closed, the store forgets its view of the rows and lets writes go on."""
 
@@ -91,4 +95,6 @@ class _Patience:
         except TimeoutError as late:
             raise BackupFailed(f"{self._name} did not answer within {ANSWER_TIMEOUT_S:g} s") from late
         if isinstance(error, RpcError):
+            if error.is_denied:
+                raise BackupDenied(f"{self._name} refuses the backup: {error}") from error
             raise BackupFailed(f"{self._name} does not answer: {error}") from error

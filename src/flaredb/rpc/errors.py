@@ -29,3 +29,8 @@ class RpcError(Exception):
 
         self.dial = dial
         """Why there was no connection; None if there was one."""
+
+    @property
+    def is_denied(self) -> bool:
+        """The caller lacks the right to make the call, so repeating it cannot help."""
+        return self.code in (Status.PERMISSION_DENIED, Status.UNAUTHENTICATED)

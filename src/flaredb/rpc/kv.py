@@ -337,7 +337,7 @@ class KvLink:
         if error is not None and (error.is_unsent or _is_refusal(error)):
             self._pending.extendleft(filter(None, reversed(self._sent.values())))  # the store has carried out none
             self._sent.clear()
-        if error is not None and error.code is Status.UNIMPLEMENTED:
+        if error is not None and (error.code is Status.UNIMPLEMENTED or (error.is_denied and _is_refusal(error))):
             self._has_stream = False
             self._pending_unary.extend(self._pending)
             self._pending.clear()
@@ -516,7 +516,9 @@ def _take(queue: deque[KvCall], calls: Set[KvCall]) -> list[KvCall]:
 
 def _is_refusal(error: RpcError) -> bool:
     """True if the store has refused the whole call, before it carried out any request of it."""
-    return error.is_only_response and (error.code is Status.UNIMPLEMENTED or _is_other_cluster(error))
+    return error.is_only_response and (
+        error.code is Status.UNIMPLEMENTED or error.is_denied or _is_other_cluster(error)
+    )
 
 
 def _is_other_cluster(error: RpcError) -> bool:
@@ -542,6 +544,6 @@ def _outcome_of_status(error: RpcError, name: str, store: str) -> NotSent | Reje
         return NotSent(text)
     if error.code is Status.UNIMPLEMENTED:
         return Rejected(f"UNIMPLEMENTED: {text}")
-    if error.code in (Status.INVALID_ARGUMENT, Status.PERMISSION_DENIED):
+    if error.code is Status.INVALID_ARGUMENT or error.is_denied:
         return Rejected(text)
     return ResponseLost(text)

@@ -61,7 +61,7 @@ def error_of_status(what: str, address: str, error: RpcError) -> PdError:
         return PdUnavailable(text)
     if error.code is Status.FAILED_PRECONDITION and "mismatch cluster id" in details:
         return PdClusterMismatch(f"{text}; check the PD endpoints and the data directory")
-    kind = PdDenied if error.code is Status.PERMISSION_DENIED else PdRefused
+    kind = PdDenied if error.is_denied else PdRefused
     return kind(f"{text} ({error.code.name})")
 
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
-from flaredb.model.pd_errors import PdAbsent, PdClusterMismatch, PdError, PdRefused, PdUnavailable
+from flaredb.model.pd_errors import PdAbsent, PdClusterMismatch, PdDenied, PdError, PdRefused, PdUnavailable
 
 STAGGER_S = 0.25
 """If a member has not answered after this time, the next one is asked as well."""
@@ -82,6 +82,9 @@ class LeaderSearch:
             # Another cluster at the address of a former member says nothing about this one.
             if isinstance(error, PdClusterMismatch) and (is_gone or address in self._members or not self._members):
                 raise error
+        denials = [error for error in errors.values() if isinstance(error, PdDenied)]
+        if denials and all(isinstance(error, PdDenied | PdAbsent) for error in errors.values()):
+            raise denials[0]
         if all(isinstance(error, PdRefused) for error in errors.values()):
             raise next(iter(errors.values()))
         raise (PdAbsent if is_gone else PdUnavailable)(text)

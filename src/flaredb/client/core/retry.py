@@ -384,6 +384,11 @@ def refused(message: str, key: bytes, region_id: int, has_ttl: bool = False) -> 
     return kind(f"the server refuses: {message}", key=key, region_id=region_id)
 
 
+def is_denial(error: RequestRefusedError) -> bool:
+    """True if the server has the call, but this client lacks the right to make it."""
+    return "PERMISSION_DENIED" in str(error) or "UNAUTHENTICATED" in str(error)
+
+
 def _fatal(cause: Cause, outcome: Failure, key: bytes, region_id: int) -> ClientError:
     assert isinstance(outcome, Refusal)
     if cause is Cause.RAFT_ENTRY_TOO_LARGE:

@@ -21,7 +21,7 @@ from flaredb.client.core.errors import (
     WatchLostError,
     WrongLoopError,
 )
-from flaredb.client.core.retry import Core, Moved
+from flaredb.client.core.retry import Core, Moved, is_denial
 from flaredb.client.core.steps import AnyOf, AskPd, Group, Plan
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.region import Region
@@ -226,6 +226,8 @@ class Watching:
             cuts = yield from self._cuts(seen[-1].end_key, part.end, deadline_ms)
             return part, cuts
         except RequestRefusedError as error:
+            if is_denial(error):
+                return part, error
             return part, NotSupportedError(f"this cluster has no watches, only FlareDB does: {error}")
         except ClientError as error:
             return part, error
