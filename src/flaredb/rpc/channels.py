@@ -145,7 +145,7 @@ class Channel:
                 try:
                     line = await dial(self._address, self._tls.grpc_context())
                     if line.connection.is_draining:
-                        raise ConnectionAbortedError("the server takes no more calls")
+                        raise ConnectionAbortedError(line.connection.farewell or "the server takes no more calls")
                 except OSError as error:
                     self._fail_impatient(error)
                     if self._waiting:

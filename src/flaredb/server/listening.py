@@ -20,6 +20,7 @@ from flaredb.model.errors import ConfigError
 from flaredb.rpc.background import Background
 from flaredb.server.door import OPEN, Door, MakeProtocol, Refused
 from flaredb.server.observe.logs import once_per
+from flaredb.server.port_full import PortFull
 
 BACKLOG = 4096
 """Connections that may wait in the kernel. The kernel uses net.core.somaxconn if that is less."""
@@ -29,6 +30,10 @@ ACCEPTS_PER_ROUND = 64
 
 PAUSE_SECONDS = 0.2
 """Time without accepting connections after ``accept`` failed."""
+
+TOLD_MAX = 8
+TELL_SECONDS = 2.0
+"""So many refused connections at a time stay open for so long, to be told the limit. Others are just closed."""
 
 DESCRIPTORS_SETTING = "ulimit -n (LimitNOFILE= in a systemd unit)"
 
@@ -109,6 +114,8 @@ class Listener:
         self._limits = limits
         self._loop = asyncio.get_running_loop()
         self._opening = Background(log)
+        self._telling = Background(log)
+        self._is_http = False
         self._make_protocol: MakeProtocol | None = None
         self._count: Callable[[], int] = lambda: 0
 
@@ -117,13 +124,13 @@ class Listener:
         """The port bound."""
         return int(self.socket.getsockname()[1])
 
-    def accept(self, make_protocol: MakeProtocol, count: Callable[[], int]) -> None:
+    def accept(self, make_protocol: MakeProtocol, count: Callable[[], int], *, is_http: bool = False) -> None:
         """Start accepting.
 
         ``make_protocol`` is called with the rights of each client. ``count`` returns the number of open connections of
-        this port.
+        this port. ``is_http``: its clients speak gRPC or HTTP/1, and can be told why they are refused.
         """
-        self._make_protocol, self._count = make_protocol, count
+        self._make_protocol, self._count, self._is_http = make_protocol, count, is_http
         self._watch()
 
     def close(self) -> None:
@@ -133,6 +140,7 @@ class Listener:
             self._loop.remove_reader(self.socket)
             self.socket.close()
         self._opening.cancel()
+        self._telling.cancel()
 
     def turn_away(self) -> None:
         """Close the connections that wait to be accepted. Another thread may call it."""
@@ -153,21 +161,39 @@ class Listener:
             except OSError as error:
                 self._pause(error)
                 return
-            if self._has_room(connection):
+            reason = self._why_full(connection)
+            if not reason:
                 self._opening.run("accepting a connection", self._open(connection, peername))
+                continue
+            self._limits.on_refused()
+            if self._is_http and len(self._telling) < TOLD_MAX:
+                self._telling.run("refusing a connection", self._refuse(connection, peername, reason))
             else:
                 connection.close()
-                self._limits.on_refused()
 
-    def _has_room(self, connection: socket.socket) -> bool:
+    def _why_full(self, connection: socket.socket) -> str:
+        """The limit that this connection exceeds; "" if there is room."""
         limits = self._limits
         if connection.fileno() >= limits.descriptors_below:
             self._tell(limits.descriptors_below, DESCRIPTORS_SETTING)
-            return False
+            return f"it has {limits.descriptors_below} open files, all that {DESCRIPTORS_SETTING} leaves it"
         if self._count() + len(self._opening) >= limits.connections_max:
             self._tell(limits.connections_max, limits.setting)
-            return False
-        return True
+            return f"it has {limits.connections_max} connections, all that {limits.setting} allows"
+        return ""
+
+    async def _refuse(self, connection: socket.socket, peername: Any, reason: str) -> None:
+        connection.setblocking(False)
+        protocol = PortFull(reason)
+        try:
+            async with asyncio.timeout(TELL_SECONDS):
+                await self._limits.door.let_in(connection, peername, lambda _rights: protocol)
+                await protocol.closed.wait()
+        except (Refused, OSError):
+            pass
+        finally:
+            if not protocol.abort():
+                connection.close()
 
     async def _open(self, connection: socket.socket, peername: Any) -> None:
         assert self._make_protocol is not None

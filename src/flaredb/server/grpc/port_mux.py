@@ -75,7 +75,7 @@ class PortMux:
         """Start accepting. HTTP/2 connections go to ``grpc``; without it they are closed. Pre: bound."""
         assert self._listener is not None
         self._grpc = grpc
-        self._listener.accept(lambda rights: _NewConnection(self, rights), lambda: self.connections)
+        self._listener.accept(lambda rights: _NewConnection(self, rights), lambda: self.connections, is_http=True)
         if grpc is not None:
             grpc.watch()
 

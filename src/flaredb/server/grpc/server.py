@@ -234,7 +234,7 @@ class Http2Server:
     def start(self, host: str, port: int, setting: str = "the port") -> int:
         """Listen, and return the port. Errors: ConfigError that names ``setting`` if the address cannot be bound."""
         self._listener = listener = Listener(Address(host, port), self._connection_limits, setting)
-        listener.accept(lambda rights: Http2Protocol(self, rights), lambda: len(self.protocols))
+        listener.accept(lambda rights: Http2Protocol(self, rights), lambda: len(self.protocols), is_http=True)
         self.watch()
         return listener.port
 
