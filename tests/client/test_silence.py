@@ -155,3 +155,11 @@ async def test_a_route_to_a_former_store_at_the_same_address_does_not_end_writes
     await eventually(lambda: len(rig.stores[0].held) > 1)  # the client asks store 2 who leads
     rig.stores[0].release()
     await put
+
+
+async def test_a_store_remembers_a_connected_client_however_many_others_come_and_go(rig, monkeypatch):
+    monkeypatch.setattr("flaredb.server.kv.fences.CLIENTS_MAX", 1)
+    for _ in range(3):
+        async with flaredb.aio.connect(rig.pd.address, timeout=HANG_S) as other:
+            await other.get(b"k")
+    await test_a_write_that_arrives_on_a_replaced_connection_does_not_undo_a_later_one(rig)

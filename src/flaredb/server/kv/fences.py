@@ -15,7 +15,7 @@ from flaredb.server.grpc.stream import Stream
 from flaredb.wire.link_metadata import link_of
 
 CLIENTS_MAX = 10_000
-"""Clients that are remembered; the one that connected longest ago is forgotten first."""
+"""Clients that are remembered. Beyond it those are forgotten whose stream has ended, the oldest first."""
 
 
 class Fences:
@@ -42,11 +42,17 @@ class Fences:
             return
         self._newest[client] = number, weakref.ref(stream)
         self._newest.move_to_end(client)
-        if len(self._newest) > CLIENTS_MAX:
-            self._newest.popitem(last=False)
+        self._forget_some()
         older = known[1]() if known is not None else None
         if older is not None and not older.is_over and older.connection is not stream.connection:
             _close(older)
+
+    def _forget_some(self) -> None:
+        """Look at two entries for each new one, so that the table shrinks again."""
+        for _ in range(min(len(self._newest) - CLIENTS_MAX, 2)):
+            client, entry = self._newest.popitem(last=False)
+            if (stream := entry[1]()) is not None and not stream.is_over:
+                self._newest[client] = entry
 
 
 def _close(stream: Stream) -> None:
