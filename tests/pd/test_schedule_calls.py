@@ -404,3 +404,12 @@ def test_why_a_region_keeps_its_replica_on_a_dead_store_until_its_leader_tells()
     )
     assert driver.ask(Why(region_id=ONE)) == expected
     assert driver.ask(Why(store_id=StoreId(3))).endswith(expected)
+
+
+def test_learners_beyond_the_limit_are_refused_and_none_that_exists_is_forgotten(monkeypatch) -> None:
+    monkeypatch.setattr("flaredb.pd.cluster.live_settings.KEPT_LEARNERS_MAX", 1)
+    driver = settled()
+    driver.ask(AddOperator(AddLearnerOp(ONE, StoreId(4))))
+    assert "learners were added by hand" in refusal(driver, AddOperator(AddLearnerOp(TWO, StoreId(1))))
+    driver.ask(CancelOperator(ONE))
+    assert not isinstance(driver.ask(AddOperator(AddLearnerOp(TWO, StoreId(1)))), PdError)

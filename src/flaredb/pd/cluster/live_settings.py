@@ -130,11 +130,15 @@ class LiveSettings:
         return peer_id in self._kept_learners
 
     def keep_learner(self, peer_id: PeerId) -> None:
-        """Never promote this peer. Beyond KEPT_LEARNERS_MAX the oldest entry is dropped."""
+        """Never promote this peer."""
         self._kept_learners[peer_id] = None
-        while len(self._kept_learners) > KEPT_LEARNERS_MAX:
-            del self._kept_learners[next(iter(self._kept_learners))]
         self._save()
+
+    def make_room_for_learner(self, existing: Iterable[PeerId]) -> bool:
+        """False if KEPT_LEARNERS_MAX are kept, even after those that are not among ``existing`` are forgotten."""
+        if len(self._kept_learners) >= KEPT_LEARNERS_MAX:
+            self._kept_learners = {peer_id: None for peer_id in existing if peer_id in self._kept_learners}
+        return len(self._kept_learners) < KEPT_LEARNERS_MAX
 
     def is_forgotten(self, store_id: StoreId) -> bool:
         """True if the store was a tombstone whose record has been deleted."""

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from flaredb.model.cluster import StoreState
-from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.keys import format_key
 from flaredb.model.orders import SplitPolicy
 from flaredb.model.region import PeerRole
+from flaredb.pd.cluster.live_settings import KEPT_LEARNERS_MAX
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import (
@@ -40,6 +43,9 @@ def start(view: View, scatterer: Scatterer, spec: OperatorSpec) -> Operator:
         operator = _operator(view, scatterer, record, spec)
     except BuildError as error:
         raise _refused(spec.region_id, str(error)) from error
+    if _stays_learner(view, record, spec) and not view.settings.make_room_for_learner(_peer_ids(view)):
+        if isinstance(spec, AddLearnerOp):  # a move leaves their number as it is
+            raise _refused(spec.region_id, f"{KEPT_LEARNERS_MAX} learners were added by hand, all that PD can keep")
     reason = view.controller.add(operator, obey_limits=False)
     if reason:
         raise _refused(spec.region_id, reason)
@@ -126,6 +132,14 @@ def _check_new(view: View, record: RegionRecord, store_id: StoreId) -> None:
 def _check_held(record: RegionRecord, store_id: StoreId) -> None:
     if record.region.peer_on(store_id) is None:
         raise BuildError(f"store {store_id} holds no replica of it")
+
+
+def _peer_ids(view: View) -> Iterator[PeerId]:
+    """The peers of all regions, and the learners that operators are about to add."""
+    for record in view.regions:
+        yield from (peer.id for peer in record.region.peers)
+    for operator in view.controller:
+        yield from (step.at.peer_id for step in operator.steps if isinstance(step, AddLearner))
 
 
 def _stays_learner(view: View, record: RegionRecord, spec: OperatorSpec) -> bool:
