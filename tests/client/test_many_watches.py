@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from flaredb import aio
+from flaredb import ClientOptions, aio
 from flaredb.model.watch import Watch
 from flaredb.server.grpc.limits import Limits
 from flaredb.testing import Cluster
@@ -61,3 +61,14 @@ async def test_watches_beyond_a_limit_get_their_events(is_raw, count, allowed):
     with Cluster(stores=1, config={"raftstore": {"max-watches": allowed}}) as cluster:
         async with (aio.connect if is_raw else aio.open)(cluster.url, timeout=HANG_S) as db:
             await hear_all(db, count)
+
+
+@pytest.mark.process
+async def test_a_waiting_watch_is_one_call_however_many_regions_it_has():
+    with Cluster(stores=1, split_keys=[str(number) for number in range(8)]) as cluster:
+        async with aio.connect(cluster.address, timeout=HANG_S, options=ClientOptions(calls_max=4)) as db:
+            watches = [await db.watch() for _ in range(3)]
+            waits = [asyncio.create_task(watch.next()) for watch in watches]
+            await asyncio.sleep(0)
+            await db.put(b"k", b"v")
+            assert [(await wait).key for wait in waits] == [b"k"] * 3

@@ -165,19 +165,22 @@ class _Part:
 class _Member:
     """Receives the result of a plan that runs beside the one that waits for it."""
 
-    __slots__ = ("_group",)
+    __slots__ = ("_driver", "_group")
 
-    def __init__(self, group: Group) -> None:
+    def __init__(self, driver: PlanDriver, group: Group) -> None:
+        self._driver = driver
+        driver.members += 1
         self._group = group
 
     def done(self) -> bool:
         return False
 
     def set_result(self, result: Any, /) -> None:
+        self._driver.members -= 1
         self._group.end(result)
 
     def set_exception(self, error: Exception, /) -> None:
-        self._group.end(error)
+        self.set_result(error)
 
 
 class _Unawaited:
@@ -213,6 +216,8 @@ class PlanDriver:
         """The plans in the background for which closing waits a moment."""
 
         self._under_way = 0
+        self.members = 0
+        """Those of the plans under way that run in a group. They are no calls: a watch has one for each region."""
 
     def perform(self, step: Any, run: PlanRun) -> None:
         """Send a step's request to a store or to PD, and call ``run.answered`` once with the outcome."""
@@ -234,12 +239,12 @@ class PlanDriver:
         if self.closed:
             plan.close()
             answer.set_exception(closed_error())
-        elif self._under_way >= self.core.options.calls_max:
+        elif not self.admits(0):
             plan.close()
             answer.set_exception(
                 BusyError(
-                    f"this client has {self._under_way} calls under way, the most it may (client option calls_max); "
-                    "await some before you start more"
+                    f"this client has {self._under_way - self.members} calls under way, the most it may "
+                    "(client option calls_max); await some before you start more"
                 )
             )
         else:
@@ -261,14 +266,14 @@ class PlanDriver:
 
     def admits(self, more: int) -> bool:
         """Whether ``start`` would run a plan, after ``more`` others."""
-        return not self.closed and self._under_way + more < self.core.options.calls_max
+        return not self.closed and self._under_way - self.members + more < self.core.options.calls_max
 
     def await_any(self, step: AnyOf, answered: Callable[[None], None]) -> None:
         """Carry out an AnyOf. A plan that waited for the group before has been given up, and ends."""
         group = step.group
         group.wake()
         for plan in step.plans:
-            self.begin(plan, _Member(group))
+            self.begin(plan, _Member(self, group))
         if group.ended:
             answered(None)
             return
