@@ -7,6 +7,7 @@ from msgspec import structs
 from flaredb.client.core.txn import operations
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.timekeeping import Timekeeper
+from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.sim.network import Weather
 from flaredb.sim.options import Workload
 from flaredb.store.expiry.timekeeping import Timekeeping
@@ -58,7 +59,29 @@ def _pd_overrules_client():
     return [(GcSafePoints, "_leave_to_client", lambda *_: None)]
 
 
+def LEASES(options):
+    load = Workload(writers=1, once=0, pinned=0, think_ms=500, serializable=1, expiring=1)
+    shaped = with_faults(pd_crash_ms=4_000, pd_transfer_ms=1_000, order_ms=0)(options)
+    return replace(shaped, workload=load, pd_members=3, wall_skew_ms=0, weather=Weather(), disk=type(options.disk)())
+
+
+def _leader_leaps_to_the_bound():
+    return [(TimestampOracle, "wait_ms", 0)]
+
+
+def _time_stands_still_without_a_leader():
+    true = TimestampOracle.advance
+
+    def advance(self, now_ms, wall_ms, is_confirmed):
+        lost_ms = vars(self).setdefault("lost_ms", max(0, wall_ms - self.physical_ms) if self.physical_ms else 0)
+        true(self, now_ms, wall_ms - lost_ms, is_confirmed)
+
+    return [(TimestampOracle, "advance", advance)]
+
+
 CLOCK_MUTANTS = (
+    Mutant("a new leader leaps to the bound", _leader_leaps_to_the_bound, 10, "gone before its ttl", LEASES, 10),
+    Mutant("no time passes while PD is down", _time_stands_still_without_a_leader, 10, "in true time", LEASES, 10),
     Mutant("expiry by the leader's clock", _store_trusts_its_clock, 10, "judges expiry", WRONG_CLOCKS, seconds=8),
     Mutant("timestamps by PD's clock", _pd_trusts_its_clock, 25, "ms ahead", QUICK_GC, seconds=8),
     Mutant(

@@ -17,6 +17,7 @@ from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.modify import Action
 from flaredb.sim.expiring_versions import ExpiringVersions
 from flaredb.sim.history import Outcome
+from flaredb.sim.leases import Leases
 from flaredb.sim.serializability import Observed, Writers, violations
 from flaredb.sim.transactions import SETTLE_SECONDS, STEPS_TO_DEATH
 from flaredb.sim.txn_driver import NEVER, TxnDriver
@@ -39,12 +40,14 @@ class DatabaseClients:
         self.observed: list[Observed] = []
         self._running = 0
         self.expiring = ExpiringVersions(cluster, self._connect)
+        self.leases = Leases(cluster, self._connect)
 
     def start(self) -> None:
         """Start the clients."""
         workload = self._cluster.options.workload
         if workload.serializable and workload.expiring:
             self.expiring.start()
+            self.leases.start()
         for number in range(workload.serializable):
             self._think(f"d{number}", None)
 
@@ -52,6 +55,7 @@ class DatabaseClients:
         """Await the last transactions, and read all rows. Pre: the cluster has converged. Errors: Violation."""
         world, results = self._world, list[Any]()
         self.expiring.check()
+        self.leases.check()
         if not self.observed or self._cluster.drift.missed_us:
             return
         world.run_until(world.now_us + SETTLE_SECONDS * SECOND, lambda: not self._running)

@@ -18,7 +18,7 @@ REST_MS = FRESH_MS + DELAY_MS_MAX
 """Another clock goes wrong only when no reading of the last wrong one has a vote any more."""
 
 AHEAD_MS_MAX = 300_000
-"""Bound for timestamps, which each start of PD moves ahead, and for stores whose monotonic clocks are wrong too."""
+"""Bound for timestamps, which may follow an unconfirmed clock, and for stores with wrong monotonic clocks too."""
 
 
 def machine_of(name: str) -> int:
@@ -36,6 +36,8 @@ class WallClocks:
         self._wrong, self._error_ms, self._right_since_ms = "", 0, 0
         self.used_error_ms = cluster.options.wall_skew_ms
         """Largest error of a time by which a store with expiring rows may have decided."""
+        self.have_agreed = not cluster.options.faults.pd_copy_ms
+        """True while PD has gone by the true time throughout."""
         if cluster.options.faults.wrong_clock_ms and self._rng.random() < 0.3:
             self._set("s1")
 
@@ -73,6 +75,9 @@ class WallClocks:
         """After a step: neither timestamps nor the safe point have followed a clock that is ahead."""
         faults = self._cluster.options.faults
         workload = self._cluster.options.workload
+        clock = core.time.clock
+        if (name == self._wrong and self._error_ms) or (clock is not None and (clock.own_error_ms or clock.doubt_ms)):
+            self.have_agreed = False
         if (workload.expiring or workload.collects_garbage) and not faults.pd_copy_ms:  # a recovery skips an hour
             for what, at_ms in (
                 ("timestamp", core.tso.physical_ms),
