@@ -242,3 +242,9 @@ def test_a_watch_keeps_versions_until_it_is_closed_or_collected():
     del dropped
     gc.collect()
     assert all(reader.is_abandoned for reader in kept.values())
+
+
+@pytest.mark.parametrize("per_second", [1, 10**3, 10**6, 10**9])
+def test_a_watch_does_not_begin_after_a_unix_time(per_second):
+    with MemoryDatabase() as db, pytest.raises(ValueError, match="is a Unix time in"):
+        db.watch(prefix=b"k", after=1_800_000_000 * per_second)

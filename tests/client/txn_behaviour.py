@@ -8,6 +8,7 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -139,6 +140,21 @@ class TxnBehaviour:
             assert old.get(b"past") is None
         with pytest.raises(ValueError, match="past"), db.snapshot(at=now + timedelta(hours=1)):
             pass
+
+    def test_a_moment_divides_the_commits_before_it_from_those_after_it(self, db: Any) -> None:
+        """Also within a millisecond."""
+        moments = []
+        for number in range(20):
+            put(db, {b"moment": b"%d" % number})
+            moments.append(datetime.now(UTC))
+            with db.snapshot(at=moments[-1]) as now:
+                assert now.get(b"moment") == b"%d" % number
+        assert [db.snapshot(at=at).get(b"moment") for at in moments] == [b"%d" % number for number in range(20)]
+
+    @pytest.mark.parametrize("per_second", [1, 10**3, 10**6, 10**9])
+    def test_a_unix_time_is_no_timestamp(self, db: Any, per_second: int) -> None:
+        with pytest.raises(ValueError, match=r"is a Unix time in .* pass a datetime"):
+            db.snapshot(at=int(time.time()) * per_second).get(b"k")
 
     def test_a_snapshot_works_without_with(self, db: Any) -> None:
         first = put(db, {b"bare": b"1"})

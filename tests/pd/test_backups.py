@@ -14,7 +14,6 @@ from flaredb.pd.cluster.messages import (
     PdError,
     RaiseTimestamps,
     SetVersionGaps,
-    TakeTimestamps,
 )
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
 from flaredb.pd.cluster.version_gaps import GAPS_MAX
@@ -134,4 +133,4 @@ def test_timestamps_are_raised_for_a_restore_but_never_lowered() -> None:
     driver = driver.restart()
     driver.ask(RaiseTimestamps(1))
     assert "more than 24 h ahead" in str(driver.ask(RaiseTimestamps(driver.wall_ms + 25 * HOUR_MS << 18)))
-    assert ahead_ms < driver.ask(TakeTimestamps(1)).physical_ms < ahead_ms + 60_000
+    assert ahead_ms < driver.timestamps().physical_ms < ahead_ms + 60_000

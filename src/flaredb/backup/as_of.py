@@ -17,7 +17,7 @@ from itertools import groupby
 from operator import itemgetter
 
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, TXN_LOCK
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, Offset
 from flaredb.txn.rows import (
     ABSENT,
     HEAD_BYTES,
@@ -46,9 +46,9 @@ def timestamp_of(text: str) -> int:
     return (int(moment.timestamp() * 1000) + 1 << LOGICAL_BITS) - 1
 
 
-def shown_time(timestamp: int) -> str:
+def shown_time(timestamp: int, offset: Offset = NO_OFFSET) -> str:
     """The moment of a timestamp, in UTC and in seconds."""
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime((timestamp >> LOGICAL_BITS) / 1000))
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(offset.unix_ms(timestamp >> LOGICAL_BITS) / 1000))
 
 
 def rows_as_of(

@@ -39,6 +39,7 @@ from flaredb.model.commands import DATA_CFS, TXN_CFS, TXN_LATEST
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_range, rows_range
 from flaredb.model.region import Region
+from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.backup import BackupDenied, BackupFailed, StoreBackup
 from flaredb.rpc.pd import PdClient
@@ -117,6 +118,7 @@ class _Moment:
     versions_until: int = 0
     created_at: str = ""
     """What the clock showed at ``versions_until``."""
+    offset: Offset = NO_OFFSET
 
 
 async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Manifest:
@@ -164,6 +166,7 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
         versions_since=versions_since,
         versions_until=moment.versions_until,
         outcomes=outcomes,
+        timestamp_offset=moment.offset,
         version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, moment.versions_until),
     )
 
@@ -222,7 +225,7 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
     connected = await asyncio.gather(*(stream.connect() for stream in streams), return_exceptions=True)
     streams = [stream for stream, error in zip(streams, connected, strict=True) if error is None]
     created_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    moment = _Moment(versions_until=await pd.min_ts(), created_at=created_at)
+    moment = _Moment(versions_until=await pd.min_ts(), created_at=created_at, offset=pd.offset)
     answers = await asyncio.gather(*(stream.ask(Hold(HOLD_MS)) for stream in streams), return_exceptions=True)
     held = [(stream, answer) for stream, answer in zip(streams, answers, strict=True) if isinstance(answer, Held)]
     # This is the moment: all views are open, and no write was answered since the first of them. PD gives its timestamp

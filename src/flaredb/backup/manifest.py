@@ -20,6 +20,7 @@ import msgspec
 from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.engine.base import CF_EXPIRY
 from flaredb.model.errors import FlareDBError
+from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import Rows, decode_chunk
@@ -140,6 +141,9 @@ class Manifest(msgspec.Struct, frozen=True):
 
     version_gaps: list[VersionGap] = []
     """What earlier restores had removed between ``versions_since`` and ``versions_until``."""
+
+    timestamp_offset: Offset = NO_OFFSET
+    """How far PD's timestamps were ahead of the clock."""
 
     @property
     def rows(self) -> int:

@@ -297,7 +297,8 @@ async def _records_of(rows: ClusterRows, key: bytes) -> MemoryRows:
 def _check_as_of(manifest: Manifest, as_of: int) -> None:
     """Errors: CannotRestore if the backup does not have all versions of that moment, or cannot tell which they are."""
     created_s = datetime.fromisoformat(manifest.created_at).timestamp()
-    ahead_s = (manifest.versions_until >> LOGICAL_BITS) / 1000 - created_s
+    offset = manifest.timestamp_offset
+    ahead_s = offset.unix_ms(manifest.versions_until >> LOGICAL_BITS) / 1000 - created_s
     if as_of and ahead_s > AHEAD_S_MAX:
         raise CannotRestore(
             f"PD's timestamps were {ahead_s / 60:.0f} min ahead of the clock when backup {manifest.id} was made: PD "
@@ -309,7 +310,7 @@ def _check_as_of(manifest: Manifest, as_of: int) -> None:
     since, until = manifest.versions_since or 0, manifest.versions_until
     if as_of and not since <= as_of <= until:
         raise CannotRestore(
-            f"backup {manifest.id} has the versions from {shown_time(since)} to {shown_time(until)}: "
+            f"backup {manifest.id} has the versions from {shown_time(since, offset)} to {shown_time(until, offset)}: "
             "choose another backup or moment. PD's setting gc-life-time says how long versions are kept"
         )
 

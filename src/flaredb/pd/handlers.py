@@ -534,7 +534,7 @@ class Handlers:
         at_ms = request.timestamp >> LOGICAL_BITS
         if at_ms > self.tso.physical_ms:
             raise PdError(PdErrorKind.INVALID_VALUE, "the backup is of a moment in the future")
-        self._save_cluster(self._cluster.bootstrapped_at_ms, at_ms)
+        self._save_cluster(self._cluster.bootstrapped_at_ms, self.tso.offset.unix_ms(at_ms))
 
     def _save_max_replicas(self) -> None:
         if self._cluster is not None:

@@ -39,7 +39,7 @@ from flaredb.model.pd_errors import (
     PdUnavailable,
 )
 from flaredb.model.region import Region
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, Offset
 from flaredb.rpc.channels import Channel, address_of_url
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.outage import Outage
@@ -122,6 +122,9 @@ class PdClient:
         """
         self.process: Callable[[], StoreProcess] = lambda: NO_PROCESS
         """Returns the calling store's process, which is sent with each call."""
+
+        self.offset = NO_OFFSET
+        """How far timestamps are ahead of the cluster time, as PD said with the last one."""
 
         self._on_called = on_called
         self.times = times or PdClientTimes()
@@ -290,8 +293,12 @@ class PdClient:
 
     async def min_ts(self) -> int:
         """A new timestamp, above all that PD gave before the call."""
-        timestamp = (await self._call("GetMinTS")).timestamp
-        return int(timestamp.physical << LOGICAL_BITS | timestamp.logical)
+        return self.read_timestamp((await self._call("GetMinTS")).timestamp)
+
+    def read_timestamp(self, message: pdpb.Timestamp) -> int:
+        """The timestamp in a response of PD. Takes note of its ``offset``."""
+        self.offset = Offset(message.offset_ms, message.offset_since_ms) if message.offset_ms else NO_OFFSET
+        return int((message.physical << LOGICAL_BITS) + message.logical)
 
     async def split_regions(self, keys: Sequence[bytes], timeout_ms: int = 60_000, *, may_merge: bool = False) -> int:
         """Split regions at ``keys``, which are encoded as PD knows them. Returns how many percent are done.

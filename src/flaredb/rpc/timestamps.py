@@ -9,7 +9,6 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from flaredb.model.outcomes import Cause, NotSent
-from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.rpc.background import before_waiting
 from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
@@ -147,8 +146,7 @@ class Timestamps:
             self._fail(not_sent(refusal))
             return
         # The answer has the last of ``count`` consecutive timestamps.
-        last = response.timestamp
-        timestamp = (last.physical << LOGICAL_BITS) + last.logical - self._count
+        timestamp = self._pd.read_timestamp(response.timestamp) - self._count
         asked, self._asked, self._count = self._asked, [], 0
         for callback, _ in asked:
             timestamp += 1

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from itertools import count
 from typing import Any
 
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.timestamps import first_timestamp
 from flaredb.store.watches.feeds import RegionFeeds
 from flaredb.txn.answers import Deadlock, Locked, PessimisticLockAnswer, WaitForEntry
 from flaredb.txn.commands import (
@@ -51,7 +51,7 @@ class MemoryTransactions:
     def timestamp(self) -> int:
         """A new timestamp, above all earlier ones."""
         with self._lock:
-            self._last_ts = max(self._last_ts + 1, int(self._clock() * 1000) << LOGICAL_BITS)
+            self._last_ts = max(self._last_ts + 1, first_timestamp(int(self._clock() * 1_000_000)))
             return self._last_ts
 
     def answer(self, command: Any) -> Any:

@@ -89,7 +89,7 @@ def _since(manifest: Manifest) -> str:
     """From when on transactional data can be restored by --as-of."""
     if manifest.versions_since is None:
         return "unknown"
-    return shown_time(manifest.versions_since) if manifest.versions_since else "always"
+    return shown_time(manifest.versions_since, manifest.timestamp_offset) if manifest.versions_since else "always"
 
 
 def _summary(manifest: Manifest) -> dict[str, Any]:

@@ -74,6 +74,10 @@ def restore(
     low, high = bounds_of(bounds)
     storage = open_storage(place)
     manifest = find_backup(storage, backup_id)
+    try:
+        as_of = as_of and manifest.timestamp_offset.shift(as_of)
+    except ValueError as error:
+        raise CannotRestore(f"{error}. Choose a later moment, or an earlier backup") from None
     if replace and manifest.is_empty:
         other = other_backup(storage, low, high, KINDS, as_of, time.time_ns() // 1_000_000)
         raise CannotRestore(f"backup {manifest.id} is empty: --replace would only delete. {other}")
@@ -89,7 +93,7 @@ def restore(
             lambda told: progress.tell(told.rows),
             warn,
             undecided,
-            partial(_raise_timestamps, session),
+            partial(_raise_timestamps, session, manifest.timestamp_offset.ms),
             partial(set_gaps, session.pd),
         )
         told: Told = run_with_pd(session, lambda pd: restore_backup(pd, storage, manifest, options))
@@ -102,9 +106,9 @@ def restore(
     session.show(raw, sentence + (f"; the backup {lack}" if lack else ""))
 
 
-def _raise_timestamps(session: Session, timestamp: int) -> None:
+def _raise_timestamps(session: Session, offset_ms: int, timestamp: int) -> None:
     try:
-        session.pd.post("/backups/restore", {"timestamp": timestamp})
+        session.pd.post("/backups/restore", {"timestamp": timestamp, **({"offset_ms": offset_ms} if offset_ms else {})})
     except PdRefused as error:
         warn(f"PD does not raise its timestamps: {error}")
 

@@ -6,14 +6,14 @@ from datetime import datetime
 
 from flaredb.client import forks
 from flaredb.client.core.retry import Core
+from flaredb.client.core.txn.past import Moment
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.model.timestamps import LOGICAL_BITS
 
 
-def timestamp_at(at: datetime | int | None) -> int | None:
-    """PD's timestamp for a point in time; None for None. Errors: TypeError."""
+def timestamp_at(at: datetime | int | None) -> Moment | int | None:
+    """The moment or timestamp that a snapshot is asked for; None for the present. Errors: TypeError."""
     if isinstance(at, datetime):
-        return int(at.timestamp() * 1000) << LOGICAL_BITS
+        return Moment(round(at.timestamp() * 1_000_000))
     if at is None or (isinstance(at, int) and not isinstance(at, bool)):
         return at
     raise TypeError(

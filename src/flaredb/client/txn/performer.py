@@ -38,6 +38,7 @@ class TxnPerformer:
         self._pd = pd
         self._links = links
         self._timestamps = Timestamps(pd)
+        self._core.offset = lambda: pd.offset
         self._lookups = _TxnLookups(pd, self._core, self._core.now_ms)
         self._tasks: set[asyncio.Task[None]] = set()
 

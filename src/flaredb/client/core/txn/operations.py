@@ -23,6 +23,7 @@ from flaredb.client.core.txn.expiry import expiry_read, require_expiry, seconds_
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
+from flaredb.client.core.txn.past import Moment, past_timestamp
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
@@ -41,7 +42,7 @@ class TxnOperations:
         is_pessimistic: bool,
         timeout: float | None,
         until_ms: int | None = None,
-        past_ts: int | None = None,
+        past_ts: Moment | int | None = None,
         is_serializable: bool = False,
     ) -> None:
         """``timeout``: seconds for each call. ``until_ms``: time after which no call goes on. ``past_ts``: the
@@ -165,7 +166,8 @@ class TxnOperations:
         cursor.expiries = {}
         rows = yield from self.page(cursor)
         times = cursor.expiries
-        return [(key, value, times[key] / 1000 if key in times else None) for key, value in rows]
+        unix_ms = self.core.offset().unix_ms
+        return [(key, value, unix_ms(times[key]) / 1000 if key in times else None) for key, value in rows]
 
     def count(self, start: Any, end: Any, prefix: Any) -> Plan:
         """Result: int."""
@@ -358,14 +360,10 @@ class TxnOperations:
         """
         yield from self._view(self.txn.deadline_ms(self.core.now_ms()))
 
-    def _open_past(self, ts: int, deadline_ms: int) -> Plan:
+    def _open_past(self, at: Moment | int, deadline_ms: int) -> Plan:
         txn = self.txn
         yield from self._begin(deadline_ms)
-        if not 0 < ts <= txn.start_ts:
-            raise ValueError(
-                f"a snapshot can be of the past only: {ts} is not a timestamp up to PD's newest, {txn.start_ts}"
-            )
-        txn.view = ReadView(ts)
+        txn.view = ReadView(past_timestamp(at, txn.start_ts, self.core.offset()))
         yield from keep_versions(self.core, txn, deadline_ms)
 
     def commit(self) -> Plan:

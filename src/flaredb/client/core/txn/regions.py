@@ -16,6 +16,7 @@ from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
 from flaredb.model.keys import plain_key_from
 from flaredb.model.outcomes import Cause, Rejected
+from flaredb.model.timestamps import NO_OFFSET, Offset
 
 FINISHED_MAX = 2_048
 """Most transactions whose outcome the client remembers."""
@@ -51,6 +52,8 @@ class TxnCore(Core):
         self.barrier = Barrier()
         self.commits = 0
         """Commits under way."""
+        self.offset: Callable[[], Offset] = lambda: NO_OFFSET
+        """Returns how far timestamps are ahead of the clock, as PD said with the last one."""
 
     def learn(self, found: list[RegionRoute]) -> None:
         """Put regions into the cache. Leave out those that hold no key of a transaction."""

@@ -28,6 +28,7 @@ from flaredb.client.core.retry import Moved
 from flaredb.client.core.steps import AnyOf, Group, Plan, Together, Wait
 from flaredb.client.core.txn.events import CommitEvent, Committed, encode_position, position_of
 from flaredb.client.core.txn.locks import by_txn, finish, status_of
+from flaredb.client.core.txn.past import refuse_unix_time
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.watch_barrier import WatchBarrier
 from flaredb.client.core.watching import ALL_PARTS_BYTES, LOOKUP_REGIONS, PART_BYTES_MAX, PART_BYTES_MIN
@@ -168,7 +169,7 @@ class CommitWatching:
             return None
         position, value, old, is_expiry, expires_ms = self._ready.popleft()
         self._position = position
-        expires_at = expires_ms / 1000 if expires_ms else None
+        expires_at = self._core.offset().unix_ms(expires_ms) / 1000 if expires_ms else None
         return CommitEvent(position[2], value, old, is_expiry, position[0], expires_at, self._core.cluster_id, position)
 
     def pop_transaction(self) -> Committed | None:
@@ -192,6 +193,8 @@ class CommitWatching:
         """
         core = self._core
         ts = yield from core.timestamp(deadline_ms)
+        if self._after is not None and not self._after[0]:
+            refuse_unix_time(self._position[0], ts, "pass a snapshot, such as db.snapshot(at=datetime), or a revision")
         if self._after is not None and self._after[0] and not core.cluster_id:  # the first lookup tells the id
             yield from core.locate(self._parts[0].start, deadline_ms, History(core.now_ms()))
         if self._after is None:

@@ -75,8 +75,10 @@ class GcPages:
         return json_answer("The backup is noted.")
 
     async def prepare_restore(self, request: web.Request) -> web.Response:
-        """Raise the timestamps above that of a backup: {"timestamp": 4711}. Not in PD."""
-        await self._ask(RaiseTimestamps(bodies.id_in(await bodies.read_object(request), "timestamp")))
+        """Raise the timestamps above that of a backup: {"timestamp": 4711}, and its "offset_ms" if any. Not in PD."""
+        body = await bodies.read_object(request)
+        offset_ms = bodies.id_in(body, "offset_ms") if "offset_ms" in body else 0
+        await self._ask(RaiseTimestamps(bodies.id_in(body, "timestamp"), offset_ms))
         return json_answer("Timestamps are above the backup's.")
 
     async def gaps(self, _request: web.Request) -> web.Response:
