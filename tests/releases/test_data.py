@@ -1,50 +1,114 @@
-"""What a release stored opens whole. Each archive is the directory that its ``flaredb demo --data-dir`` left."""
+"""What a release stored opens whole. record.py writes the archives; never rewrite those of a release."""
 
+import json
 import math
 import re
+import shutil
 import tarfile
 
 import pytest
 
 import flaredb
-from flaredb.local.ports import PortPicker
+from flaredb.local.certificates import CLIENT_NAME
+from flaredb.local.growing import NODES
+from flaredb.local.ports import HOST, PortPicker
 from flaredb.recipes import Queue
+from flaredb.security import certificates
 from flaredb.server.data_format import check_format
+from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
 from tests.integration.test_demo import demo
 from tests.patience import HANG_S
+from tests.releases import database
+from tests.releases.record import COMMITTED, RAW_ROWS, run, serving
 from tests.releases.test_surface import HERE, RECORDED
 
 pytestmark = pytest.mark.process
 
+WITH_DATABASE = [release for release in RECORDED if "python flaredb.open" in RECORDED[release]]
 
-@pytest.mark.parametrize("release", RECORDED)
-def test_the_demo_of_a_release_goes_on(tmp_path, release):
-    data = tmp_path / "data"
-    with tarfile.open(HERE / "recorded" / f"{release}.tar.xz") as archive:
-        archive.extractall(data, filter="data")
-    plan, picker = data / "cluster.json", PortPicker()
+
+def unpack(name, directory):
+    with tarfile.open(HERE / "recorded" / f"{name}.tar.xz") as archive:
+        archive.extractall(directory, filter="data")
+    return directory
+
+
+def unpack_demo(release, directory):
+    plan, picker = unpack(release, directory) / "cluster.json", PortPicker()
     plan.write_text(re.sub(r"\b(23|201)\d\d\b", lambda _default_port: str(picker.pick()), plan.read_text()))
-    with demo(tmp_path, "--data-dir", str(data)) as (_, facts), flaredb.connect(facts["pd"], timeout=HANG_S) as db:
-        for letter, count in ((b"A", 100), (b"z", 50)):
-            rows = {letter + b"%03d" % number: b"value %d" % number for number in range(count)}
-            assert dict(db.scan(prefix=letter, limit=None)) == rows
+    return directory
+
+
+def check_cluster(release, address, *, has_history=True):
+    with flaredb.connect(address, timeout=HANG_S) as db:
+        assert {key: value for letter in (b"A", b"z") for key, value in db.scan(prefix=letter, limit=None)} == RAW_ROWS
         assert db.get(b"other", cf="write") == b"family"
         committed = {}
         if release != "0.1.0":
             assert db.get_many([b"lasting", b"expired", b"counter"]) == [b"1", None, b"7"]
             assert 0 < db.ttl(b"lasting") < 50 * 365 * 86_400
             assert Queue(db, b"jobs/").claim().data == b"job"
-            committed = {b"A": b"new", b"z": b"long" * 100}
+            committed = COMMITTED
         db.run_transaction(lambda txn: txn.put(b"today", b"1"), timeout=HANG_S)
         with db.snapshot() as snapshot:
-            assert dict(snapshot.scan()) == {**committed, b"today": b"1"}
+            others = {key: value for key, value in snapshot.scan() if not key.startswith(b"db")}
+        assert others == {**committed, b"today": b"1"}
+    if release in WITH_DATABASE:
+        with flaredb.open(address, timeout=HANG_S) as db:
+            database.check(db, has_history=has_history)
+
+
+@pytest.mark.parametrize("release", RECORDED)
+def test_the_demo_of_a_release_goes_on(tmp_path, release):
+    with demo(tmp_path, "--data-dir", str(unpack_demo(release, tmp_path / "data"))) as (_, facts):
+        check_cluster(release, facts["pd"])
+
+
+@pytest.mark.parametrize("release", WITH_DATABASE)
+def test_the_directory_of_a_release_goes_on(tmp_path, release):
+    with flaredb.open(unpack(f"{release}-directory", tmp_path / "shop"), timeout=HANG_S) as db:
+        database.check(db)
+
+
+@pytest.mark.xdist_group("the ports of grown directories")
+@pytest.mark.parametrize("release", WITH_DATABASE)
+def test_the_grown_directory_of_a_release_goes_on(tmp_path, release):
+    shop = unpack(f"{release}-grown", tmp_path / "shop")
+    authority = shop / "certs"
+    certificates.create_ca(authority)
+    for number, name in enumerate(NODES, 1):
+        certificates.create_node(shop / name / "certs", [HOST], name=f"node-{number}", ca_directory=authority)
+        certificates.create_client(shop / name / "certs", CLIENT_NAME, ca_directory=authority)
+    with serving("node", shop / NODES[2]), flaredb.open(shop, timeout=HANG_S) as db:
+        with serving("node", shop / NODES[1]):
+            database.check(db)
+        with serving("node", shop):
+            assert db.increment(b"db/today") == 2, "the first node makes the majority now"
+
+
+@pytest.mark.parametrize("release", WITH_DATABASE)
+def test_the_backup_of_a_release_is_restored(tmp_path, release):
+    place = unpack(f"{release}-backups", tmp_path) / "data"
+    with Cluster(1) as cluster:
+        run("backup", "verify", place)
+        run("backup", "restore", place, "--pd", cluster.address)
+        check_cluster(release, cluster.address, has_history=False)
+
+
+@pytest.mark.parametrize("release", WITH_DATABASE)
+def test_the_pd_backup_of_a_release_serves_its_stores(tmp_path, release):
+    data, file = unpack_demo(release, tmp_path / "demo"), unpack(f"{release}-backups", tmp_path) / "pd.json"
+    shutil.rmtree(data / "pd")
+    run("pd", "recover", "--data-dir", data / "pd", "--from-backup", file)
+    with demo(tmp_path, "--data-dir", str(data)) as (_, facts):
+        assert "10000d" in json.dumps(Pd(facts["pd"]).get("/config"))
+        check_cluster(release, facts["pd"])
 
 
 def test_a_store_of_format_3_goes_on(tmp_path):
     """PD and one store, whose directory got the format by these values. They expire after 50 years or 1 ms."""
-    with tarfile.open(HERE / "recorded" / "format-3.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack("format-3", tmp_path)
     with Cluster(1, directory=tmp_path) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
         assert dict(db.scan()) == {b"lasting": b"1", b"long": b"long" * 100, b"plain": b"2"}
         assert all(0 < db.ttl(key) < 50 * 365 * 86_400 for key in (b"lasting", b"long"))
