@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from json import dumps
+from json import JSONEncoder
 from typing import Any, Generic, Literal, TypeVar, cast
 
 import msgspec
@@ -16,6 +16,9 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 Name = Literal["utf-8", "json", "msgpack"]
+
+_FINITE = JSONEncoder(allow_nan=False, skipkeys=True, check_circular=False, default=bool)
+"""Raises ValueError for infinity and NaN, at any depth."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +80,7 @@ def _encode_json(given: Any) -> bytes:
     if b"null" in data:  # which is also what msgspec writes for a float that is not finite
         plain = msgspec.to_builtins(given, builtin_types=[bytes], enc_hook=repr)
         try:
-            dumps(plain, allow_nan=False, skipkeys=True, default=bool)
+            _FINITE.encode(plain)
         except ValueError:
             raise ValueError("JSON cannot hold infinity or NaN: write None in its place, or use msgpack") from None
     return data
