@@ -9,6 +9,7 @@ import grpc
 import pytest
 
 from flaredb import aio
+from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.watching import encode_revision
 from flaredb.errors import ConnectionError, NotSupportedError, RequestRefusedError
@@ -57,12 +58,22 @@ async def test_nothing_is_written_where_tikv_keeps_its_transactions(rig: Rig, pd
 
 @pytest.mark.parametrize("status", [Status.PERMISSION_DENIED, Status.UNAUTHENTICATED])
 async def test_a_missing_right_ends_a_call(pd: FakePd, monkeypatch: pytest.MonkeyPatch, status: Status) -> None:
+    def timestamp(*_: object) -> Plan:  # this PD has none
+        yield from ()
+        return 1 << 50
+
     def deny(server: Http2Server, _rights: object) -> dict[bytes, Route]:
         return {path: Route(route.kind, None, "not you", status) for path, route in server._routes.items()}
 
     monkeypatch.setattr(Http2Server, "routes_for", deny)
     async with aio.connect(pd.address, timeout=60) as db:
         for call in (lambda: db.put(b"k", b"v"), lambda: db.get(b"k"), lambda: db.increment(b"k"), db.watch):
+            with pytest.raises(RequestRefusedError, match="not you") as caught:
+                await call()
+            assert type(caught.value) is RequestRefusedError
+    monkeypatch.setattr(TxnCore, "timestamp", timestamp)
+    async with aio.open(f"flaredb://{pd.address}", timeout=60) as database:
+        for call in (lambda: database.put(b"k", b"v"), database.watch):
             with pytest.raises(RequestRefusedError, match="not you") as caught:
                 await call()
             assert type(caught.value) is RequestRefusedError

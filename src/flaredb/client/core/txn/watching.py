@@ -24,7 +24,7 @@ from flaredb.client.core.errors import (
 )
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import check_range, check_timeout
-from flaredb.client.core.retry import Moved
+from flaredb.client.core.retry import Moved, is_denial
 from flaredb.client.core.steps import AnyOf, Group, Plan, Together, Wait
 from flaredb.client.core.txn.events import CommitEvent, Committed, encode_position, position_of
 from flaredb.client.core.txn.locks import by_txn, finish, status_of
@@ -283,6 +283,8 @@ class CommitWatching:
             pieces = yield from self._cut(part, seen[-1].end_key, deadline_ms)
             return [new for made in (yield from self._read_parts(pieces, ts, deadline_ms)) for new in made]
         except RequestRefusedError as error:
+            if is_denial(error):
+                raise
             raise NotSupportedError(
                 f"watches on transactional data need FlareDB 0.3 or later on all stores: {error}"
             ) from error
