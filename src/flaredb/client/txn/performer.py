@@ -25,9 +25,6 @@ from flaredb.wire.txn_client import encode_txn_request
 CLOSE_WAIT_S = 1.0
 """How long closing waits for commits. What is left then is finished by the next client that meets it."""
 
-SKIPPED_MAX = 100
-"""Regions without a key of a transaction that a lookup of the region below a key passes over."""
-
 
 class TxnPerformer:
     """Performs steps on the driver's connections, on its event loop."""
@@ -98,10 +95,7 @@ class _TxnLookups(Lookups):
         if not step.below:
             return await self._pd.scan_regions(key, b"", step.count)
         # A region that was cut at raw keys may hold no key of a transaction: go on to the one before it.
-        for _ in range(SKIPPED_MAX):
-            found = await self._pd.get_region_below(key)
-            if found is None:
-                break
+        while (found := await self._pd.get_region_below(key)) is not None:
             key = found.region.start_key
             if not key or plain_key_from(key) < step.key:
                 return [found]
