@@ -7,7 +7,9 @@ import asyncio
 import pytest
 
 from flaredb import ClientOptions, aio
+from flaredb.errors import RequestRefusedError
 from flaredb.model.watch import Watch
+from flaredb.rpc.kv import KvLinkSettings
 from flaredb.server.grpc.limits import Limits
 from flaredb.testing import Cluster
 from tests.client.test_links import Call, rig
@@ -72,3 +74,16 @@ async def test_a_waiting_watch_is_one_call_however_many_regions_it_has():
             await asyncio.sleep(0)
             await db.put(b"k", b"v")
             assert [(await wait).key for wait in waits] == [b"k"] * 3
+
+
+@pytest.mark.process
+@pytest.mark.parametrize("is_raw", [True, False], ids=["raw", "database"])
+async def test_watches_that_get_no_connection_are_refused_or_poll(is_raw, monkeypatch):
+    monkeypatch.setattr("flaredb.rpc.kv.KvLinkSettings", lambda: KvLinkSettings(watches_max=1))
+    with Cluster(stores=1, config={"server": {"max-connections": 4}}) as cluster:
+        async with (aio.connect if is_raw else aio.open)(cluster.url, timeout=HANG_S) as db:
+            if is_raw:
+                with pytest.raises(RequestRefusedError, match=r"4 connections, all that server\.max-connections"):
+                    await hear_all(db, 8)
+            else:
+                await hear_all(db, 8)

@@ -76,6 +76,10 @@ class Refusal:
     """RAFT_ENTRY_TOO_LARGE: size of the refused entry."""
 
 
+NO_ROOM_FOR_WATCH = "this watch needs a further connection"
+"""How the message of a Rejected begins if a limit of connections or open files is reached."""
+
+
 @dataclass(slots=True)
 class Rejected:
     """The server refused the request for good: repeating it cannot succeed."""

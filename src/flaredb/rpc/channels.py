@@ -19,6 +19,10 @@ REDIAL_S_MAX = 0.5
 """Pauses between attempts to connect, while calls wait for the server to come up."""
 
 
+class ServerFull(ConnectionError):
+    """The server has all the connections that it allows."""
+
+
 class Channel:
     """Calls to one server, from one event loop. It never repeats a call. Close it, or use ``async with``."""
 
@@ -144,8 +148,10 @@ class Channel:
             while any(not stream.has_ended for stream in self._waiting):
                 try:
                     line = await dial(self._address, self._tls.grpc_context())
+                    if line.connection.is_refused:
+                        raise ServerFull(line.connection.farewell or "the server takes no more connections")
                     if line.connection.is_draining:
-                        raise ConnectionAbortedError(line.connection.farewell or "the server takes no more calls")
+                        raise ConnectionAbortedError("the server takes no more calls")
                 except OSError as error:
                     self._fail_impatient(error)
                     if self._waiting:

@@ -153,6 +153,9 @@ class Connection:
         self.farewell = ""
         """The reason in the server's GOAWAY."""
 
+        self.is_refused = False
+        """That GOAWAY says that the server is at a limit."""
+
         self._on_change = on_change
         self._stream_window = h.DEFAULT_WINDOW_BYTES
         self._next_id = 1
@@ -372,7 +375,8 @@ class Connection:
             # Against RFC 9113, 8.7, HAProxy sends REFUSED_STREAM also for calls that it has passed on.
             stream.end(RpcError(_OF_RESET.get(code, Status.INTERNAL), text))
         elif kind == h.GOAWAY:
-            is_orderly = int.from_bytes(body[4:8]) == ErrorCode.NO_ERROR
+            code = int.from_bytes(body[4:8])
+            is_orderly, self.is_refused = code == ErrorCode.NO_ERROR, code == ErrorCode.ENHANCE_YOUR_CALM
             self._take_goaway(int.from_bytes(body[:4]) & h.STREAM_MASK, is_orderly, body[8:].decode(errors="replace"))
         elif kind in (h.PUSH_PROMISE, h.CONTINUATION):
             raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, f"a frame of kind {kind} is out of place")

@@ -18,13 +18,13 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from flaredb.model.limits import MIB
-from flaredb.model.outcomes import Cause, NotSent, Rejected, ResponseLost
+from flaredb.model.outcomes import NO_ROOM_FOR_WATCH, Cause, NotSent, Rejected, ResponseLost
 from flaredb.rpc.background import before_waiting
 from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pulse import Pulse
-from flaredb.rpc.watch_channels import WatchChannels
+from flaredb.rpc.watch_channels import WatchChannels, is_at_limit
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.client_frames import SHORT_IDS, entry, frame, frame_of_one, read_frame
 from flaredb.wire.http2 import Status
@@ -484,6 +484,9 @@ class KvLink:
                 call.answered(_decoded(call.method.decode, responses.pop()))
                 return
             error = error or RpcError(Status.INTERNAL, "the call has not exactly one response")
+            if chosen is not channel and is_at_limit(error.dial):
+                call.answered(Rejected(f"{NO_ROOM_FOR_WATCH} to {self._name()}: {error}"))
+                return
             if error.dial is not None and not self._has_stream and not self._unary:
                 self.end(f"{self._name()}: {error}")  # the next link asks for the store's address again
             call.answered(_outcome_of_status(error, call.method.name, self._name()))

@@ -8,11 +8,17 @@ connections.
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections import Counter
 from collections.abc import Callable
 
-from flaredb.rpc.channels import Channel
+from flaredb.rpc.channels import Channel, ServerFull
 from flaredb.rpc.connection import Stream
+
+
+def is_at_limit(dial: OSError | None) -> bool:
+    """True if a connection has failed because the server, or this process, has too many."""
+    return isinstance(dial, ServerFull) or (dial is not None and dial.errno in (errno.EMFILE, errno.ENFILE))
 
 
 class WatchChannels:

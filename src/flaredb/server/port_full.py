@@ -25,7 +25,7 @@ class PortFull(asyncio.Protocol):
             return
         self._has_answered = True
         if PREFACE.startswith(data[: len(PREFACE)]):
-            self._transport.write(settings({}) + goaway(0, ErrorCode.NO_ERROR, self._reason))
+            self._transport.write(settings({}) + goaway(0, ErrorCode.ENHANCE_YOUR_CALM, self._reason))
         else:
             body = self._reason.encode()
             head = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: %d\r\n\r\n" % len(body)

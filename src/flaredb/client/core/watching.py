@@ -24,6 +24,7 @@ from flaredb.client.core.errors import (
 from flaredb.client.core.retry import Core, Moved, is_denial
 from flaredb.client.core.steps import AnyOf, AskPd, Group, Plan
 from flaredb.model.limits import KIB, MIB
+from flaredb.model.outcomes import NO_ROOM_FOR_WATCH
 from flaredb.model.region import Region
 from flaredb.model.watch import WAS_EXPIRED, Changes, Item, Position, Watch
 
@@ -226,7 +227,7 @@ class Watching:
             cuts = yield from self._cuts(seen[-1].end_key, part.end, deadline_ms)
             return part, cuts
         except RequestRefusedError as error:
-            if is_denial(error):
+            if is_denial(error) or NO_ROOM_FOR_WATCH in str(error):
                 return part, error
             return part, NotSupportedError(f"this cluster has no watches, only FlareDB does: {error}")
         except ClientError as error:
