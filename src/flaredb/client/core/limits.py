@@ -198,9 +198,14 @@ def value_too_large(key: bytes | None, size_bytes: int, limit_bytes: int) -> Val
 
 def check_keys(given: Iterable[object], options: ClientOptions) -> list[bytes]:
     """Keys that servers take. Errors: as check_key; TypeError for one key in place of many."""
+    return [check_key(key, options) for key in many_keys(given)]
+
+
+def many_keys(given: Iterable[object]) -> Iterable[object]:
+    """``given`` itself. Errors: TypeError for one key in place of many."""
     if isinstance(given, bytes | bytearray | memoryview | str):
         raise TypeError("keys must be a list (or another iterable) of keys, not one key; write [key]")
-    return [check_key(key, options) for key in given]
+    return given
 
 
 def check_ttl(ttl: float | Duration | None) -> int:

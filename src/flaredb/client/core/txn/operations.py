@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
+from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import (
     check_deleted_range,
     check_exact_ttl,
@@ -14,6 +16,7 @@ from flaredb.client.core.limits import (
     check_pair,
     check_range,
     check_timeout,
+    many_keys,
 )
 from flaredb.client.core.results import SwapResult
 from flaredb.client.core.retry import refused
@@ -171,13 +174,27 @@ class TxnOperations:
 
     def count(self, start: Any, end: Any, prefix: Any) -> Plan:
         """Result: int."""
-        return self._count(self.cursor(start, end, prefix, False, True, None))
+        return self._count(*check_range(start, end, prefix, self._options))
 
-    def _count(self, cursor: TxnCursor) -> Plan:
+    def _count(self, low: bytes, high: bytes) -> Plan:
         count = 0
-        while rows := (yield from self.page(cursor)):
-            count += len(rows)
+        with self._keys_of(low, high) as cursor:
+            while rows := (yield from self.page(cursor)):
+                count += len(rows)
         return count
+
+    @contextmanager
+    def _keys_of(self, low: bytes, high: bytes) -> Iterator[TxnCursor]:
+        """A scan inside one call. If that fails, the caller has seen no row, and the commit depends on none."""
+        txn, cursor = self.txn, self.cursor(low, high, None, False, True, None)
+        try:
+            yield cursor
+        except ClientError:
+            if txn.reads is not None and cursor.passed is not None:
+                txn.reads.ranges.pop(cursor.passed, None)
+            if (low, high) in txn.read_ranges:
+                txn.read_ranges.remove((low, high))
+            raise
 
     def _view(self, deadline_ms: int) -> Plan:
         """What plain reads see: everything committed when the first of them began. Result: ReadView."""
@@ -208,8 +225,8 @@ class TxnOperations:
 
     def put_many(self, pairs: Any, ttl: Any = None) -> Plan:
         """Result: None. If a key is given twice, its last value counts."""
-        given = pairs.items() if isinstance(pairs, Mapping) else pairs
-        return self._write(dict(check_pair(key, value, self._options) for key, value in given), _from_commit(ttl))
+        given, expiry = pairs.items() if isinstance(pairs, Mapping) else pairs, _from_commit(ttl)
+        return self._write(self.txn.collect(check_pair(key, value, self._options) for key, value in given), expiry)
 
     def delete(self, key: Any) -> Plan:
         """Result: None."""
@@ -217,7 +234,7 @@ class TxnOperations:
 
     def delete_many(self, keys: Iterable[Any]) -> Plan:
         """Result: None."""
-        return self._write(dict.fromkeys(check_keys(keys, self._options)))
+        return self._write(self.txn.collect((check_key(key, self._options), None) for key in many_keys(keys)))
 
     def _allow(self, expiry: Expiry | None, key: bytes) -> Plan:
         """Errors: NotSupportedError for an expiry that the cluster would not keep."""
@@ -232,23 +249,23 @@ class TxnOperations:
         if expiry is not None and pairs:
             yield from self._allow(expiry, next(iter(pairs)))
         if txn.is_pessimistic:
+            txn.size_with(pairs)  # what is too large takes no lock
             yield from lock_keys(self.core, txn, list(pairs), False, txn.deadline_ms(self.core.now_ms()))
-        for key, value in pairs.items():
-            txn.write(key, value, expiry)
+        txn.write_all(pairs, expiry)
 
     def delete_range(self, start: Any, end: Any, prefix: Any, everything: bool) -> Plan:
         """Result: None."""
-        low, high = check_deleted_range(start, end, prefix, everything, self._options)
-        return self._delete_range(self.cursor(low, high, None, False, True, None))
+        return self._delete_range(*check_deleted_range(start, end, prefix, everything, self._options))
 
-    def _delete_range(self, cursor: TxnCursor) -> Plan:
+    def _delete_range(self, low: bytes, high: bytes) -> Plan:
         keys: list[bytes] = []
         size_bytes = 0
-        while rows := (yield from self.page(cursor)):
-            keys += [key for key, _ in rows]
-            size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
-            self.txn.check_size(size_bytes, keys[-1])
-        yield from self._write(dict.fromkeys(keys))
+        with self._keys_of(low, high) as cursor:
+            while rows := (yield from self.page(cursor)):
+                keys += [key for key, _ in rows]
+                size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
+                self.txn.check_size(size_bytes, keys[-1])
+            yield from self._write(dict.fromkeys(keys))
 
     def insert(self, key: Any, value: Any, ttl: Any = None) -> Plan:
         """Result: None. Errors: KeyExistsError."""
@@ -257,6 +274,7 @@ class TxnOperations:
     def _insert(self, key: bytes, value: bytes, expiry: Expiry | None) -> Plan:
         txn = self.txn
         yield from self._allow(expiry, key)
+        txn.size_with({key: value})
         if not txn.is_pessimistic or key in txn.locks:
             found = yield from self._get(key)  # the commit fails if another transaction has written the key since
         elif txn.reads is not None:
@@ -286,9 +304,10 @@ class TxnOperations:
         yield from self._allow(expiry, key)
         value = yield from self._get_for_update(key)
         if value is not None and (expiry is not None or self._expiry_of(key) is not None):
-            if key not in self.txn.writes:
-                self._rely_on([key])  # with any isolation: a value that has expired does not come back
+            was_written = key in self.txn.writes
             self.txn.write(key, value, expiry)
+            if not was_written:
+                self._rely_on([key])  # with any isolation: a value that has expired does not come back
         return value is not None
 
     def _expiry_of(self, key: bytes) -> Expiry | None:
@@ -371,7 +390,7 @@ class TxnOperations:
         txn = self.txn
         # One that run_transaction repeats has until its end: there is no call behind it that needs time.
         deadline_ms = txn.until_ms if txn.until_ms is not None else txn.deadline_ms(self.core.now_ms())
-        return commit.commit(self.core, txn, deadline_ms)
+        yield from commit.commit(self.core, txn, deadline_ms)
 
     def roll_back(self) -> Plan:
         """Result: None."""
@@ -385,6 +404,11 @@ class TxnOperations:
     def is_open(self) -> bool:
         """False once it has ended."""
         return self.txn.phase is Phase.OPEN
+
+    @property
+    def may_be_committed(self) -> bool:
+        """True if its writes are applied, or may be."""
+        return bool(self.txn.writes) and self.txn.phase in (Phase.COMMITTING, Phase.COMMITTED, Phase.UNKNOWN)
 
 
 def _from_commit(ttl: Any) -> Expiry | None:
