@@ -38,7 +38,7 @@ REPLACED = (
     (r"\brecipes\.aio\.", "recipes."),
     (r"\basync with ", "with "),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
-    (r"\bAsync(Iterator|Calls|Scan|Pending|Values|Watch|Begin|Runner|DictReads|DictWrites)\b", r"Sync\1"),
+    (r"\bAsync(Iterator|Calls|Scan|Pending|Values|Watch|Begin|Runner|CallOrder|DictReads|DictWrites)\b", r"Sync\1"),
     (r"\bSync(DictReads|DictWrites)\b", r"\1"),
     (r"\bSyncIterator\b", "Iterator"),
     (r"\bStopAsyncIteration\b", "StopIteration"),

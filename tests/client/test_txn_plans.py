@@ -11,7 +11,7 @@ import pytest
 
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AskTxnStore, Plan
-from flaredb.errors import ConflictError, DeadlockError, LockTimeoutError, UndeterminedError
+from flaredb.errors import ClosedError, ConflictError, DeadlockError, LockTimeoutError, UndeterminedError
 from flaredb.model.outcomes import Cause, NotSent, Refusal, ResponseLost
 from flaredb.testing import AsyncMemoryClient, MemoryClient
 from flaredb.testing.memory import MemoryStore
@@ -96,7 +96,8 @@ def test_a_call_that_is_interrupted_leaves_no_lock(end: str, notices: bool) -> N
         call.close()
     getattr(txn, end)()
     if not notices:
-        store.run(db._core, _rest(call, outcome), lambda: None)
+        with pytest.raises(ClosedError):
+            store.run(db._core, _rest(call, outcome), lambda: None)
     with other.transaction(pessimistic=True, timeout=0.5) as next_one:
         assert next_one.get_for_update(b"k") is None
         assert next_one.get_for_update(b"first") == (b"1" if end == "commit" else None)

@@ -28,6 +28,9 @@ IDS_MAX = 16
 _METHODS = ((Client, "_begin"), (Client, "_run"), (aio.Client, "_begin"), (aio.Client, "_run"))
 """The methods that start the plans of calls. They run in the caller's context, which has the parent span."""
 
+_SHARED_BY_CALLS = ("Database._", "_Reads._read", "Transaction._read", "AsyncCallOrder.", "SyncCallOrder.")
+"""Methods through which calls of many names pass."""
+
 _originals: dict[tuple[type, str], Callable[..., Any]] = {}
 
 
@@ -68,8 +71,8 @@ def _name_of_call(plan: Plan) -> str:
     """The name of the client's method that the program has called, such as "get"; "" if the client itself made the
     call."""
     caller = sys._getframe(2)  # behind this function and start_traced
-    if caller.f_code.co_qualname.startswith("Database._"):  # its single calls share these
-        caller = sys._getframe(3)
+    while caller.f_back is not None and caller.f_code.co_qualname.startswith(_SHARED_BY_CALLS):
+        caller = caller.f_back
         if caller.f_code.co_name == "_exchange":  # of a view
             caller = sys._getframe(4)
     owner, _, method = caller.f_code.co_qualname.partition(".")

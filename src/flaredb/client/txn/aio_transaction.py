@@ -11,10 +11,12 @@ from flaredb.client.aio_scan import AsyncScan
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.results import Row, SwapResult
+from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
+from flaredb.client.txn.call_order import AsyncCallOrder
 from flaredb.client.txn.cores import timestamp_at, txn_core
 from flaredb.model.modify import Action
 
@@ -28,6 +30,9 @@ class _Reads(AsyncDictReads):
         self._client = client
         self._operations = operations
 
+    async def _read(self, plan: Plan) -> Any:
+        return await self._client._run(plan)
+
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
         if operations is not None:
@@ -35,29 +40,29 @@ class _Reads(AsyncDictReads):
 
     async def get(self, key: Buffer) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
-        value: bytes | None = await self._client._run(self._operations.get(key))
+        value: bytes | None = await self._read(self._operations.get(key))
         return value
 
     async def get_many(self, keys: Iterable[Buffer]) -> list[bytes | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
-        values: list[bytes | None] = await self._client._run(self._operations.get_many(keys))
+        values: list[bytes | None] = await self._read(self._operations.get_many(keys))
         return values
 
     async def get_dict(self, keys: Iterable[Buffer]) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, in the order of ``keys``."""
-        pairs: dict[bytes, bytes] = await self._client._run(self._operations.get_dict(keys))
+        pairs: dict[bytes, bytes] = await self._read(self._operations.get_dict(keys))
         return pairs
 
     async def ttl(self, key: Buffer) -> float | None:
         """Seconds that a value has left at the moment read; ``math.inf`` if it stays, None if there is none."""
-        left: float | None = await self._client._run(self._operations.ttl(key))
+        left: float | None = await self._read(self._operations.ttl(key))
         return left
 
     async def count(
         self, start: Buffer | None = None, end: Buffer | None = None, *, prefix: Buffer | None = None
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
-        rows: int = await self._client._run(self._operations.count(start, end, prefix))
+        rows: int = await self._read(self._operations.count(start, end, prefix))
         return rows
 
     @overload
@@ -141,7 +146,10 @@ class Snapshot(_Reads):
 
 
 class Transaction(_Reads, AsyncDictWrites):
-    """One transaction, by ``db.transaction()`` or ``db.run_transaction()``. Use it from one task or thread."""
+    """One transaction, by ``db.transaction()`` or ``db.run_transaction()``.
+
+    Calls that are made at the same time, as by asyncio.gather, take effect one after the other.
+    """
 
     def __init__(
         self,
@@ -157,6 +165,10 @@ class Transaction(_Reads, AsyncDictWrites):
         )
         self._partners: dict[object, Any] = {}
         """Recipes that have joined it. Their ``prepare(txn)`` is called when the commit begins (ADR 59)."""
+        self._order = AsyncCallOrder(client, self._operations.core)
+
+    async def _read(self, plan: Plan) -> Any:
+        return await self._order.read(plan)
 
     @property
     def start_ts(self) -> int:
@@ -177,21 +189,21 @@ class Transaction(_Reads, AsyncDictWrites):
         an earlier one would have expired. Errors: NotSupportedError for a ttl on TiKV, or while a store runs 0.2;
         TransactionTooLargeError; of a pessimistic transaction also those of get_for_update.
         """
-        await self._client._run(self._operations.put(key, value, ttl))
+        await self._order.change(self._operations.put(key, value, ttl))
 
     async def put_many(
         self, pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]], *, ttl: float | timedelta | None = None
     ) -> None:
         """Like put, for many pairs."""
-        await self._client._run(self._operations.put_many(pairs, ttl))
+        await self._order.change(self._operations.put_many(pairs, ttl))
 
     async def delete(self, key: Buffer) -> None:
         """Remove a key at the commit; removing an absent one succeeds."""
-        await self._client._run(self._operations.delete(key))
+        await self._order.change(self._operations.delete(key))
 
     async def delete_many(self, keys: Iterable[Buffer]) -> None:
         """Like delete, for many keys."""
-        await self._client._run(self._operations.delete_many(keys))
+        await self._order.change(self._operations.delete_many(keys))
 
     async def delete_range(
         self,
@@ -202,23 +214,23 @@ class Transaction(_Reads, AsyncDictWrites):
         everything: bool = False,
     ) -> None:
         """Delete the keys that a scan of [start, end) or of a prefix finds. All keys need ``everything=True``."""
-        await self._client._run(self._operations.delete_range(start, end, prefix, everything))
+        await self._order.change(self._operations.delete_range(start, end, prefix, everything))
 
     async def insert(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError, also put's."""
-        await self._client._run(self._operations.insert(key, value, ttl))
+        await self._order.change(self._operations.insert(key, value, ttl))
 
     # ------------------------------------------------------------ changes of one value: get_for_update, then a write
 
     async def put_if_absent(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
-        return await self._client._run(self._operations.change(Action.CREATE, key, value, ttl)) is None
+        return await self._order.change(self._operations.change(Action.CREATE, key, value, ttl)) is None
 
     async def compare_and_swap(
         self, key: Buffer, old: Buffer | None, new: Buffer | None, *, ttl: float | timedelta | None = None
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        result: SwapResult = await self._client._run(self._operations.compare_and_swap(key, old, new, ttl))
+        result: SwapResult = await self._order.change(self._operations.compare_and_swap(key, old, new, ttl))
         return result
 
     async def increment(self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None) -> int:
@@ -227,38 +239,38 @@ class Transaction(_Reads, AsyncDictWrites):
         The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
         ``ttl`` applies if there was no value. One that exists keeps its expiry, also in minimum, maximum and append.
         """
-        return int(await self._client._run(self._operations.count_with(Action.INCREMENT, key, by, ttl)))
+        return int(await self._order.change(self._operations.count_with(Action.INCREMENT, key, by, ttl)))
 
     async def minimum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(await self._client._run(self._operations.count_with(Action.MINIMUM, key, number, ttl)))
+        return int(await self._order.change(self._operations.count_with(Action.MINIMUM, key, number, ttl)))
 
     async def maximum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(await self._client._run(self._operations.count_with(Action.MAXIMUM, key, number, ttl)))
+        return int(await self._order.change(self._operations.count_with(Action.MAXIMUM, key, number, ttl)))
 
     async def append(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return int(await self._client._run(self._operations.change(Action.APPEND, key, value, ttl)))
+        return int(await self._order.change(self._operations.change(Action.APPEND, key, value, ttl)))
 
     async def get_and_set(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bytes | None:
         """Write a pair and return the value before, None if there was none."""
-        before: bytes | None = await self._client._run(self._operations.change(Action.REPLACE, key, value, ttl))
+        before: bytes | None = await self._order.change(self._operations.change(Action.REPLACE, key, value, ttl))
         return before
 
     async def get_and_delete(self, key: Buffer) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
-        before: bytes | None = await self._client._run(self._operations.change(Action.REMOVE, key, b""))
+        before: bytes | None = await self._order.change(self._operations.change(Action.REMOVE, key, b""))
         return before
 
     async def expire(self, key: Buffer, ttl: float | timedelta) -> bool:
         """Let a value expire ``ttl`` after the commit, which conflicts if it expires before. False if there is none."""
-        found: bool = await self._client._run(self._operations.set_ttl(key, ttl))
+        found: bool = await self._order.change(self._operations.set_ttl(key, ttl))
         return found
 
     async def persist(self, key: Buffer) -> bool:
         """Let a value never expire; otherwise like expire."""
-        found: bool = await self._client._run(self._operations.set_ttl(key, None))
+        found: bool = await self._order.change(self._operations.set_ttl(key, None))
         return found
 
     # ------------------------------------------------------------ locks
@@ -270,12 +282,12 @@ class Transaction(_Reads, AsyncDictWrites):
         DeadlockError, and ConflictError if it had read the key by get and another transaction has changed it since. An
         optimistic one reads the key as get does, and its commit fails if another transaction has changed it.
         """
-        value: bytes | None = await self._client._run(self._operations.get_for_update(key))
+        value: bytes | None = await self._order.change(self._operations.get_for_update(key))
         return value
 
     async def lock(self, *keys: Buffer) -> None:
         """Like get_for_update, for any number of keys whose values are not needed."""
-        await self._client._run(self._operations.lock(keys))
+        await self._order.change(self._operations.lock(keys))
 
     # ------------------------------------------------------------ end
 
@@ -285,13 +297,15 @@ class Transaction(_Reads, AsyncDictWrites):
         Errors: ConflictError, LockTimeoutError, TimeoutError and others: nothing was applied. UndeterminedError: the
         cluster failed to answer, and either everything was applied or nothing.
         """
-        while self._partners:
-            try:
+        try:
+            await self._order.drain()
+            while self._partners:
                 await self._partners.popitem()[1].prepare(self)
-            except BaseException:
+            await self._order.change(self._operations.commit())
+        except BaseException:
+            if self._operations.is_open:
                 await self.rollback()
-                raise
-        await self._client._run(self._operations.commit())
+            raise
 
     async def rollback(self) -> None:
         """Give all writes and locks up. Does nothing after the end."""
@@ -322,12 +336,15 @@ async def run(
     core = txn_core(client._core)
     repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
     while True:
+        txn = Transaction(client, pessimistic, None, repeats.until_ms, serializable)
         try:
-            async with Transaction(client, pessimistic, None, repeats.until_ms, serializable) as txn:
+            async with txn:
                 if repeats.needs_turn:
                     await client._run(repeats.take_turn(txn._operations.txn))
                 return _finished(await work(txn))
         except TransactionError as error:
+            if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's
+                raise
             failure = error
         except ClientError as error:
             raise repeats.explain(error) from error.__cause__

@@ -10,10 +10,12 @@ from typing import Any, Literal, TypeVar, overload
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.results import Row, SwapResult
+from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_scan import SyncScan
+from flaredb.client.txn.call_order import SyncCallOrder
 from flaredb.client.txn.cores import timestamp_at, txn_core
 from flaredb.client.txn.sync_runner import SyncRunner
 from flaredb.model.modify import Action
@@ -28,6 +30,9 @@ class _Reads(DictReads):
         self._client = client
         self._operations = operations
 
+    def _read(self, plan: Plan) -> Any:
+        return self._client._run(plan)
+
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
         if operations is not None:
@@ -35,27 +40,27 @@ class _Reads(DictReads):
 
     def get(self, key: Buffer) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
-        value: bytes | None = self._client._run(self._operations.get(key))
+        value: bytes | None = self._read(self._operations.get(key))
         return value
 
     def get_many(self, keys: Iterable[Buffer]) -> list[bytes | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
-        values: list[bytes | None] = self._client._run(self._operations.get_many(keys))
+        values: list[bytes | None] = self._read(self._operations.get_many(keys))
         return values
 
     def get_dict(self, keys: Iterable[Buffer]) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, in the order of ``keys``."""
-        pairs: dict[bytes, bytes] = self._client._run(self._operations.get_dict(keys))
+        pairs: dict[bytes, bytes] = self._read(self._operations.get_dict(keys))
         return pairs
 
     def ttl(self, key: Buffer) -> float | None:
         """Seconds that a value has left at the moment read; ``math.inf`` if it stays, None if there is none."""
-        left: float | None = self._client._run(self._operations.ttl(key))
+        left: float | None = self._read(self._operations.ttl(key))
         return left
 
     def count(self, start: Buffer | None = None, end: Buffer | None = None, *, prefix: Buffer | None = None) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
-        rows: int = self._client._run(self._operations.count(start, end, prefix))
+        rows: int = self._read(self._operations.count(start, end, prefix))
         return rows
 
     @overload
@@ -137,7 +142,10 @@ class Snapshot(_Reads):
 
 
 class Transaction(_Reads, DictWrites):
-    """One transaction, by ``db.transaction()`` or ``db.run_transaction()``. Use it from one task or thread."""
+    """One transaction, by ``db.transaction()`` or ``db.run_transaction()``.
+
+    Calls that are made at the same time, as by asyncio.gather, take effect one after the other.
+    """
 
     def __init__(
         self,
@@ -153,6 +161,10 @@ class Transaction(_Reads, DictWrites):
         )
         self._partners: dict[object, Any] = {}
         """Recipes that have joined it. Their ``prepare(txn)`` is called when the commit begins (ADR 59)."""
+        self._order = SyncCallOrder(client, self._operations.core)
+
+    def _read(self, plan: Plan) -> Any:
+        return self._order.read(plan)
 
     @property
     def start_ts(self) -> int:
@@ -173,21 +185,21 @@ class Transaction(_Reads, DictWrites):
         an earlier one would have expired. Errors: NotSupportedError for a ttl on TiKV, or while a store runs 0.2;
         TransactionTooLargeError; of a pessimistic transaction also those of get_for_update.
         """
-        self._client._run(self._operations.put(key, value, ttl))
+        self._order.change(self._operations.put(key, value, ttl))
 
     def put_many(
         self, pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]], *, ttl: float | timedelta | None = None
     ) -> None:
         """Like put, for many pairs."""
-        self._client._run(self._operations.put_many(pairs, ttl))
+        self._order.change(self._operations.put_many(pairs, ttl))
 
     def delete(self, key: Buffer) -> None:
         """Remove a key at the commit; removing an absent one succeeds."""
-        self._client._run(self._operations.delete(key))
+        self._order.change(self._operations.delete(key))
 
     def delete_many(self, keys: Iterable[Buffer]) -> None:
         """Like delete, for many keys."""
-        self._client._run(self._operations.delete_many(keys))
+        self._order.change(self._operations.delete_many(keys))
 
     def delete_range(
         self,
@@ -198,23 +210,23 @@ class Transaction(_Reads, DictWrites):
         everything: bool = False,
     ) -> None:
         """Delete the keys that a scan of [start, end) or of a prefix finds. All keys need ``everything=True``."""
-        self._client._run(self._operations.delete_range(start, end, prefix, everything))
+        self._order.change(self._operations.delete_range(start, end, prefix, everything))
 
     def insert(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError, also put's."""
-        self._client._run(self._operations.insert(key, value, ttl))
+        self._order.change(self._operations.insert(key, value, ttl))
 
     # ------------------------------------------------------------ changes of one value: get_for_update, then a write
 
     def put_if_absent(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
-        return self._client._run(self._operations.change(Action.CREATE, key, value, ttl)) is None
+        return self._order.change(self._operations.change(Action.CREATE, key, value, ttl)) is None
 
     def compare_and_swap(
         self, key: Buffer, old: Buffer | None, new: Buffer | None, *, ttl: float | timedelta | None = None
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        result: SwapResult = self._client._run(self._operations.compare_and_swap(key, old, new, ttl))
+        result: SwapResult = self._order.change(self._operations.compare_and_swap(key, old, new, ttl))
         return result
 
     def increment(self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None) -> int:
@@ -223,38 +235,38 @@ class Transaction(_Reads, DictWrites):
         The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
         ``ttl`` applies if there was no value. One that exists keeps its expiry, also in minimum, maximum and append.
         """
-        return int(self._client._run(self._operations.count_with(Action.INCREMENT, key, by, ttl)))
+        return int(self._order.change(self._operations.count_with(Action.INCREMENT, key, by, ttl)))
 
     def minimum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(self._client._run(self._operations.count_with(Action.MINIMUM, key, number, ttl)))
+        return int(self._order.change(self._operations.count_with(Action.MINIMUM, key, number, ttl)))
 
     def maximum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(self._client._run(self._operations.count_with(Action.MAXIMUM, key, number, ttl)))
+        return int(self._order.change(self._operations.count_with(Action.MAXIMUM, key, number, ttl)))
 
     def append(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return int(self._client._run(self._operations.change(Action.APPEND, key, value, ttl)))
+        return int(self._order.change(self._operations.change(Action.APPEND, key, value, ttl)))
 
     def get_and_set(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bytes | None:
         """Write a pair and return the value before, None if there was none."""
-        before: bytes | None = self._client._run(self._operations.change(Action.REPLACE, key, value, ttl))
+        before: bytes | None = self._order.change(self._operations.change(Action.REPLACE, key, value, ttl))
         return before
 
     def get_and_delete(self, key: Buffer) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
-        before: bytes | None = self._client._run(self._operations.change(Action.REMOVE, key, b""))
+        before: bytes | None = self._order.change(self._operations.change(Action.REMOVE, key, b""))
         return before
 
     def expire(self, key: Buffer, ttl: float | timedelta) -> bool:
         """Let a value expire ``ttl`` after the commit, which conflicts if it expires before. False if there is none."""
-        found: bool = self._client._run(self._operations.set_ttl(key, ttl))
+        found: bool = self._order.change(self._operations.set_ttl(key, ttl))
         return found
 
     def persist(self, key: Buffer) -> bool:
         """Let a value never expire; otherwise like expire."""
-        found: bool = self._client._run(self._operations.set_ttl(key, None))
+        found: bool = self._order.change(self._operations.set_ttl(key, None))
         return found
 
     # ------------------------------------------------------------ locks
@@ -266,12 +278,12 @@ class Transaction(_Reads, DictWrites):
         DeadlockError, and ConflictError if it had read the key by get and another transaction has changed it since. An
         optimistic one reads the key as get does, and its commit fails if another transaction has changed it.
         """
-        value: bytes | None = self._client._run(self._operations.get_for_update(key))
+        value: bytes | None = self._order.change(self._operations.get_for_update(key))
         return value
 
     def lock(self, *keys: Buffer) -> None:
         """Like get_for_update, for any number of keys whose values are not needed."""
-        self._client._run(self._operations.lock(keys))
+        self._order.change(self._operations.lock(keys))
 
     # ------------------------------------------------------------ end
 
@@ -281,13 +293,15 @@ class Transaction(_Reads, DictWrites):
         Errors: ConflictError, LockTimeoutError, TimeoutError and others: nothing was applied. UndeterminedError: the
         cluster failed to answer, and either everything was applied or nothing.
         """
-        while self._partners:
-            try:
+        try:
+            self._order.drain()
+            while self._partners:
                 self._partners.popitem()[1].prepare(self)
-            except BaseException:
+            self._order.change(self._operations.commit())
+        except BaseException:
+            if self._operations.is_open:
                 self.rollback()
-                raise
-        self._client._run(self._operations.commit())
+            raise
 
     def rollback(self) -> None:
         """Give all writes and locks up. Does nothing after the end."""
@@ -316,12 +330,15 @@ def run(
     core = txn_core(client._core)
     repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
     while True:
+        txn = Transaction(client, pessimistic, None, repeats.until_ms, serializable)
         try:
-            with Transaction(client, pessimistic, None, repeats.until_ms, serializable) as txn:
+            with txn:
                 if repeats.needs_turn:
                     client._run(repeats.take_turn(txn._operations.txn))
                 return _finished(work(txn))
         except TransactionError as error:
+            if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's
+                raise
             failure = error
         except ClientError as error:
             raise repeats.explain(error) from error.__cause__

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.steps import Background, Plan
+from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
@@ -26,11 +27,10 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
     if not wanted:
         return
     phase = txn.phase
-    if not txn.start_ts:
-        txn.start_ts = txn.for_update_ts = yield from core.timestamp(deadline_ms)
-        txn.began_ms = core.now_ms()
-    else:
-        txn.for_update_ts = yield from core.timestamp(deadline_ms)
+    ts = yield from core.timestamp(deadline_ms)
+    if not txn.start_ts:  # only now: a scan may have begun the transaction meanwhile
+        txn.start_ts, txn.began_ms = ts, core.now_ms()
+    txn.for_update_ts = max(txn.start_ts, ts)
 
     waits = LockWait()
     txn.asked.update(wanted)
@@ -58,8 +58,9 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
         waits.blame(error)
         raise
     if txn.phase is not phase:
-        # The caller was interrupted before it could give this call up, and has ended the transaction.
+        # Another task has rolled the transaction back, or the caller was interrupted and has ended it.
         yield Background(release(core, txn, wanted, is_final=True))
+        txn.check_open()
 
 
 def _lock_part(
@@ -98,6 +99,8 @@ def _lock_part(
         answer: PessimisticLockAnswer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
         if not answer.errors:
             yield from _note_locks(core, txn, keys, answer, for_update_ts, deadline_ms)
+            if not read and txn.read_ranges:
+                yield from _check_scanned(core, txn, keys, deadline_ms)
             return
         error = answer.errors[0]
         if isinstance(error, Locked):
@@ -138,6 +141,16 @@ def _note_locks(
         txn.for_update_ts = max(txn.for_update_ts, conflict_ts)
         newest_ts = yield from core.timestamp(deadline_ms)  # a snapshot needs one of PD's
         txn.for_update_ts = max(txn.for_update_ts, newest_ts)
+
+
+def _check_scanned(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms: int) -> Plan:
+    """A scan that began while these locks were asked for sees the snapshot. Errors: ConflictError if that differs."""
+    if txn.view is not None:
+        scanned = [key for key in keys if txn.was_read(key)]
+        found = yield from reads.get_many(core, txn.view, scanned, deadline_ms)
+        for key in scanned:
+            if found.get(key) != txn.locks[key].value:
+                raise changed_since_read(key)
 
 
 def release(core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False) -> Plan:

@@ -1,0 +1,91 @@
+"""Orders the calls of one transaction that are made at the same time, as by asyncio.gather or by several threads.
+
+A call that writes or locks waits for servers between its read and its write, so it must run alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from typing import TYPE_CHECKING, Any
+
+from flaredb.client.core.errors import WrongLoopError
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.regions import TxnCore
+
+if TYPE_CHECKING:
+    from flaredb.client.txn.aio_runner import AsyncRunner
+    from flaredb.client.txn.sync_runner import SyncRunner
+
+LOOK_S = 1.0
+
+
+class AsyncCallOrder:
+    """Calls take effect in the order in which they began. Reads that follow each other run together."""
+
+    __slots__ = ("_client", "_lock", "_reads", "_reads_ended")
+
+    def __init__(self, client: AsyncRunner, _core: TxnCore) -> None:
+        self._client = client
+        self._lock = asyncio.Lock()
+        self._reads = 0
+        self._reads_ended: asyncio.Event | None = None
+
+    async def read(self, plan: Plan) -> Any:
+        """Run a plan that only reads."""
+        async with self._lock:
+            self._reads += 1
+        try:
+            return await self._client._run(plan)
+        finally:
+            self._reads -= 1
+            if not self._reads and self._reads_ended is not None:
+                self._reads_ended.set()
+
+    async def change(self, plan: Plan) -> Any:
+        """Run a plan alone."""
+        async with self._lock:
+            if self._reads:
+                self._reads_ended = asyncio.Event()
+                await self._reads_ended.wait()
+            return await self._client._run(plan)
+
+    async def drain(self) -> None:
+        """Wait for the calls under way that write or lock."""
+        if self._lock.locked():
+            async with self._lock:
+                pass
+
+
+class SyncCallOrder:
+    """The calls of several threads run one after the other."""
+
+    __slots__ = ("_client", "_core", "_is_running", "_lock")
+
+    def __init__(self, client: SyncRunner, core: TxnCore) -> None:
+        self._client = client
+        self._core = core
+        self._lock = threading.RLock()
+        self._is_running = False
+
+    def change(self, plan: Plan) -> Any:
+        """Run a plan alone. Errors: WrongLoopError inside another call of the transaction; ForkError."""
+        while not self._lock.acquire(timeout=LOOK_S):
+            self._core.now_ms()  # raises in a forked child, which lacks the thread that holds the lock
+        was_running = self._is_running
+        try:
+            if was_running:
+                raise WrongLoopError(
+                    "this call has interrupted another one of the same transaction, from a signal handler or a "
+                    "finalizer, and was not carried out; give it a transaction of its own"
+                )
+            self._is_running = True
+            return self._client._run(plan)
+        finally:
+            self._is_running = was_running
+            self._lock.release()
+
+    read = change
+
+    def drain(self) -> None:
+        """Do nothing: the calls of threads that do not wait for each other have no order."""
