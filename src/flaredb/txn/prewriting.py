@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from flaredb.model.commands import Operation
 from flaredb.txn.answers import (
     Abort,
@@ -56,6 +58,8 @@ class _Prewriting:
         """(encoded key, lock, row of txn-latest)."""
         self._own_locks: list[Lock] = []
         """Locks of the same prewrite, which has arrived before."""
+        self._prolonged: list[Operation] = []
+        """Those of them whose value is to expire later than the earlier prewrite said (ADR 56)."""
         self._committed_at = 0
         """The transaction is committed already: the request is a late repetition."""
 
@@ -80,7 +84,7 @@ class _Prewriting:
                 failed_assertion = failed_assertion or error
             elif error is not None:
                 return Decision([], PrewriteAnswer([error]))
-            elif mutation.op != Op.CHECK_NOT_EXISTS and not self._is_done(lock):
+            elif mutation.op != Op.CHECK_NOT_EXISTS and not self._is_done(encoded, lock, mutation):
                 self._new_locks.append((encoded, self._make_lock(mutation, lock, version), latest))
         if locked:
             return Decision([], PrewriteAnswer(locked))
@@ -88,11 +92,13 @@ class _Prewriting:
             return Decision([], PrewriteAnswer([failed_assertion]))
         return self._write()
 
-    def _is_done(self, lock: Lock | None) -> bool:
+    def _is_done(self, encoded: bytes, lock: Lock | None, mutation: Mutation) -> bool:
         """Whether the key has the lock of this prewrite already."""
         if lock is None or lock.is_pessimistic:
             return False
         self._own_locks.append(lock)
+        if 0 < lock.expires_ms < mutation.expires_ms:
+            self._prolonged.append(put_lock(encoded, replace(lock, expires_ms=mutation.expires_ms)))
         return True
 
     def _repeated(self) -> Decision:
@@ -225,7 +231,7 @@ class _Prewriting:
         if command.try_one_pc and is_possible and not self._own_locks:
             return self._commit_at_once(chosen_ts)
         is_async = command.use_async_commit and is_possible and all(lock.use_async_commit for lock in self._own_locks)
-        operations: list[Operation] = []
+        operations = self._prolonged
         for encoded, lock, _ in self._new_locks:
             if is_async:
                 lock.use_async_commit = True
@@ -244,8 +250,8 @@ class _Prewriting:
         alone tell whether the commit is asynchronous, and at which timestamp: the limits of today do not count."""
         locks = self._own_locks
         if not all(lock.use_async_commit for lock in locks):
-            return Decision([], PrewriteAnswer())
-        return Decision([], PrewriteAnswer(min_commit_ts=max(lock.min_commit_ts for lock in locks)))
+            return Decision(self._prolonged, PrewriteAnswer())
+        return Decision(self._prolonged, PrewriteAnswer(min_commit_ts=max(lock.min_commit_ts for lock in locks)))
 
     def _commit_at_once(self, commit_ts: int) -> Decision:
         operations: list[Operation] = []

@@ -9,10 +9,14 @@ transaction is committed as soon as all of its keys are locked (asynchronous com
 others, and the servers have chosen the commit timestamp.
 
 A serializable transaction that has read keys which it does not lock takes both phases, and validates its reads between.
+
+A ttl counts from the commit, but the prewrite has to name a time. A commit that comes much later than that time assumed
+also takes both phases, and between them prewrites those keys again, with times that count from its timestamp.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
@@ -22,7 +26,7 @@ from flaredb.client.core.history import History
 from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
-from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries
+from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import AGAIN, error_of, rolled_back
 from flaredb.client.core.txn.locking import release
@@ -30,7 +34,7 @@ from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.repeats import Repeats, lock_rest
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
-from flaredb.client.core.txn.validation import needs_validation, validate
+from flaredb.client.core.txn.validation import needs_validation, validate, validate_locked_reads
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -45,7 +49,16 @@ from flaredb.txn.answers import (
     TxnStatusAnswer,
     WriteConflict,
 )
-from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Commit, Mutation, Op, PessimisticAction, Prewrite
+from flaredb.txn.commands import (
+    MAX_TS,
+    BatchRollback,
+    CheckTxnStatus,
+    Commit,
+    Mutation,
+    Op,
+    PessimisticAction,
+    Prewrite,
+)
 from flaredb.txn.times import is_expired
 
 TTL_MS_MIN = 3_000
@@ -60,6 +73,9 @@ ASYNC_KEY_BYTES_MAX = 4_096
 
 WINDOW_MS = 2_000
 """Servers may choose a commit timestamp so far ahead of the present; otherwise the client asks PD for one."""
+
+NO_CHOICE_TS = 1
+"""As a limit of that choice, it makes servers decline."""
 
 WAITING_LEFT_MS = 400
 """With less time left a store may not let a prewrite wait for a lock: the outcome would be unknown at the deadline."""
@@ -83,6 +99,12 @@ class _Job:
 
     validates: bool = False
     """Its reads are checked at the commit timestamp."""
+
+    timely_ts: int = MAX_TS
+    """The last commit timestamp for which the mutations' times of expiry are good."""
+
+    timely_ms: float = math.inf
+    """The same moment by this machine's clock. A store's idea of the present may be old."""
 
     chosen_ts: int = 0
     """The largest timestamp that a server has chosen."""
@@ -125,9 +147,8 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     if not txn.writes:
         try:
             check_unexpired(txn, txn.for_update_ts)
-            if txn.is_pessimistic and txn.locks and needs_validation(txn, txn.locks):
-                # Its locks have read newer values than its snapshot.
-                yield from validate(core, txn, txn.locks, (yield from core.timestamp(deadline_ms)), deadline_ms)
+            if txn.is_pessimistic and txn.locks:
+                yield from validate_locked_reads(core, txn, deadline_ms)
         except ClientError:
             yield from _end(core, txn, Phase.ROLLED_BACK)
             raise
@@ -231,8 +252,6 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         key: Mutation(Op.DELETE, key) if value is None else Mutation(Op.PUT, key, value)
         for key, value in txn.writes.items()
     }
-    if txn.expiries:
-        yield from set_expiries(core, txn, mutations, is_fresh, deadline_ms)
     for key in (*txn.checked, *txn.locks):
         mutations.setdefault(key, Mutation(Op.LOCK, key))
     mutations = dict(sorted(mutations.items()))
@@ -251,6 +270,14 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     )
     if txn.tried_ts:
         job.prewritten, job.is_unknown, txn.tried_ts = set(mutations), True, 0
+    now_ts = txn.start_ts if is_fresh else 0
+    if txn.expiries:
+        late_ms = tolerance_ms(txn)
+        if late_ms and not now_ts:
+            now_ts = yield from core.timestamp(deadline_ms)
+        set_expiries(txn, mutations, now_ts)
+        if late_ms:
+            job.timely_ts, job.timely_ms = now_ts + (late_ms << LOGICAL_BITS), core.now_ms() + late_ms
     if needs_validation(txn, mutations):
         # Readers wait for its locks. If they could push its timestamp, each would undo the validation.
         job.validates, job.is_async, job.min_commit_ts = True, False, 0
@@ -258,8 +285,8 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         if not is_fresh:
             # The servers may choose a timestamp just above the last read of these keys. It must not be below that of a
             # transaction that has ended before this commit began.
-            job.min_commit_ts = (yield from core.timestamp(deadline_ms)) + 1
-        job.max_commit_ts = job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS)
+            job.min_commit_ts = (now_ts or (yield from core.timestamp(deadline_ms))) + 1
+        job.max_commit_ts = min(job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS), job.timely_ts)
         if txn.relies_on:
             job.max_commit_ts = min(job.max_commit_ts, last_commit_ts(txn))
     return job
@@ -271,7 +298,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
     mutations = [job.mutations[item[0]] for item in items]
     has_all = len(mutations) == len(job.mutations)
     has_primary = any(mutation.key == job.primary for mutation in mutations)
-    is_one_phase = has_all and core.options.one_phase_commit and not job.validates
+    is_one_phase = has_all and core.options.one_phase_commit and not job.validates and not job.is_declined
     # A lock that was lost can come back by a late request, which is forced past other commits: then its time differs.
     locked_at = {at: txn.locks[each.key].for_update_ts for at, each in enumerate(mutations)} if txn.locks else {}
     tries = 0
@@ -292,7 +319,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
             use_async_commit=job.is_async,
             secondaries=[key for key in job.mutations if key != job.primary] if job.is_async and has_primary else [],
             try_one_pc=is_one_phase,
-            max_commit_ts=job.max_commit_ts,
+            max_commit_ts=job.max_commit_ts if core.now_ms() <= job.timely_ms else NO_CHOICE_TS,
             is_retry_request=tries > 1,
             may_wait=job.deadline_ms - core.now_ms() >= WAITING_LEFT_MS,
         )
@@ -392,7 +419,20 @@ def _commit_timestamp(core: TxnCore, job: _Job) -> Plan:
     check_unexpired(job.txn, commit_ts)
     if job.validates:
         yield from validate(core, job.txn, job.mutations, commit_ts, job.deadline_ms)
+    if commit_ts > job.timely_ts:
+        yield from _prolong(core, job, commit_ts)
     return commit_ts
+
+
+def _prolong(core: TxnCore, job: _Job, commit_ts: int) -> Plan:
+    """Let the ttls count from ``commit_ts``. Pre: all keys are prewritten, and only the primary's commit decides."""
+    txn, began_ms = job.txn, core.now_ms()
+    set_expiries(txn, job.mutations, commit_ts)
+    job.timely_ms = -math.inf
+    items = [(key, job.mutations[key].value) for key in sorted(txn.expiries) if txn.expiries[key].is_from_commit]
+    yield from run_by_region(core, items, lambda part: _prewrite(core, job, part), job.deadline_ms)
+    # Readers may push the commit meanwhile. Its next timestamp must not need all this again, or it would never end.
+    job.timely_ts = commit_ts + ((tolerance_ms(txn) + 2 * (core.now_ms() - began_ms)) << LOGICAL_BITS)
 
 
 def _look_for_record(core: TxnCore, job: _Job) -> Plan:

@@ -15,6 +15,10 @@ from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.commands import MAX_TS, Mutation
 from flaredb.txn.times import physical_ms
 
+TOLERANCE_MS_MIN = 50
+TOLERANCE_PARTS = 100
+"""A commit may use up so many milliseconds of a ttl, or one of so many parts if that is more."""
+
 
 def require_expiry(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
     """Ask whether values can expire, since TiKV would take them for values that stay. Errors: NotSupportedError."""
@@ -47,15 +51,16 @@ def seconds_left(txn: TxnState, key: bytes) -> float:
     return (expires_ms - physical_ms(read_ts)) / 1000
 
 
-def set_expiries(
-    core: TxnCore, txn: TxnState, mutations: Mapping[bytes, Mutation], is_fresh: bool, deadline_ms: int
-) -> Plan:
-    """Give the mutations of a commit their times. ``is_fresh``: the transaction's start_ts was taken just now."""
-    now_ts = txn.start_ts
-    if not is_fresh and any(expiry.is_from_commit for expiry in txn.expiries.values()):
-        now_ts = yield from core.timestamp(deadline_ms)
+def set_expiries(txn: TxnState, mutations: Mapping[bytes, Mutation], commit_ts: int) -> None:
+    """Give the mutations the times that they have if they are committed at ``commit_ts``."""
     for key, expiry in txn.expiries.items():
-        mutations[key].expires_ms = expiry.ms + physical_ms(now_ts) * expiry.is_from_commit
+        mutations[key].expires_ms = expiry.ms + physical_ms(commit_ts) * expiry.is_from_commit
+
+
+def tolerance_ms(txn: TxnState) -> int:
+    """How much later than expected the commit may come without new times of expiry; 0: no ttl counts from it."""
+    shortest_ms = min((expiry.ms for expiry in txn.expiries.values() if expiry.is_from_commit), default=0)
+    return shortest_ms and max(TOLERANCE_MS_MIN, shortest_ms // TOLERANCE_PARTS)
 
 
 def last_commit_ts(txn: TxnState) -> int:

@@ -1,8 +1,9 @@
 """The attempts of a transaction that is repeated after conflicts.
 
 The first ones follow each other at once. After that it *takes its turn*: before it reads anything it queues for the
-locks of the keys that it has lost on, so that it cannot lose on them again. These locks last only about as long as an
-attempt needs. So a transaction that hangs, or waits for another one that it has started, does not hold up the others.
+locks of the keys that it has lost on, so that it cannot lose on them again. In an optimistic transaction these locks
+last only about as long as an attempt needs. So one that hangs, or waits for another one that it has started, does not
+hold up the others.
 """
 
 from __future__ import annotations
@@ -81,7 +82,8 @@ class Repeats:
 
     def take_turn(self, txn: TxnState) -> Plan:
         """Lock the keys that earlier attempts have lost on. Pre: ``txn`` has not begun. Errors: those of lock_keys."""
-        txn.lock_ttl_ms = self._turn_ms
+        if not txn.is_pessimistic:  # else the work's own locks would lapse with the first of these
+            txn.lock_ttl_ms = self._turn_ms
         for key in sorted(self._lost_on):  # one after the other, so that turns cannot deadlock
             deadline_ms = min(self.until_ms, txn.deadline_ms(self._core.now_ms()))
             yield from lock_keys(self._core, txn, [key], False, deadline_ms)

@@ -27,7 +27,7 @@ def needs_validation(txn: TxnState, locked: Container[bytes]) -> bool:
 def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline_ms: int) -> Plan:
     """Check that the transaction's reads hold at ``ts``. Errors: ConflictError; other ClientErrors."""
     assert txn.reads is not None
-    view = ReadView(ts, SeenTxns(holder_ts=txn.start_ts, resolved={txn.start_ts}))
+    view = _view_at(txn, ts)
     plans = [_check_range(core, view, txn.reads, each, deadline_ms) for each in txn.reads.ranges]
     keys = [key for key in txn.reads.keys if key not in locked or key in txn.reads.required]
     if keys:
@@ -38,6 +38,30 @@ def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, de
     for outcome in (yield Together(plans, core.options.batches_at_once)):
         if isinstance(outcome, Exception):
             raise outcome
+
+
+def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
+    """Check that all reads of a pessimistic transaction without writes held when it took its last lock.
+
+    Each lock has read the newest value of its own moment. Earlier ones may have lapsed since, and no prewrite finds
+    that out. Errors: ConflictError; other ClientErrors.
+    """
+    ts = txn.for_update_ts
+    earlier = [key for key, lock in txn.locks.items() if lock.for_update_ts < ts]
+    found = yield from reads.get_many(core, _view_at(txn, ts), earlier, deadline_ms)
+    for key in earlier:
+        if found.get(key) != txn.locks[key].value:
+            raise ConflictError(
+                f"key {shown(key)} has changed since this transaction locked it, because the lock or the value has "
+                f"expired: {AGAIN}",
+                key=key,
+            )
+    if needs_validation(txn, txn.locks):
+        yield from validate(core, txn, txn.locks, ts, deadline_ms)
+
+
+def _view_at(txn: TxnState, ts: int) -> ReadView:
+    return ReadView(ts, SeenTxns(holder_ts=txn.start_ts, resolved={txn.start_ts}))
 
 
 def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline_ms: int) -> Plan:
