@@ -2,7 +2,9 @@
 
 from dataclasses import replace
 
-from flaredb.client.core.txn import commit, validation
+from msgspec import structs
+
+from flaredb.client.core.txn import commit, keeping, validation
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
 from flaredb.txn import reads
@@ -14,6 +16,26 @@ from .shapes import with_faults
 def DATABASE(options):
     load = Workload(writers=1, once=0, pinned=0, think_ms=20, serializable=8)
     return replace(with_faults()(options), workload=load)
+
+
+def LONG_LIVED(options):
+    load = Workload(writers=1, once=0, pinned=0, database_watchers=2, long_lived=True, collects_garbage=True)
+    pd = replace(options.pd, schedule=structs.replace(options.pd.schedule, gc_life_time_ms=4_000))
+    return replace(with_faults()(options), workload=load, pd=pd)
+
+
+def _only_first_looked_after():
+    true = keeping._beat
+
+    def beat(core, primary, txn, now_ms):
+        is_first = txn is next(iter(core.kept.values()))
+        return true(core, primary, txn, now_ms) if is_first else (step for step in ())
+
+    return [(keeping, "_beat", beat)]
+
+
+def _barrier_at_the_newest():
+    return [(keeping, "_oldest_needed", lambda core: max((txn.start_ts for txn in core.kept.values()), default=0))]
 
 
 def _validated_before_the_locks():
@@ -47,5 +69,12 @@ DATABASE_MUTANTS = tuple(
         "a phantom behind the last row of a scan": _ends_of_scans_forgotten,
         "reads validated below the commit timestamp": _validated_before_the_locks,
         "a validation that passes over locks": _locks_passed_over,
+        "a reader that trusts its lapsed locks": lambda: [(commit, "validate_locked_reads", lambda *_: iter(()))],
     }.items()
+) + tuple(
+    Mutant(name, patches, 6, told, LONG_LIVED, seconds=20)
+    for name, patches, told in [
+        ("heartbeats for the first transaction only", _only_first_looked_after, "no heartbeat"),
+        ("a barrier that follows the newest snapshot", _barrier_at_the_newest, "were not kept"),
+    ]
 )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions, prefix_end
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 PREFIXES = (b"d/database/", b"x/database/")
 KEYS_OF_A_PREFIX = 3
 TRANSACTIONS_OF_A_GROUP = 30
+SHORT_LOCK_MS = 10
+SLOW_MS_MAX = 200
 
 
 class DatabaseClients:
@@ -127,6 +129,8 @@ class DatabaseClients:
                 yield from single_calls.put(core, record.appends[0], mark, None)
             else:
                 yield from single_calls.once(core, lambda txn: txn.put_many(pairs), None)
+        elif dice < 0.4:
+            yield from self._outlast_locks(core, record, keys)
         else:
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
             try:
@@ -139,6 +143,22 @@ class DatabaseClients:
             except ClientError:
                 yield from txn.roll_back()
                 raise
+
+    def _outlast_locks(self, core: TxnCore, record: Observed, keys: list[bytes]) -> Plan:
+        """A pessimistic transaction that is slower than its locks last."""
+        txn = TxnOperations(core, True, None, is_serializable=True)
+        txn.txn.lock_ttl_ms = SHORT_LOCK_MS
+        try:
+            for key in self._rng.sample(keys, 3):
+                record.reads.append((key, _writers((yield from txn.get_for_update(key)))))
+                yield Wait(self._rng.randrange(1, SLOW_MS_MAX))
+            if self._rng.random() < 0.3:
+                record.appends = [key]
+                yield from txn.change(Action.APPEND, key, b"%d," % record.number)
+            yield from txn.commit()
+        except ClientError:
+            yield from txn.roll_back()
+            raise
 
     def _read(self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]) -> Plan:
         rng = self._rng

@@ -21,6 +21,7 @@ from flaredb.client.core.txn.events import CommitEvent, position_of
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.watching import CommitWatching, new_watch
+from flaredb.sim.long_lived import LongLivedClient
 from flaredb.sim.txn_driver import TxnDriver
 from flaredb.sim.world import MS, SECOND, Violation
 from flaredb.txn.commits import behind, needed_from
@@ -39,6 +40,7 @@ PAUSE_MS_MAX = 2_000
 WRITE_MS_MAX = 600
 RESTARTS = 0.06
 SETTLE_SECONDS = 60
+_OPTIONS = ClientOptions(timeout_ms=CALL_MS, watch_wait_ms=WAIT_MS)
 _BEHIND_ALL_KEYS = b"\xff" * 64
 
 
@@ -53,9 +55,14 @@ class DatabaseWatchers:
 
     def start(self) -> None:
         """Start the clients."""
-        count = self._cluster.options.workload.database_watchers
+        workload = self._cluster.options.workload
+        count, shared = workload.database_watchers, None
+        if workload.long_lived and not self._cluster.options.faults.pd_copy_ms:  # an old copy forgets barriers
+            client = LongLivedClient(self._cluster, _OPTIONS)
+            client.run()
+            shared = client.txn_core, client
         for number, bounds in enumerate(self._rng.sample(RANGES, min(count, len(RANGES)))):
-            core, driver = self._connect(f"v{number}")
+            core, driver = shared or self._connect(f"v{number}")
             self.watchers.append(_Watcher(self._cluster, f"v{number}", core, bounds, self._rng))
             driver.start(self.watchers[-1].run(), _raise)
         if count:
@@ -75,8 +82,7 @@ class DatabaseWatchers:
                 watcher.fail(f"does not catch up within {SETTLE_SECONDS} s after healing")
 
     def _connect(self, name: str) -> tuple[TxnCore, TxnDriver]:
-        options = ClientOptions(timeout_ms=CALL_MS, watch_wait_ms=WAIT_MS)
-        core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
+        core = TxnCore(Core(_OPTIONS, lambda: self._world.now_us // MS, self._rng))
         self._drivers.append(TxnDriver(self._cluster, name, core))
         return core, self._drivers[-1]
 

@@ -30,11 +30,11 @@ class OldReader(TxnDriver):
 
     sets_barriers = True
 
-    def __init__(self, cluster: SimCluster) -> None:
+    def __init__(self, cluster: SimCluster, name: str = "old", options: ClientOptions | None = None) -> None:
         world = cluster.world
-        self._turns = world.rng("old reader")
-        self._txn_core = TxnCore(Core(ClientOptions(), lambda: world.now_us // MS, self._turns))
-        super().__init__(cluster, "old", self._txn_core)
+        self._turns = world.rng(f"{name} reader")
+        self.txn_core = TxnCore(Core(options or ClientOptions(), lambda: world.now_us // MS, self._turns))
+        super().__init__(cluster, name, self.txn_core)
         self._life_ms = cluster.options.pd.schedule.gc_life_time_ms
         self._was_hindered = False
 
@@ -45,7 +45,7 @@ class OldReader(TxnDriver):
             self._cluster.world.after(self._turns.randrange(6_000) * MS, self._idle if is_idle else self._collect)
 
     def _idle(self) -> None:
-        snapshot = TxnOperations(self._txn_core, False, None)
+        snapshot = TxnOperations(self.txn_core, False, None)
 
         def close() -> None:
             self.start(snapshot.roll_back(), lambda _: None)

@@ -181,6 +181,9 @@ class Workload:
     database_watchers: int = 0
     """Clients that keep a copy of a range of the database by a watch (database_watchers.py)."""
 
+    long_lived: bool = False
+    """Those watches share one client with snapshots and pessimistic transactions that stay open (long_lived.py)."""
+
 
 @dataclass(slots=True)
 class SimOptions:
@@ -366,6 +369,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.meetings = 1
         workload.serializable = rng.choice((3, 6))
         workload.database_watchers = rng.choice((0, 1, 2))
+        workload.long_lived = rng.random() < 0.5
 
 
 def _collect_garbage(rng: Random, options: SimOptions) -> None:
