@@ -16,6 +16,8 @@ from flaredb.txn.times import physical_ms
 from tests.integration.test_backup import flaredb as command
 from tests.patience import HANG_S
 
+pytestmark = pytest.mark.process
+
 HOUR_S = 3_600
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from flaredb.model.timestamps import LOGICAL_BITS
 
 AHEAD_MS_MAX = 10_000
-"""How far a client's timestamp may be ahead of PD's clock as estimated here. PD's is ahead by 3 s after a restart."""
+"""How far a client's timestamp may be ahead of PD's clock as estimated here."""
 
 
 class ReadTimes:
