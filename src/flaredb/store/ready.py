@@ -171,7 +171,7 @@ class ReadyStep:
             return
         # Join the last Ready that waits, so that heartbeats do not lengthen the queue during a slow sync.
         last = peer.unsynced[-1]
-        last.ready_number, last.applied_index = ready.number, peer.applied_index
+        last.ready_number = ready.number
         last.messages += ready.persisted_messages
 
     def on_synced(self, peer: Peer, sequence: int) -> bool:

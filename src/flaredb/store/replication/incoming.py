@@ -117,7 +117,7 @@ def _take_beat(store: StoreState, beat: Beat) -> bool:
                 store.outbox.put(respond(peer, beat, beat.commit, hibernate=True))
             return True
         peer = wake(store, peer, beat.from_peer)
-    if beat.from_peer not in peer.contacts.last_heard_ms:
+    if beat.from_peer not in peer.contacts.last_heard_ms or beat.conf_ver > peer.heard_conf_ver:
         return False
     if beat.is_answer:
         if not peer.node.hear_follower(beat.from_peer, beat.term, beat.index):
