@@ -49,10 +49,7 @@ THOROUGH = (
     "integration/test_confchange.py",
     "integration/test_split.py",
     "sim/test_drift_and_pressure.py",
-    "sim/test_kept_seeds.py",
     "sim/test_runs.py",
-    "store/test_random_moves.py",
-    "store/test_random_store.py",
 )
 """Files of long tests, which `make test` leaves to `make test-all`."""
 
