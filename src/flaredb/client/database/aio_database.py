@@ -79,9 +79,9 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
 
         Its reads see one moment and its own writes. Its commit raises ConflictError if another transaction has changed
         a key that it writes, or anything that it has read or scanned; run_transaction repeats it then. One that only
-        reads never conflicts. With ``isolation="snapshot"`` reads are not checked, which allows write skew. With
-        ``pessimistic`` each write and get_for_update locks its key at once, and waits for others that hold it.
-        ``timeout``: seconds that each call and the commit may take.
+        reads, without locks, never conflicts. With ``isolation="snapshot"`` reads are not checked, which allows write
+        skew. With ``pessimistic`` each write and get_for_update locks its key at once, and waits for others that hold
+        it. ``timeout``: seconds that each call and the commit may take.
         """
         serializable = is_serializable(self.isolation if isolation is None else isolation)
         return Transaction(self._client, pessimistic, timeout, None, serializable)
