@@ -198,5 +198,8 @@ def test_tour_verifies_everything_and_ends_by_itself(tmp_path: Path) -> None:
         "verify",
     ):
         assert f" {part} " in ran.stdout
+    after_the_kill = ran.stdout.partition("ended by SIGKILL")[2]
+    for said in ("one transaction wrote order 2", "the same watch", "the hold has", "the watch missed nothing"):
+        assert said in after_the_kill
     assert "nothing was lost when a leader's process was killed" in ran.stdout
     assert not list(tmp_path.iterdir())

@@ -1,4 +1,4 @@
-"""The parts of the tour, in order. The part that moves regions is in moves.py."""
+"""The parts of the tour, in order. Those that move regions are in moves.py, those on a database in database.py."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from flaredb.cli.tables import regions_table
 from flaredb.cli.terminal import open_console
 from flaredb.cli.tour.clients import tour_clients
 from flaredb.cli.tour.data import other_value, unicode_names
+from flaredb.cli.tour.database import PATIENCE_S, Shop
 from flaredb.cli.tour.moves import move_regions
 from flaredb.cli.tour.report import Part, TourReport
 from flaredb.cli.tour.state import Tour, TourFailed
@@ -47,7 +48,11 @@ def run_tour(cluster: LocalCluster, start_took_s: float) -> int:
     plan = cluster.plan
     pds = f"PD {plan.pds[0].address}" if len(plan.pds) == 1 else f"{len(plan.pds)} PD members"
     start = Part("start", [f"{pds} and {len(plan.stores)} stores, each a process with its own RocksDB"])
-    with tour_clients(plan.pd_address) as clients, Probe(plan.pd_address) as probe:
+    with (
+        tour_clients(plan.pd_address) as clients,
+        Probe(plan.pd_address) as probe,
+        flaredb.open(plan.pd_address, timeout=PATIENCE_S) as db,
+    ):
         report.console.print(f"FlareDB {__version__}: a tour with {clients.describe()}\n", highlight=False)
         report.add(start, start_took_s)
         tour = Tour(cluster, clients, probe, report)
@@ -55,14 +60,21 @@ def run_tour(cluster: LocalCluster, start_took_s: float) -> int:
         read_back(tour)
         scan_border(tour)
         show_regions(tour)
-        if len(plan.stores) >= 3:
+        shop = Shop(db, report)
+        shop.begin()
+        if len(plan.stores) < 3:
+            shop.go_on()
+        else:
             outage = kill_leader(tour)
             go_on(tour, outage)
+            shop.go_on()
             restart(tour, outage)
             move_regions(tour)
         if len(plan.pds) >= 3:
             kill_pd_leader(tour)
         verify(tour)
+        with report.part("database") as part:
+            part.say(shop.verify())
     conclude(tour)
     return 0
 
