@@ -1,4 +1,4 @@
-"""A real cluster for tests: one PD and several stores as processes, private ports, data in the test's directory."""
+"""A real cluster for tests: PD and several stores as processes, private ports, data in the test's directory."""
 
 from __future__ import annotations
 
@@ -48,10 +48,11 @@ class Cluster:
         stores: int = 3,
         split_keys: Sequence[str] = ("L",),
         config: Mapping[str, Any] | None = None,
+        pds: int = 1,
     ) -> None:
         """``config``: tables for every store's file, such as {"raftstore": {"raft-log-gc-threshold": 10}}."""
         self._picker = PortPicker()
-        plan = private_plan(stores, tuple(split_keys), self._picker)
+        plan = private_plan(stores, tuple(split_keys), self._picker, pds)
         self._processes = Processes(directory)
         self._open = contextlib.ExitStack()
         self._local = LocalCluster(directory, plan, self._processes, config)
@@ -67,13 +68,22 @@ class Cluster:
         return self._local.pd
 
     @property
+    def pds(self) -> list[Child]:
+        """The processes of all members of PD."""
+        return [member.child for member in self._local.pds]
+
+    def pd_leader(self) -> Child:
+        """The member of PD that leads."""
+        return self.pds[self._local.pd_leader_number(HANG_S) - 1]
+
+    @property
     def stores(self) -> list[StoreProcess]:
         """The store processes, by number."""
         return self._local.stores
 
     def start(self, deadline_s: float = HANG_S) -> list[RegionView]:
         """Start everything that does not run; the regions, once each has taken a write."""
-        for child in [self._local.pd, *(store.child for store in self.stores)]:
+        for child in [*self.pds, *(store.child for store in self.stores)]:
             if not child.is_running():
                 child.start()
         return self._local.wait_serving(deadline_s)
@@ -81,7 +91,7 @@ class Cluster:
     def stop(self) -> None:
         """Stop every process politely; ``start`` brings them back on the same data."""
         self._processes.stop([store.child for store in self.stores], at_once=True)
-        self._processes.stop([self._local.pd])
+        self._processes.stop(self.pds)
 
     def stop_store(self, number: int) -> None:
         """Stop one store politely."""
