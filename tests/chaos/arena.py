@@ -12,14 +12,19 @@ from typing import Any
 
 from flaredb.local.ports import HOST
 from flaredb.local.probe import ProbeFailed
-from flaredb.local.waiting import pause
+from flaredb.local.waiting import pause, wait_until
 from flaredb.server.settings.toml_file import dump_toml, merge
 from tests.chaos.bank import Bank
 from tests.chaos.clocks import WallClock, sweep
 from tests.chaos.disks import LoopDisk
-from tests.chaos.history import History
+from tests.chaos.expiry import Expiry
+from tests.chaos.feed import Feed
+from tests.chaos.history import History, Outcome
 from tests.chaos.links import PD, Gate, Links
 from tests.chaos.load import SPLIT_KEYS, Load
+from tests.chaos.recipes import Counting, Jobs, Locking
+from tests.chaos.tickets import Tickets
+from tests.chaos.workload import Setting, summary
 from tests.integration.calls import Calls
 from tests.integration.cluster import Cluster
 from tests.integration.moves import equal_checksums
@@ -27,11 +32,14 @@ from tests.patience import HANG_S
 
 PAUSES_S = (0.3, 1.0, 3.0)
 """Shorter than an election, about as long, and much longer (elections: 0.5 to 0.8 s)."""
+WORKLOADS = (Bank, Tickets, Expiry, Feed, Locking, Jobs, Counting)
+CLOCK_ERROR_S = 1.1
+"""A wall clock within a second of the others is believed (ADR 49)."""
 
 
 class Arena:
-    """As a context manager: a running cluster with clients at work. ``disks``, ``links``, ``clocks`` and the ``bank``
-    are there if asked for.
+    """As a context manager: a running cluster with clients at work. ``disks``, ``links`` and ``clocks`` are there if
+    asked for.
     """
 
     def __init__(
@@ -43,7 +51,7 @@ class Arena:
         with_disks: bool = False,
         with_links: bool = False,
         with_clocks: bool = False,
-        with_bank: bool = False,
+        with_database: bool = True,
         pace_s: float = 0.0,
         crowd: int = 1,
         patience_s: float = HANG_S,
@@ -61,7 +69,9 @@ class Arena:
         self.links: Links | None = None
         self.clocks: dict[int, WallClock] = {}
         """By number of the store; 0 is PD."""
-        self.bank = Bank(self.cluster.pd_address, seed, pace_s) if with_bank else None
+        setting = Setting(self.cluster.pd_address, seed, clock_error_s=CLOCK_ERROR_S * with_clocks)
+        self.workloads = [kind(setting) for kind in WORKLOADS if with_database]
+        """The clients of ``flaredb.open``; those of ``load`` use raw data."""
         self.counts: Counter[str] = Counter()
         """Faults played, by name."""
         self.may_have_stopped: set[int] = set()
@@ -100,16 +110,30 @@ class Arena:
     def play(self, fault: Callable[[Arena], None]) -> None:
         """One fault: only when the clients get on well, and with fresh keys."""
         self.wait_busy()
+        self.wait_for_database()
         self.bring_back()
         fault(self)
         self.load.generation += 1
 
     def wait_busy(self) -> None:
         """Wait for the rate of success that a fault needs to mean something."""
-        self.cluster.wait_for(self._is_busy, self._patience_s)
+        self.cluster.wait_for(self.history.is_busy, self._patience_s)
 
-    def _is_busy(self) -> bool:
-        return self.history.is_busy() and (self.bank is None or self.bank.is_busy())
+    def wait_for_database(self) -> None:
+        """Wait until every kind of call on the database has succeeded once more. That needs PD."""
+
+        def successes() -> dict[str, int]:
+            return {kind: times for workload in self.workloads for kind, times in workload.successes().items()}
+
+        def stuck() -> list[str]:
+            return [kind for kind, times in successes().items() if times == before[kind]]
+
+        before = successes()
+        assert wait_until(lambda: not stuck(), self._patience_s), f"no success in {self._patience_s:g} s: {stuck()}"
+
+    def database_outcomes(self) -> Counter[tuple[str, Outcome]]:
+        """Of all workloads, by kind of call."""
+        return sum((workload.outcomes for workload in self.workloads), Counter())
 
     def bring_back(self) -> None:
         """Start those that have stopped for lack of room. Errors: AssertionError if one did for another reason."""
@@ -135,15 +159,18 @@ class Arena:
         Returns: one line of figures.
         """
         self.wait_busy()
+        self.wait_for_database()
         self.bring_back()
         self.load.stop()
-        bank = f"; bank: {self.bank.finish()}" if self.bank is not None else ""
+        for workload in self.workloads:
+            workload.finish()
         self.load.read_everything()
         self.history.check()
         with Calls(self.cluster.pd_address) as calls:
             equal_checksums(calls, self.cluster)
         notes = "".join(f", {text} {times}x" for text, times in sorted(self.notes.items()))
-        return f"seed {self.seed}: {self.history.summary()}{notes}{bank}"
+        database = summary(self.database_outcomes())
+        return f"seed {self.seed}: {self.history.summary()}{notes}; done/unknown/refused: {database}"
 
     def __enter__(self) -> Arena:
         try:
@@ -161,8 +188,8 @@ class Arena:
             self._open.callback(self.cluster.close)
             self.cluster.start(max(HANG_S, self._patience_s))
             self._open.enter_context(self.load)
-            if self.bank is not None:
-                self._open.enter_context(self.bank)
+            for workload in self.workloads:
+                self._open.enter_context(workload)
         except BaseException:
             self._open.close()
             raise

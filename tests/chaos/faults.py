@@ -68,9 +68,10 @@ def kill_in_a_loop(arena: Arena) -> None:
 
 
 def kill_pd(arena: Arena) -> None:
-    """SIGKILL of PD: reads and writes go on without it."""
+    """SIGKILL of PD: raw reads and writes go on without it."""
     arena.cluster.kill_pd()
     try:
+        arena.rest()
         arena.wait_busy()
     finally:
         arena.cluster.restart_pd()
@@ -151,6 +152,7 @@ def set_wall_clock(arena: Arena) -> None:
         arena.clocks[number].set(ahead_s)
         pause(clocks.CACHE_S)
         arena.wait_busy()
+        arena.wait_for_database()
         arena.rest()
     finally:
         arena.clocks[number].set(0)

@@ -1,8 +1,8 @@
 """All faults mixed, until each was played so often: ``python -m tests.chaos.soak --kills 200 --power-cuts 100 ...``.
 
 Faults come in an order drawn from the seed, some dozens on one cluster, then a fresh one. Meanwhile raw clients read
-and write, and transactions move money between accounts (bank.py). After each cluster every key is read again, histories
-and accounts are checked and the replicas compared (arena.Arena.finish). Prints its progress, and a table in the end.
+and write, and clients of ``flaredb.open`` use transactions, expiry, watches and recipes (arena.WORKLOADS). After each
+cluster all data is checked and the replicas are compared (arena.Arena.finish). Prints its progress, and a table.
 Exit status 1: something was lost, a sum was wrong, or a cluster broke; its logs are kept.
 """
 
@@ -25,6 +25,7 @@ from tests.chaos import needs
 from tests.chaos.arena import Arena
 from tests.chaos.faults import FAULTS, KILLS_IN_A_LOOP, Fault
 from tests.chaos.history import Outcome
+from tests.chaos.workload import summary
 
 PER_CLUSTER = 40
 FAULTS_PER_LINE = 10
@@ -49,8 +50,8 @@ class Totals:
     counts: Counter[str] = field(default_factory=Counter)
     notes: Counter[str] = field(default_factory=Counter)
     outcomes: Counter[Outcome] = field(default_factory=Counter)
-    bank: Counter[str] = field(default_factory=Counter)
-    """Transfers and audits, by outcome."""
+    database: Counter[tuple[str, Outcome]] = field(default_factory=Counter)
+    """Calls on the database, by kind and outcome."""
     unknown_share_max: float = 0.0
     keys: int = 0
     clusters: int = 0
@@ -66,8 +67,7 @@ class Totals:
         answered = outcomes[Outcome.DONE] + outcomes[Outcome.UNKNOWN]
         self.unknown_share_max = max(self.unknown_share_max, outcomes[Outcome.UNKNOWN] / max(answered, 1))
         self.keys += len(arena.history.keys)
-        if arena.bank is not None:
-            self.bank += arena.bank.outcomes
+        self.database += arena.database_outcomes()
         self.clusters += 1
 
     def table(self, wanted: Mapping[str, int], seconds: float) -> str:
@@ -77,8 +77,7 @@ class Totals:
         rows += [f"  {text}: {times:,}" for text, times in sorted(self.notes.items())]
         outcomes = ", ".join(f"{self.outcomes[outcome]:,} {outcome.value}" for outcome in Outcome)
         rows.append(f"operations: {outcomes}, on {self.keys:,} keys; unknown at most {self.unknown_share_max:.1%}")
-        if self.bank:
-            rows.append("bank: " + ", ".join(f"{times:,} {what}" for what, times in sorted(self.bank.items())))
+        rows.append(f"database, done/unknown/refused: {summary(self.database)}")
         rows.append(f"{self.clusters} clusters in {seconds:,.0f} s, {len(self.broken)} of them broken")
         return "\n".join([*rows, *self.broken])
 
@@ -86,13 +85,10 @@ class Totals:
 class Soak:
     """Deals faults to clusters until what is wanted is done."""
 
-    def __init__(self, wanted: Mapping[str, int], seed: int, directory: Path, *, with_bank: bool = False) -> None:
-        """``wanted``: how often each fault is to be played, by what it counts as. ``with_bank``: let transactions move
-        money meanwhile.
-        """
+    def __init__(self, wanted: Mapping[str, int], seed: int, directory: Path) -> None:
+        """``wanted``: how often each fault is to be played, by what it counts as."""
         self.totals = Totals()
         self.wanted = dict(wanted)
-        self._with_bank = with_bank
         self._chance = random.Random(seed)
         self._seed = seed
         self._directory = directory
@@ -142,7 +138,6 @@ class Soak:
             with_disks=any(fault.on_disks for fault in faults),
             with_links=any(fault.on_links for fault in faults),
             with_clocks=any(fault.on_clocks for fault in faults),
-            with_bank=self._with_bank,
             pace_s=PACE_S,
             crowd=CROWD,
             patience_s=PATIENCE_S,
@@ -200,7 +195,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     directory = Path(tempfile.mkdtemp(prefix="flaredb-soak-"))
     print(f"seed {given.seed}, {directory}", flush=True)
-    soak = Soak({name: times for name, times in wanted.items() if times}, given.seed, directory, with_bank=True)
+    soak = Soak({name: times for name, times in wanted.items() if times}, given.seed, directory)
     sound = False
     try:
         sound = soak.run(given.per_cluster)

@@ -10,8 +10,9 @@ import pytest
 
 from flaredb.local.processes import ChildFailed
 from tests.chaos import disks, needs, pd_soak, syncs
-from tests.chaos.arena import Arena
+from tests.chaos.arena import WORKLOADS, Arena
 from tests.chaos.faults import FAULTS, Fault, cut_power_of_lying_disks
+from tests.chaos.history import Outcome
 from tests.chaos.soak import Soak
 
 pytestmark = pytest.mark.process
@@ -21,6 +22,7 @@ NAMES = [fault.name for fault in FAULTS]
 QUICK = [fault for fault in FAULTS if fault.in_smoke]
 ON_LINKS = [fault for fault in QUICK if fault.on_links]
 ON_DISKS = [fault for fault in QUICK if fault.on_disks]
+HARSH = {"kill": 3, "kill PD": 2, "partition from clients": 2, "power cut": 2, "two at once": 1}
 SMOKE = [ON_LINKS, ON_DISKS, [fault for fault in QUICK if fault not in ON_LINKS + ON_DISKS]]
 
 
@@ -75,15 +77,14 @@ def test_a_small_soak_of_all_faults(tmp_path: Path, capsys: Capture) -> None:
 
 
 @pytest.mark.thorough
-def test_no_sum_is_ever_wrong(tmp_path: Path, capsys: Capture) -> None:
-    """The soak with transactions, in miniature."""
+def test_a_database_keeps_its_promises(tmp_path: Path, capsys: Capture) -> None:
+    """The soak with more of the faults that leave outcomes unknown."""
     needs.skip_without()
     playable = [fault.name for fault in FAULTS if not needs.lacks(fault.needs)]
-    wanted = {name: times for name, times in {"kill": 3, "partition": 2, "power cut": 2}.items() if name in playable}
-    soak = Soak(wanted, 2, tmp_path, with_bank=True)
+    wanted = {name: times for name, times in HARSH.items() if name in playable}
+    soak = Soak(wanted, 2, tmp_path)
     assert soak.run(), soak.table()
-    assert soak.totals.bank["committed"] > 0
-    assert soak.totals.bank["audit"] > 0
+    assert all(soak.totals.database[kind, Outcome.DONE] for workload in WORKLOADS for kind in workload.KINDS)
     with capsys.disabled():
         print(f"\n{soak.table()}")
 
@@ -94,7 +95,7 @@ def test_a_disk_that_forgets_is_noticed(tmp_path: Path) -> None:
     PD notices it first if a store told it of a generation that is gone, too.
     """
     needs.skip_without(*disks.NEEDS, *syncs.NEEDS)
-    with _arena(tmp_path, [fault for fault in FAULTS if fault.on_disks], seed=1) as arena:
+    with Arena(tmp_path, 1, with_disks=True, with_database=False) as arena:
         arena.wait_busy()
         try:
             cut_power_of_lying_disks(arena)

@@ -15,7 +15,7 @@ ACCOUNTS = [b"account/%02d" % number for number in range(20)]
 def main(url: str, name: str) -> None:
     """Print "committed N", "unknown N" or "failed N" for transfer N, which also writes done/NAME/N."""
     rng = random.Random(name)
-    with flaredb.connect(url) as db:
+    with flaredb.open(url) as db:
         for number in range(1_000_000):
 
             def transfer(txn: Any, number: int = number) -> None:

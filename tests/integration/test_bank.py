@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+import flaredb
 from flaredb.local.waiting import pause
 from flaredb.model.keys import encode_memcomparable
 from flaredb.rpc.pd import PdClient
@@ -54,7 +55,7 @@ async def split(cluster: Cluster, key: bytes) -> None:
 
 
 def test_the_sum_never_changes(tmp_path: Path) -> None:
-    with Cluster(stores=3) as cluster, cluster.connect() as db:
+    with Cluster(stores=3) as cluster, flaredb.open(cluster.url) as db:
         with db.transaction(timeout=30) as txn:
             txn.put_many(dict.fromkeys(ACCOUNTS, b"100"))
         tellers: list[Teller] = []
