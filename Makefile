@@ -2,6 +2,7 @@
 VENV   ?= .venv
 JOBS   ?= 4
 SECONDS ?= 600
+SERVICE_SECONDS ?= 3600
 SEED    ?= 1
 RUNS    ?= 10000
 SIM_SECONDS ?= 20
@@ -22,9 +23,9 @@ PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-
 # Python must keep its bytecode: otherwise each of the hundreds of processes in the tests compiles all modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all thorough lowest newest verify fix lock proto bench soak seeds interop docs site clean
+.PHONY: help demo test test-all thorough nightly lowest newest verify fix lock proto bench soak service-soak seeds interop docs site clean
 help: ## this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 10
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
 
 # requirements/ has the versions and hashes of everything; the project itself is installed from here, and can be edited.
 $(RUN): pyproject.toml requirements/run.txt
@@ -49,13 +50,17 @@ demo: $(RUN) ## a real three-store cluster, real data, one leader killed and res
 	@$(BIN)/flaredb demo --tour
 
 test: $(DEV) ## the tests, in four processes: make test JOBS=4
-	@$(PYTEST) -m 'not soak and not thorough'
+	@$(PYTEST) -m 'not soak and not thorough and not nightly'
 
-test-all: $(DEV) ## the same, more random runs, each known bug put back, trials of bench/
+test-all: $(DEV) ## the same, more random runs, each known bug put back
 	@$(PYTEST)
 
 thorough: $(DEV) ## only what test-all adds to test
 	@$(PYTEST) -m 'thorough and not soak'
+
+nightly: $(DEV) ## what CI leaves out: trial runs of bench/, then `newest`
+	@$(PYTEST) -m nightly
+	@$(MAKE) --no-print-directory newest
 
 # Other versions of what FlareDB runs on, in environments of their own: the tests that meet those packages.
 VERSIONS_TESTS := tests/wire tests/engine tests/server/pd tests/server/grpc tests/cli/test_shell.py \
@@ -65,7 +70,7 @@ define try_versions
 	@rm -rf $(VENV) && $(PYTHON) -m venv $(VENV)
 	@$(PIP) $(WANTED)
 	@$(PIP) --no-deps --no-build-isolation -e .
-	@$(PYTEST) -m 'not soak and not thorough' $(VERSIONS_TESTS)
+	@$(PYTEST) -m 'not soak and not thorough and not nightly' $(VERSIONS_TESTS)
 endef
 lowest: VENV   := build/lowest
 lowest: WANTED := --require-hashes -r requirements/lowest.txt
@@ -106,9 +111,13 @@ docs: $(DEV) ## generate the reference pages and the dashboard
 site: $(DEV) ## the documentation as a site, in build/site
 	@$(BIN)/python scripts/build_site.py && echo "open build/site/index.html"
 
-soak: $(DEV) ## long randomised runs, then the simulator's many: make soak SECONDS=600 RUNS=10000
+soak: $(DEV) ## long randomised runs, the sample service, the simulator: make soak SECONDS=600 RUNS=10000
 	@FLAREDB_SOAK_SECONDS=$(SECONDS) $(BIN)/python -m pytest -q -m soak --timeout=0
+	@$(MAKE) --no-print-directory service-soak
 	@$(MAKE) --no-print-directory seeds
+
+service-soak: $(DEV) ## the sample service under load and faults: make service-soak SERVICE_SECONDS=3600
+	@$(BIN)/python -m tests.chaos.service_soak --seconds $(SERVICE_SECONDS)
 
 seeds: $(RUN) ## many runs of the simulator, on two cores: make seeds SEED=1 RUNS=10000 SIM_SECONDS=20
 	@$(BIN)/flaredb sim --seed $(SEED) --runs $(RUNS) --seconds $(SIM_SECONDS) --jobs 2

@@ -26,7 +26,7 @@ from flaredb.server.settings.toml_file import merge
 from tests.bench.calm import CALM_DEMO
 from tests.integration.cluster import CALM
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.nightly]
 KEYS = 300
 PATIENCE_S = 60.0
 

@@ -4,7 +4,7 @@ import pytest
 
 from bench import database
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.nightly]
 
 
 def test_a_row_for_each_side(capsys, monkeypatch):

@@ -6,7 +6,7 @@ import pytest
 
 from bench import growth
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.nightly]
 TINY = ["--sizes", "0.001,0.002", "--seconds", "0.2", "--patience", "0.5"]
 
 

@@ -22,7 +22,7 @@ from flaredb.local.waiting import wait_until
 from tests.bench.calm import CALM_DEMO
 from tests.integration.cluster import CALM, Cluster
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.nightly]
 TINY = ["--seconds", "0.3", "--warm-up", "0.1", "--keys", "1000", "--in-flight", "32"]
 
 

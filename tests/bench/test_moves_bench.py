@@ -10,7 +10,7 @@ import pytest
 from bench import move_rig, moves
 from flaredb.local.probe import asked_again, status_json
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.nightly]
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,7 @@ import pytest
 from bench import neighbour
 from flaredb.model.limits import MIB
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.nightly]
 
 
 def test_every_row_of_the_table(

@@ -8,7 +8,7 @@ from bench import tls
 
 
 @pytest.mark.process
-@pytest.mark.thorough
+@pytest.mark.nightly
 def test_each_load_has_its_line(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tls, "LOADS", (("put", 2),))
     tls.main(["--rounds", "1", "--seconds", "0.1", "--connections", "3"])

@@ -6,7 +6,7 @@ import pytest
 
 from bench import transactions
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.nightly]
 
 
 def test_a_row_for_each_side(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:

@@ -71,7 +71,6 @@ def test_the_directory_of_a_release_goes_on(tmp_path, release):
         database.check(db)
 
 
-@pytest.mark.xdist_group("the ports of grown directories")
 @pytest.mark.parametrize("release", WITH_DATABASE)
 def test_the_grown_directory_of_a_release_goes_on(tmp_path, release):
     shop = unpack(f"{release}-grown", tmp_path / "shop")
