@@ -25,7 +25,7 @@ class Locking(Workload):
     KINDS = ("fenced write",)
 
     def __init__(self, setting: Setting) -> None:
-        self._taken_s: dict[int, float] = {}
+        self.taken_s: dict[int, float] = {}
         """When each token was received."""
         super().__init__(setting, [(f"holder-{number}", self._run_holder) for number in range(2)])
 
@@ -42,8 +42,8 @@ class Locking(Workload):
             if token is None:
                 continue
             try:
-                assert token not in self._taken_s, f"two holders got the token {token}"
-                self._taken_s[token] = time.monotonic()
+                assert token not in self.taken_s, f"two holders got the token {token}"
+                self.taken_s[token] = time.monotonic()
                 for number in range(chance.randint(1, 3)):
                     note = b"%d/%d" % (token, number)
                     self._attempt("fenced write", self._transact, partial(_write, lock, note), chance, note=note)
@@ -55,7 +55,7 @@ class Locking(Workload):
         end_s = time.monotonic() + duration_s
         while True:
             sure_s = time.monotonic() - self.setting.clock_error_s
-            later = [other for other, taken_s in self._taken_s.copy().items() if other > token and taken_s <= sure_s]
+            later = [other for other, taken_s in self.taken_s.copy().items() if other > token and taken_s <= sure_s]
             assert not (later and lock.is_held), f"two holders: {token} and {later}"
             if self._stop.wait(LOOK_S) or time.monotonic() > end_s:
                 return

@@ -83,17 +83,28 @@ def test_a_wrong_event(setting, monkeypatch, times):
         run(feed.Feed(setting))
 
 
+def run_and_break_locks(workload):
+    broken = set()
+
+    def harm(db):
+        if new := workload.taken_s.copy().keys() - broken:
+            db.delete(recipes.LOCK)
+            broken.update(new)
+
+    run(workload, harm)
+
+
 def test_two_holders(setting, monkeypatch):
     monkeypatch.setattr(Lock, "require", lambda *_: None)
     with pytest.raises(AssertionError, match="two holders"):
-        run(recipes.Locking(setting), lambda db: db.delete(recipes.LOCK))
+        run_and_break_locks(recipes.Locking(setting))
 
 
 def test_a_lock_that_fences_nobody(setting, monkeypatch):
     monkeypatch.setattr(Lock, "require", lambda *_: None)
     monkeypatch.setattr(Lock, "is_held", False)
     with pytest.raises(AssertionError, match="a former holder"):
-        run(recipes.Locking(setting), lambda db: db.delete(recipes.LOCK))
+        run_and_break_locks(recipes.Locking(setting))
 
 
 def test_a_job_that_is_finished_twice(setting, monkeypatch):
