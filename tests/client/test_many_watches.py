@@ -13,7 +13,7 @@ from flaredb.rpc.kv import KvLinkSettings
 from flaredb.server.grpc.limits import Limits
 from flaredb.testing import Cluster
 from tests.client.test_links import Call, rig
-from tests.client.test_proxies import increment
+from tests.client.test_proxies import swap
 from tests.patience import HANG_S
 from tests.server.kv_rig import until
 
@@ -26,7 +26,7 @@ async def test_watches_get_further_connections_and_leave_streams_for_other_calls
         watches = [Call(Watch(b"%d" % number, b"", (1, 1, 0)), HANG_S * 1000) for number in range(30)]
         made.send(*watches)
         await until(lambda: len(made.store.held) == 30, "all watches")
-        made.send(increment(), increment())
+        made.send(swap(), swap())
         await until(lambda: len(made.store.held) == 32, "the other calls")
         assert len(server.protocols) == 5
 

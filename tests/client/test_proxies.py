@@ -7,8 +7,7 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from flaredb.model.commands import MODIFY, Write
-from flaredb.model.modify import Action
+from flaredb.model.commands import COMPARE_AND_SWAP, Write
 from flaredb.model.outcomes import NotSent, Rejected, ResponseLost
 from flaredb.server.grpc import frames as f
 from flaredb.wire.http2 import ErrorCode, Status
@@ -38,8 +37,10 @@ def goaway(code):
     return lambda _stream: f.goaway(0, code)
 
 
-def increment():
-    return Call(Write([(MODIFY, 0, KEY, Action.INCREMENT, b"1", 0)], 10))
+def swap():
+    call = Call(Write([(COMPARE_AND_SWAP, 0, KEY, None, b"1")], 10))
+    assert not call.method.in_frames
+    return call
 
 
 @asynccontextmanager
@@ -75,7 +76,7 @@ PROVE_NOTHING = {
 }
 
 
-@pytest.mark.parametrize("write", [lambda: put(KEY), increment], ids=["in a frame", "unary"])
+@pytest.mark.parametrize("write", [lambda: put(KEY), swap], ids=["in a frame", "unary"])
 @pytest.mark.parametrize("answer", PROVE_NOTHING)
 async def test_a_write_that_may_have_been_passed_on_is_lost_and_not_sent_again(answer, write):
     async with proxy(PROVE_NOTHING[answer]) as (made, passed):
@@ -84,7 +85,7 @@ async def test_a_write_that_may_have_been_passed_on_is_lost_and_not_sent_again(a
         assert len(passed) == 1
 
 
-@pytest.mark.parametrize("write", [lambda: put(KEY), increment], ids=["in a frame", "unary"])
+@pytest.mark.parametrize("write", [lambda: put(KEY), swap], ids=["in a frame", "unary"])
 @pytest.mark.parametrize(
     ("answer", "outcome"),
     [
