@@ -432,7 +432,7 @@ class Connection:
         later = [stream for stream in self.streams.values() if stream.id > last_id]
         is_unsent = is_orderly and not any(stream.has_data for stream in later)
         self.drain()
-        for stream in later:
+        for stream in reversed(later):  # the end of a link's first stream ends the link and its other calls
             stream.end(RpcError(Status.UNAVAILABLE, f"the server takes no more calls: {text}", is_unsent=is_unsent))
 
 
