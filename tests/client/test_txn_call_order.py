@@ -8,6 +8,7 @@ import pytest
 
 import flaredb
 from flaredb import aio
+from flaredb.client.views.coding import TypedSwapResult
 from flaredb.errors import ClosedError, ConflictError, WrongLoopError
 from flaredb.recipes.aio import Queue
 from flaredb.testing import MemoryDatabase
@@ -120,3 +121,35 @@ def test_a_scan_beside_a_lock_loses_no_update():
     with pytest.raises(ConflictError):
         txn.lock(b"n")
     assert scanned == [(b"n", b"1")]
+
+
+@both_kinds
+async def test_gathered_calls_of_a_view_act_as_if_awaited_in_turn(db, keys, pessimistic):
+    async with db.view(keys[0], "msgpack").transaction(pessimistic=pessimistic) as txn:
+        calls = [txn.increment("k"), txn.get("k"), txn.update("k", lambda n: n * 10), txn.put("k", 7)]
+        calls += [txn.get_and_set("k", 8), txn.compare_and_swap("k", 8, 9), txn.get("k"), txn.commit()]
+        assert await asyncio.gather(*calls) == [1, 1, 10, None, 7, TypedSwapResult(True, 8), 9, None]
+
+
+async def test_a_conflict_inside_a_task_group_is_repeated(db, keys):
+    a, z = keys
+    attempts = []
+
+    async def work(txn):
+        attempts.append(await txn.get(a))
+        if len(attempts) == 1:
+            await db.increment(a)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(txn.increment(a))
+            tasks.create_task(txn.increment(z))
+
+    await db.run_transaction(work, pessimistic=True, timeout=HANG_S)
+    assert (attempts, await db.get_many(keys)) == ([None, b"1"], [b"2", b"1"])
+
+
+async def test_another_error_beside_a_conflict_is_raised(db):
+    async def work(_txn):
+        raise ExceptionGroup("both", [ConflictError("lost"), ExceptionGroup("inner", [KeyError("of the program")])])
+
+    with pytest.raises(ExceptionGroup, match="both"):
+        await db.run_transaction(work)

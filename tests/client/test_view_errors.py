@@ -2,6 +2,8 @@
 
 import itertools
 import math
+import secrets
+import time
 from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -10,9 +12,11 @@ from typing import Annotated
 import msgspec
 import pytest
 
+import flaredb
 from flaredb import ClientOptions, codecs
 from flaredb.errors import CodecError, KeyTooLargeError
 from flaredb.testing import MemoryClient, MemoryDatabase
+from tests.patience import HANG_S
 
 
 @dataclass
@@ -166,3 +170,38 @@ def test_a_batch_with_one_unreadable_value_leaves_nothing(place):
     with pytest.raises(CodecError):
         view_of(codecs.json(int)).put_many({"a": 1, "b": "two"})
     assert not list(raw.scan())
+
+
+@pytest.mark.parametrize("pessimistic", [None, False, True])
+def test_a_counter_that_the_view_computes_keeps_its_expiry(shared_cluster, pessimistic):
+    with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
+        view = db.view(f"expiry/{secrets.token_hex(4)}/", "msgpack")
+
+        def row():
+            with view.snapshot() as now:
+                return next(now.scan_with_expiry())
+
+        view.increment("n", ttl=3600)
+        _, _, expires_at = row()
+        for _ in range(10):
+            if pessimistic is None:
+                view.increment("n", ttl=60)
+            else:
+                view.run_transaction(lambda txn: txn.increment("n", ttl=60), pessimistic=pessimistic)
+        assert row() == ("n", 11, expires_at)
+
+
+@pytest.mark.parametrize("kind", [MemoryClient, MemoryDatabase])
+def test_an_update_that_always_loses_ends_at_its_timeout(kind):
+    with kind() as db:
+        view, numbers = db.view("", "json"), itertools.count()
+        give_up_s = time.monotonic() + HANG_S
+
+        def change(_old):
+            assert time.monotonic() < give_up_s
+            view.put("k", next(numbers))
+            return "mine"
+
+        with pytest.raises(TimeoutError, match="conflicts with other writers"):
+            view.update("k", change, timeout=0.2)
+        assert view.get("k") != "mine"

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import WrongLoopError
@@ -23,16 +25,20 @@ LOOK_S = 1.0
 class AsyncCallOrder:
     """Calls take effect in the order in which they began. Reads that follow each other run together."""
 
-    __slots__ = ("_client", "_lock", "_reads", "_reads_ended")
+    __slots__ = ("_client", "_lock", "_owner", "_reads", "_reads_ended")
 
     def __init__(self, client: AsyncRunner, _core: TxnCore) -> None:
         self._client = client
         self._lock = asyncio.Lock()
+        self._owner: asyncio.Task[Any] | None = None
+        """The task that is inside ``alone``."""
         self._reads = 0
         self._reads_ended: asyncio.Event | None = None
 
     async def read(self, plan: Plan) -> Any:
         """Run a plan that only reads."""
+        if self._is_owner():
+            return await self._client._run(plan)
         async with self._lock:
             self._reads += 1
         try:
@@ -44,11 +50,31 @@ class AsyncCallOrder:
 
     async def change(self, plan: Plan) -> Any:
         """Run a plan alone."""
+        if self._is_owner():
+            return await self._client._run(plan)
         async with self._lock:
             if self._reads:
-                self._reads_ended = asyncio.Event()
-                await self._reads_ended.wait()
+                await self._await_reads()
             return await self._client._run(plan)
+
+    @asynccontextmanager
+    async def alone(self) -> AsyncIterator[None]:
+        """Let the calls that this task makes in the block count as one. Not reentrant."""
+        async with self._lock:
+            if self._reads:
+                await self._await_reads()
+            self._owner = asyncio.current_task()
+            try:
+                yield
+            finally:
+                self._owner = None
+
+    def _is_owner(self) -> bool:
+        return self._owner is not None and self._owner is asyncio.current_task()
+
+    async def _await_reads(self) -> None:
+        self._reads_ended = asyncio.Event()
+        await self._reads_ended.wait()
 
     async def drain(self) -> None:
         """Wait for the calls under way that write or lock."""
@@ -70,8 +96,7 @@ class SyncCallOrder:
 
     def change(self, plan: Plan) -> Any:
         """Run a plan alone. Errors: WrongLoopError inside another call of the transaction; ForkError."""
-        while not self._lock.acquire(timeout=LOOK_S):
-            self._core.now_ms()  # raises in a forked child, which lacks the thread that holds the lock
+        self._acquire()
         was_running = self._is_running
         try:
             if was_running:
@@ -86,6 +111,19 @@ class SyncCallOrder:
             self._lock.release()
 
     read = change
+
+    @contextmanager
+    def alone(self) -> Iterator[None]:
+        """Let the calls that this thread makes in the block count as one."""
+        self._acquire()
+        try:
+            yield
+        finally:
+            self._lock.release()
+
+    def _acquire(self) -> None:
+        while not self._lock.acquire(timeout=LOOK_S):
+            self._core.now_ms()  # raises in a forked child, which lacks the thread that holds the lock
 
     def drain(self) -> None:
         """Do nothing: the calls of threads that do not wait for each other have no order."""

@@ -100,7 +100,7 @@ class _Reads(DictReads):
         """Iterate over (key, value) in [start, end) or with a prefix, in key order; with ``keys_only``, over the keys.
 
         All rows are of one moment, however long it takes. Rows are fetched lazily in pages. Writes that the transaction
-        makes after this call are not among them.
+        makes after this call, or that are still under way, are not among them.
         """
         cursor = self._operations.cursor(start, end, prefix, reverse, keys_only, limit)
         return SyncScan(lambda: self._client._begin(self._operations.page(cursor)), cursor)
@@ -339,10 +339,23 @@ def run(
         except TransactionError as error:
             if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's
                 raise
-            failure = error
+            failure: Exception = error
+        except ExceptionGroup as group:  # of a TaskGroup
+            errors = _leaves(group)
+            if txn._operations.may_be_committed or not all(
+                isinstance(each, TransactionError) and each.retryable for each in errors
+            ):
+                raise
+            failure = errors[0]
         except ClientError as error:
             raise repeats.explain(error) from error.__cause__
         client._run(repeats.pause(failure))
+
+
+def _leaves(error: Exception) -> list[Exception]:
+    if isinstance(error, ExceptionGroup):
+        return [leaf for each in error.exceptions for leaf in _leaves(each)]
+    return [error]
 
 
 def _finished(result: T) -> T:

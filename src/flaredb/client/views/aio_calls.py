@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from datetime import timedelta
 from itertools import starmap, tee
 from typing import Any, Literal, TypeVar, Unpack, overload
 
-from flaredb.client.core.errors import RequestRefusedError, ValueTooLargeError, shown
+from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
 from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites
@@ -130,6 +131,26 @@ async def _decoded(rows: AsyncIterator[Any], decode: Callable[[Any], Any]) -> As
         yield decode(row)
 
 
+class _Attempts:
+    """The attempts of a call that repeats compare-and-swap. Only a ``timeout`` of the call itself limits them."""
+
+    def __init__(self, name: bytes, timeout: float | None) -> None:
+        self._name = name
+        self._timeout = timeout
+        self._began_s = time.monotonic()
+        self._lost = 0
+
+    def note_lost(self) -> None:
+        """Errors: TimeoutError if no time is left for another one."""
+        self._lost += 1
+        if self._timeout is not None and time.monotonic() - self._began_s >= self._timeout:
+            raise TimeoutError(
+                f"the deadline passed because of conflicts with other writers of key {shown(self._name)} "
+                f"(attempts lost: {self._lost:,}); nothing was applied. A longer deadline: timeout=",
+                key=self._name,
+            )
+
+
 class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     """Reads and writes of the keys below a prefix. ``ttl``: seconds or a timedelta until a value expires.
 
@@ -229,12 +250,13 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         name = coding.name(key) if new is None else coding.new_name(key)
         wanted, data = coding.data(name, old), coding.data(name, new)
         expected = wanted
-        while True:
-            result = await self._calls.compare_and_swap(name, expected, data, **options)
-            previous = coding.value(name, result.previous)
-            if result or type(previous) is not type(meant := coding.value(name, wanted)) or previous != meant:
-                return TypedSwapResult(result.swapped, previous)
-            expected = result.previous
+        async with self._as_one_call():
+            while True:
+                result = await self._calls.compare_and_swap(name, expected, data, **options)
+                previous = coding.value(name, result.previous)
+                if result or type(previous) is not type(meant := coding.value(name, wanted)) or previous != meant:
+                    return TypedSwapResult(result.swapped, previous)
+                expected = result.previous
 
     async def update(
         self, key: K, change: Callable[[V | None], V | None], *, ttl: Ttl | None = None, timeout: float | None = None
@@ -245,19 +267,22 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         Errors: TypeError if it has changed the value that it got, and returned None, unless nothing is left in it.
         """
         coding, name = self._coding, self._coding.new_name(key)
-        before = await self._read_to_change(name, given(timeout=timeout))
-        while True:
-            old = coding.value(name, before)
-            value = change(old)
-            if value is None and old and coding.data(name, old) != coding.data(name, coding.value(name, before)):
-                raise TypeError(
-                    "the function has changed the value, but returned None, which removes it: return the value"
-                )
-            options = given(ttl=ttl, timeout=timeout)
-            swapped = await self._calls.compare_and_swap(name, before, coding.data(name, value), **options)
-            if swapped:
-                return value
-            before = swapped.previous
+        attempts = _Attempts(name, timeout)
+        async with self._as_one_call():
+            before = await self._read_to_change(name, given(timeout=timeout))
+            while True:
+                old = coding.value(name, before)
+                value = change(old)
+                if value is None and old and coding.data(name, old) != coding.data(name, coding.value(name, before)):
+                    raise TypeError(
+                        "the function has changed the value, but returned None, which removes it: return the value"
+                    )
+                options = given(ttl=ttl, timeout=timeout)
+                swapped = await self._calls.compare_and_swap(name, before, coding.data(name, value), **options)
+                if swapped:
+                    return value
+                attempts.note_lost()
+                before = swapped.previous
 
     async def increment(
         self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
@@ -304,17 +329,20 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
                 lambda txn: coding.exchange(txn, name, data, ttl), write.get("timeout")
             )
             return old
-        if not coding.reads_everything:
-            before = await self._read_to_change(name, options)
-            old = coding.value(name, before)
-            with suppress(ValueTooLargeError):  # a swap carries both values
-                for _ in range(SWAPS_MAX):
-                    if before is data is None or (swap := await calls.compare_and_swap(name, before, data, **write)):
-                        return old
-                    before, old = swap.previous, coding.value(name, swap.previous)
-        if data is None:
-            return coding.replaced(name, await calls.get_and_delete(name, **write))
-        return coding.replaced(name, await calls.get_and_set(name, data, **write))
+        async with self._as_one_call():
+            if not coding.reads_everything:
+                before = await self._read_to_change(name, options)
+                old = coding.value(name, before)
+                with suppress(ValueTooLargeError):  # a swap carries both values
+                    for _ in range(SWAPS_MAX):
+                        if before is data is None or (
+                            swap := await calls.compare_and_swap(name, before, data, **write)
+                        ):
+                            return old
+                        before, old = swap.previous, coding.value(name, swap.previous)
+            if data is None:
+                return coding.replaced(name, await calls.get_and_delete(name, **write))
+            return coding.replaced(name, await calls.get_and_set(name, data, **write))
 
     async def _count(
         self, call: str, combine: Callable[[int, int], int], key: K, number: int, options: dict[str, Any]
@@ -333,21 +361,38 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     ) -> bytes:
         """What the stores cannot compute for this codec, by compare-and-swap. A value keeps its expiry."""
         options.pop("idempotent", None)
-        new_ttl = options.pop("ttl", None)
-        while True:
-            before = await self._read_to_change(name, options)
-            value, ttl = operand, new_ttl
-            if before is not None:
-                old = self._coding.value(name, before)
-                if type(old) is not type(operand):
-                    kinds = f"{type(old).__name__}, not {type(operand).__name__}"
-                    raise RequestRefusedError(f"the value of key {shown(name)} is {kinds}", key=name)
-                value = combine(old, operand)
-                ttl = None if "cf" in options else await self._calls.ttl(name, **options)
-            data = self._coding.encoded(name, value)
-            kept = None if ttl == math.inf else ttl
-            if await self._calls.compare_and_swap(name, before, data, **given(options, ttl=kept)):
-                return data
+        ttl, attempts = options.pop("ttl", None), _Attempts(name, options.get("timeout"))
+        async with self._as_one_call():
+            while True:
+                before = await self._read_to_change(name, options)
+                value = operand
+                if before is not None:
+                    old = self._coding.value(name, before)
+                    if type(old) is not type(operand):
+                        kinds = f"{type(old).__name__}, not {type(operand).__name__}"
+                        raise RequestRefusedError(f"the value of key {shown(name)} is {kinds}", key=name)
+                    value = combine(old, operand)
+                data = self._coding.encoded(name, value)
+                if await self._swap_keeping_expiry(name, before, data, ttl, options):
+                    return data
+                attempts.note_lost()
+
+    async def _swap_keeping_expiry(
+        self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]
+    ) -> bool:
+        """Compare and swap, where ``ttl`` applies only if there was no value."""
+        calls = self._calls
+        if hasattr(calls, "_repeated"):  # a database
+            timeout = options.get("timeout")
+            return bool(await calls._repeated(lambda txn: txn.compare_and_swap(name, before, data, ttl, True), timeout))
+        if before is not None:
+            ttl = None if "cf" in options else await calls.ttl(name, **options)
+        kept = None if ttl == math.inf else ttl
+        return bool(await calls.compare_and_swap(name, before, data, **given(options, ttl=kept)))
+
+    def _as_one_call(self) -> Any:
+        """A block of several calls, between which a transaction takes no others."""
+        return nullcontext()
 
     async def _read_to_change(self, name: bytes, options: dict[str, Any]) -> bytes | None:
         data: bytes | None = await self._calls.get(name, **options)

@@ -106,3 +106,12 @@ class TypedTransaction(TypedWrites[K, V]):
 
     def _read_to_change(self, name: bytes, options: dict[str, Any]) -> bytes | None:
         return self._calls.get_for_update(name, **options)
+
+    def _as_one_call(self) -> Any:
+        return self._calls._order.alone()
+
+    def _swap_keeping_expiry(
+        self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, _options: dict[str, Any]
+    ) -> bool:
+        txn = self._calls
+        return bool(txn._order.change(txn._operations.compare_and_swap(name, before, data, ttl, True)))

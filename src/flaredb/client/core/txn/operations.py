@@ -330,17 +330,21 @@ class TxnOperations:
             self.txn.write(key, result.value, self._expiry_of(key) if is_kept else expiry)
         return result.answer
 
-    def compare_and_swap(self, key: Any, old: Any, new: Any, ttl: Any = None) -> Plan:
-        """Result: SwapResult."""
+    def compare_and_swap(self, key: Any, old: Any, new: Any, ttl: Any = None, keeps_expiry: bool = False) -> Plan:
+        """Result: SwapResult. ``keeps_expiry``: ``ttl`` applies only if there was no value."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
         _, wanted = check_pair(key, b"" if new is None else new, self._options)
-        return self._swap(key, None if old is None else expected, None if new is None else wanted, _from_commit(ttl))
+        return self._swap(
+            key, None if old is None else expected, None if new is None else wanted, _from_commit(ttl), keeps_expiry
+        )
 
-    def _swap(self, key: bytes, old: bytes | None, new: bytes | None, expiry: Expiry | None) -> Plan:
+    def _swap(
+        self, key: bytes, old: bytes | None, new: bytes | None, expiry: Expiry | None, keeps_expiry: bool
+    ) -> Plan:
         yield from self._allow(expiry, key)
         value = yield from self._get_for_update(key)
         if value == old:
-            self.txn.write(key, new, expiry)
+            self.txn.write(key, new, self._expiry_of(key) if keeps_expiry and value is not None else expiry)
         return SwapResult(value == old, value)
 
     # ------------------------------------------------------------ locks
