@@ -1,12 +1,18 @@
-"""A program of the former version: it moves money until its input ends. It prints a line for each commit."""
+"""A program of a former version, which works until its input ends. It prints the outcome and kind of each call."""
 
+import contextlib
+import itertools
+import os
 import random
-import select
 import sys
+import threading
 
 import flaredb
+from flaredb.errors import UndeterminedError
+from flaredb.recipes import LeaseLostError, Lock
 
 ACCOUNTS = [b"A/1", b"A/2", b"z/1", b"z/2"]
+PATIENCE_S = 300
 
 
 def transfer(txn, pessimistic, rng):
@@ -17,19 +23,81 @@ def transfer(txn, pessimistic, rng):
         txn.put(key, b"%d" % (int(read(key) or b"0") + change))
 
 
-def main(address):
-    assert not hasattr(flaredb, "open"), "the former version runs"
-    rng = random.Random(2)
-    with flaredb.connect(address, timeout=60) as db:
-        while not select.select([sys.stdin], [], [], 0.2)[0]:
+def database_works(address, stack):
+    """What old and new clients do alike with ``flaredb.open``, by name. Each has a client of its own."""
+    expiring, watching, locking = (stack.enter_context(flaredb.open(address, timeout=PATIENCE_S)) for _ in range(3))
+    with watching.snapshot() as now:
+        seen = int(now.get(b"hot") or 0)
+        watch = stack.enter_context(watching.watch(prefix=b"hot", after=now))
+    lock = Lock(locking, b"lock")
+    numbers = itertools.count()
+
+    def expire():
+        key = b"ttl/%d/%d" % (os.getpid(), next(numbers))
+        with expiring.transaction() as txn:
+            txn.put(key, b"1", ttl=3600)
+            txn.put(key + b"/brief", b"1", ttl=0.2)
+        while expiring.get(key + b"/brief"):
+            threading.Event().wait(0.1)
+        assert 3600 - PATIENCE_S < expiring.ttl(key) < 3600
+
+    def follow():
+        nonlocal seen
+        newest = int(watching.get(b"hot") or 0)
+        while seen < newest:
+            seen += 1
+            assert int(watch.next(PATIENCE_S).value) == seen
+
+    def fence(txn, token):
+        lock.require(txn)
+        before = int(txn.get(b"fence") or 0)
+        txn.put(b"fence", b"%d" % token)
+        return before
+
+    def hold():
+        with contextlib.suppress(LeaseLostError), lock as token:
+            assert locking.run_transaction(lambda txn: fence(txn, token), timeout=PATIENCE_S) < token
+
+    return {"ttl": expire, "watch": follow, "lock": hold}
+
+
+def repeat(work, is_over, tell):
+    """Do ``work`` until ``is_over`` is set, and tell each outcome: "done", "unknown", or the error that ends it."""
+    while not is_over.wait(0.2):
+        try:
+            work()
+        except UndeterminedError:
+            tell("unknown")
+        except Exception as error:
+            tell(repr(error))
+            raise
+        else:
+            tell("done")
+
+
+def main(address, version):
+    assert flaredb.__version__ == version, "the former version runs"
+    rng, is_over = random.Random(2), threading.Event()
+    with contextlib.ExitStack() as stack:
+        has_database = hasattr(flaredb, "open")
+        db = stack.enter_context((flaredb.open if has_database else flaredb.connect)(address, timeout=PATIENCE_S))
+
+        def move():
             locks = rng.random() < 0.5
-            try:
-                db.run_transaction(lambda txn, locks=locks: transfer(txn, locks, rng), pessimistic=locks, timeout=60)
-            except flaredb.errors.UndeterminedError:
-                print("unknown", flush=True)
-            else:
-                print("done", flush=True)
+            db.run_transaction(lambda txn: transfer(txn, locks, rng), pessimistic=locks, timeout=PATIENCE_S)
+
+        works = {"transfer": move, **(database_works(address, stack) if has_database else {})}
+        for name, work in works.items():
+
+            def tell(outcome, name=name):
+                os.write(1, f"former {name}:{outcome}\n".encode())
+
+            thread = threading.Thread(target=repeat, args=(work, is_over, tell))
+            thread.start()
+            stack.callback(thread.join)
+        sys.stdin.read()
+        is_over.set()
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])

@@ -30,8 +30,9 @@ FIRST_FORMAT = ROOT / "tests" / "integration" / "testdata" / "first-format.tar.x
 deleted."""
 
 FIRST = "c3079db7e8b9f9fa6a7f7d25ea5b2a2af78e375f"
-FORMER = "4ed4f5fc210270c4aec9389a716b8834255eeb3c"
-"""The commit of the version before this one. Its processes must serve together with today's."""
+SECOND = "4ed4f5fc210270c4aec9389a716b8834255eeb3c"
+RELEASES = {"0.3.0": "2fc514cbdfdad2cd9252cbe2295f1c5d560e4d1c"}
+"""The commits of the releases since then. Their processes, and those of SECOND, must serve together with today's."""
 
 
 def test_a_cluster_of_the_first_format_goes_on(tmp_path: Path) -> None:
@@ -45,13 +46,8 @@ def test_a_cluster_of_the_first_format_goes_on(tmp_path: Path) -> None:
     assert f"format {PLAIN_FORMAT}\n" in (tmp_path / "store-2" / VERSION_FILE).read_text()
 
 
-@pytest.fixture
-def former(tmp_path: Path) -> dict[str, str]:
-    """The environment in which a process runs the former version."""
-    return environment_of(FORMER, tmp_path)
-
-
 def environment_of(commit: str, tmp_path: Path) -> dict[str, str]:
+    """The environment in which a process runs that commit."""
     archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip(f"needs the project's history: {archive.stderr.decode().strip()}")
@@ -70,22 +66,50 @@ SHORT_LOGS = {
 }
 
 
-@pytest.mark.timeout(900)
-def test_processes_are_upgraded_one_by_one_under_load(tmp_path: Path, former: dict[str, str]) -> None:
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, release: str) -> None:
+    former = environment_of(RELEASES[release], tmp_path)
+    cluster = Cluster(tmp_path, 3, config=SHORT_LOGS, pds=3)
+    children = [*cluster.pds, *(store.child for store in cluster.stores)]
+    for child in children:
+        child.environment = former
+
+    def change_pd(environment: dict[str, str]) -> None:
+        """The leader in the middle: it may be followed by either version."""
+        leader = cluster.pd_leader()
+        first, last = (member for member in cluster.pds if member is not leader)
+        for member in (first, leader, last):
+            member.kill()
+            member.environment = environment
+            member.start()
+            member.wait_ready(HANG_S)
+            load.await_progress()
+
+    def change_stores(environment: dict[str, str]) -> None:
+        for number in (1, 2, 3):
+            restart_store(cluster, number, environment, by_snapshot=number == 1)
+            load.await_progress()
+
+    with cluster, Load(cluster.pd_address, former, release, with_database=True) as load:
+        load.await_progress()
+        assert not upgraded(tmp_path), "the former version runs"
+        change_pd({})
+        change_stores({})
+        assert upgraded(tmp_path) == len(children)
+        change_stores(former)
+        change_pd(former)
+        assert not upgraded(tmp_path)
+
+
+def test_processes_of_the_second_release_are_upgraded_one_by_one_under_load(tmp_path: Path) -> None:
+    former = environment_of(SECOND, tmp_path)
     cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)
     children = [cluster.pd, *(store.child for store in cluster.stores)]
     for child in children:
         child.environment = former
 
     def restart(number: int, environment: dict[str, str], *, by_snapshot: bool = False) -> None:
-        installed = cluster.log(number).count(INSTALLED)
-        cluster.stop_store(number)
-        if by_snapshot:
-            outrun(cluster, number)
-        cluster.store(number).child.environment = environment
-        cluster.restart(number)
-        if by_snapshot:
-            cluster.wait_for(lambda: cluster.log(number).count(INSTALLED) >= installed + 2)
+        restart_store(cluster, number, environment, by_snapshot=by_snapshot)
         load.await_progress()
 
     def restart_pd(environment: dict[str, str]) -> None:
@@ -94,7 +118,7 @@ def test_processes_are_upgraded_one_by_one_under_load(tmp_path: Path, former: di
         cluster.restart_pd()
         load.await_progress()
 
-    with cluster, Load(cluster.pd_address, former) as load:
+    with cluster, Load(cluster.pd_address, former, "0.1.0") as load:
         db = load.db
         news = (lambda: db.put(b"brief", b"1", ttl=600), lambda: db.watch(prefix=b"hot").close())
         load.await_progress()
@@ -138,6 +162,17 @@ def test_processes_are_upgraded_one_by_one_under_load(tmp_path: Path, former: di
         assert "has format 3" in refusal(cluster, 1, former)
         restart(1, {})
         assert formats(tmp_path) == [2, 3, 3, 3]
+
+
+def restart_store(cluster: Cluster, number: int, environment: dict[str, str], *, by_snapshot: bool) -> None:
+    installed = cluster.log(number).count(INSTALLED)
+    cluster.stop_store(number)
+    if by_snapshot:
+        outrun(cluster, number)
+    cluster.store(number).child.environment = environment
+    cluster.restart(number)
+    if by_snapshot:
+        cluster.wait_for(lambda: cluster.log(number).count(INSTALLED) >= installed + 2)
 
 
 def is_refused(call: Callable[[], object]) -> bool:

@@ -1,30 +1,33 @@
 """Clients of today's version and of the former one, which work on the same keys while a cluster is upgraded."""
 
+import contextlib
 import os
 import random
 import subprocess
 import sys
 import threading
 from collections import Counter
+from functools import partial
 
 import flaredb
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.sync_client import Client
-from flaredb.errors import UndeterminedError
 from flaredb.local.waiting import wait_until
 from tests.integration import former_client
-from tests.integration.former_client import ACCOUNTS, transfer
+from tests.integration.former_client import ACCOUNTS, database_works, repeat, transfer
 from tests.patience import HANG_S
 
 
 class Load:
     """Each kind of work has a thread. At the end all that was acknowledged must be there."""
 
-    def __init__(self, address, former):
+    def __init__(self, address, former, version, *, with_database=False):
+        """``with_database``: both versions also use ttls, watches and a Lock."""
+        self._open = contextlib.ExitStack()
         self.db = flaredb.open(address, timeout=HANG_S)
         self._raw = Client(address, options=ClientOptions(timeout_ms=60_000, idempotent=True))
         self._former = subprocess.Popen(
-            [sys.executable, "-P", former_client.__file__, address],
+            [sys.executable, "-P", former_client.__file__, address, version],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env=os.environ | former,
@@ -41,8 +44,13 @@ class Load:
             "also hot": lambda: self.db.increment(b"hot"),
             "sums": self._check_sum,
         }
-        self._names = [*works, "former"]
-        self._threads = [threading.Thread(target=self._run, args=work) for work in works.items()]
+        shared = database_works(address, self._open) if with_database else {}
+        works |= shared
+        self._names = [*works, *(f"former {name}" for name in ("transfer", *shared))]
+        self._threads = [
+            threading.Thread(target=repeat, args=(work, self._is_over, partial(self._note, name)))
+            for name, work in works.items()
+        ]
         self._threads.append(threading.Thread(target=self._follow_former))
 
     def __enter__(self):
@@ -52,7 +60,7 @@ class Load:
 
     def __exit__(self, kind, *_):
         self._is_over.set()
-        with self.db, self._raw, self._former:
+        with self._open, self.db, self._raw, self._former:
             self._former.stdin.close()
             for thread in self._threads:
                 thread.join()
@@ -68,21 +76,15 @@ class Load:
         assert not self._failed
         assert not [name for name in self._names if self._done[name] < before[name] + steps]
 
-    def _run(self, name, work):
-        while not self._is_over.wait(0.2):
-            try:
-                work()
-            except UndeterminedError:
-                self._unknown[name] += 1
-            except Exception as error:
-                self._failed.append((name, error))
-                return
-            else:
-                self._done[name] += 1
+    def _note(self, name, outcome):
+        if outcome in ("done", "unknown"):
+            (self._done if outcome == "done" else self._unknown)[name] += 1
+        else:
+            self._failed.append((name, outcome))
 
     def _follow_former(self):
         for line in self._former.stdout:
-            (self._done if line == b"done\n" else self._unknown)["former"] += 1
+            self._note(*line.decode().strip().split(":", 1))
         if not self._is_over.is_set():
             self._failed.append(("former", "has ended"))
 
@@ -106,6 +108,9 @@ class Load:
         for client, name, letter in ((self._raw, "raw", b"A"), (self._raw, "raw", b"z"), (self.db, "puts", b"B")):
             found = dict(client.scan(prefix=letter, limit=None))
             assert found.keys() >= {letter + b"%06d" % number for number in range(self._done[name])}
-        for key, names in ((b"hot", ["hot", "also hot"]), (b"transfers", ["serializable", "pessimistic", "former"])):
+        for key, names in (
+            (b"hot", ["hot", "also hot"]),
+            (b"transfers", ["serializable", "pessimistic", "former transfer"]),
+        ):
             done, unknown = (sum(counts[name] for name in names) for counts in (self._done, self._unknown))
             assert done <= int(self.db.get(key)) <= done + unknown
