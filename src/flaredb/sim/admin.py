@@ -100,7 +100,8 @@ class Admin:
         regions = self._regions()
         if not 0 < len(regions) < cluster.options.regions_max:
             return  # there are none if PD is down
-        keys = tuple(sorted({rng.choice(cluster.keys) for _ in range(rng.choice((1, 1, 3)))}))
+        chosen = [rng.choice(cluster.keys) for _ in range(rng.choice((1, 1, 3)))]
+        keys = tuple(sorted(set(map(cluster.upgrades.split_key, chosen))))
         dice = rng.random()
         if dice < 0.2:
             self._call(SplitAndScatterRegions(keys, "", 1_000))
