@@ -69,7 +69,7 @@ class Client(AsyncCalls):
     async def close(self) -> None:
         """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
         forks.notice()
-        self._closed = True
+        self._closed = self._core.is_closing = True
         driver, self._driver = self._driver, None
         if driver is not None and driver.loop is asyncio.get_running_loop():
             await driver.close()

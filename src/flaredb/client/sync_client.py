@@ -75,7 +75,7 @@ class Client(MappingCalls):
     def close(self) -> None:
         """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
         forks.notice()
-        self._closed = True
+        self._closed = self._core.is_closing = True
         self._runner = None
         runner = self._runners.pop(forks.pid, None)
         if runner is not None:

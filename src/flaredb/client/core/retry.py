@@ -101,6 +101,8 @@ class Core:
         self.now_ms = now_ms
         self.rng = rng
         self.on_drop_store = on_drop_store
+        self.is_closing = False
+        """The client itself ends, not only some of its connections."""
         self._first_failure_ms = 0
         self._has_met_pd = False
         self.lacks_modify = False

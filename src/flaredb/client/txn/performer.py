@@ -6,7 +6,9 @@ import asyncio
 from typing import Any
 
 from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
-from flaredb.client.core.txn.keeping import keep_all
+from flaredb.client.core.txn.keeping import keep_all, stop_keeping
+from flaredb.client.core.txn.locking import release
+from flaredb.client.core.txn.state import Phase
 from flaredb.client.lookups import Lookups
 from flaredb.client.plan_driver import PlanDriver, PlanRun
 from flaredb.client.txn.cores import txn_core
@@ -66,12 +68,22 @@ class TxnPerformer:
         """Wait a moment for commits, then end everything."""
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + CLOSE_WAIT_S
+        if self._driver.core.is_closing:
+            self._give_up_open_ones()
         while (self._driver.unfinished or self._core.commits) and loop.time() < deadline_s:
             await asyncio.sleep(0.002)
         for task in list(self._tasks):
             task.cancel()
         self._timestamps.close()
         self._lookups.close()
+
+    def _give_up_open_ones(self) -> None:
+        """Free their locks and the barrier. They stay open, so that a ``with`` block ends with ClosedError."""
+        core, begin = self._core, self._driver.begin_background
+        for txn in list(core.kept.values()):
+            if txn.phase is Phase.OPEN and txn.locks:
+                begin(Background(release(core, txn, [*txn.locks, *txn.asked], is_final=True)))
+        begin(Background(stop_keeping(core, core.now_ms() + int(CLOSE_WAIT_S * 1000))))
 
     async def _keep_versions(self, step: KeepVersions, run: PlanRun) -> None:
         outcome: int | NotSent | Rejected

@@ -121,6 +121,16 @@ def _tend_barrier(core: TxnCore) -> Plan:
             yield Background(_set_in_background(core, ts, now_ms + RENEWAL_MS))
 
 
+def stop_keeping(core: TxnCore, deadline_ms: int) -> Plan:
+    """Delete the barrier of a client that closes. Many short-lived clients would otherwise fill PD's table."""
+    barrier = core.barrier
+    core.kept.clear()
+    while core.now_ms() < barrier.asking_until_ms:
+        yield Wait(POLL_MS)
+    if barrier.ts:
+        yield from _set_barrier(core, 0, deadline_ms)
+
+
 def _set_in_background(core: TxnCore, ts: int, deadline_ms: int) -> Plan:
     barrier = core.barrier
     try:

@@ -1,0 +1,62 @@
+"""A client that is closed leaves neither locks nor a barrier to the others."""
+
+import asyncio
+import secrets
+from datetime import datetime
+
+import pytest
+
+import flaredb
+from flaredb import aio
+from flaredb.client.core.txn import keeping
+from flaredb.client.txn import performer
+from flaredb.errors import ClosedError
+from tests.patience import HANG_S
+
+
+@pytest.fixture(autouse=True)
+def patient_close(monkeypatch):
+    monkeypatch.setattr(performer, "CLOSE_WAIT_S", HANG_S)
+
+
+def record_barriers(monkeypatch):
+    """The timestamps at which PD has confirmed a barrier; 0: it is deleted."""
+    confirmed, set_barrier = [], keeping._set_barrier
+
+    def recording(core, ts, deadline_ms):
+        yield from set_barrier(core, ts, deadline_ms)
+        confirmed.append(ts)
+
+    monkeypatch.setattr(keeping, "_set_barrier", recording)
+    return confirmed
+
+
+def test_closing_deletes_the_barrier(shared_cluster, monkeypatch):
+    confirmed = record_barriers(monkeypatch)
+
+    async def with_asyncio():
+        async with aio.open(shared_cluster.url, timeout=HANG_S) as db, db.snapshot(at=datetime.now()):
+            assert confirmed[-1]
+
+    asyncio.run(with_asyncio())
+    assert confirmed[-1] == 0
+    with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
+        left_open = db.snapshot(at=datetime.now())
+        left_open.get(b"k")
+        assert confirmed[-1]
+    assert confirmed[-1] == 0
+
+
+def test_closing_frees_the_locks_of_open_transactions_which_then_fail(shared_cluster):
+    key = b"closing/" + secrets.token_hex(4).encode()
+    with flaredb.open(shared_cluster.url, timeout=HANG_S) as other:
+        db = flaredb.open(shared_cluster.url, timeout=HANG_S)
+
+        def work(txn):
+            txn._operations.txn.lock_ttl_ms = 3_600_000
+            txn.put(key, b"never")
+            db.close()
+
+        with pytest.raises(ClosedError):
+            db.run_transaction(work, pessimistic=True, timeout=HANG_S)
+        assert other.put_if_absent(key, b"next")
