@@ -204,14 +204,17 @@ def _destroyed_by_leaders_only() -> Patches:
     return [(Referee, "_destroy_part", destroy_part)]
 
 
-def _met(name: str, patches: Any, who: str, told: str = "met by", shape: Shape = MEETINGS) -> Mutant:
+def _met(
+    name: str, patches: Any, who: str, told: str = "met by", first_seed: int = 0, shape: Shape = MEETINGS
+) -> Mutant:
     """A bug that shows when ``who`` meets a transaction. Nobody else does in its runs, which finds it sooner."""
-    return Mutant(name, lambda: [*patches(), (meetings, "WHO", (who,))], 8, told, shape, seconds=15)
+    return Mutant(name, lambda: [*patches(), (meetings, "WHO", (who,))], 8, told, shape, 15, first_seed=first_seed)
 
 
 MEETING_MUTANTS = (
     _met("KvCleanup rolls back an async commit", _cleanup_ignores_async_commit, "cleanup"),
-    _met("an abandoned async commit blocks readers", lambda: _unchecked(CheckTxnStatus), "status", "stays blocked"),
+    # In seed 0 the same bug first rolls back a secondary, which a stale lock names as its primary.
+    _met("an abandoned async commit blocks readers", lambda: _unchecked(CheckTxnStatus), "status", "stays blocked", 1),
     _met("ResolveLock is believed", lambda: _unchecked(ResolveLock), "status"),
     _met("a rollback after the primary's commit", lambda: _unchecked(BatchRollback), "rollback"),
     _met("GC judges all locks by the first", _judged_by_first_lock, "gc"),
@@ -222,7 +225,7 @@ MEETING_MUTANTS = (
         _destroyed_by_leaders_only,
         "destroy",
         "as destroyed",
-        MOVING_MEETINGS,
+        shape=MOVING_MEETINGS,
     ),
 )
 
