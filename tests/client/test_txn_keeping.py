@@ -201,3 +201,12 @@ def test_a_call_that_is_dropped_before_it_starts_the_keeper_does_not_keep_the_ne
     rig.lock(b"k")
     rig.idle(7)
     assert rig.beats
+
+
+def test_a_commit_between_two_attempts_does_not_cost_the_others_their_barrier():
+    rig = Rig()
+    snapshot, repeated = rig.open(), rig.open()
+    rig.idle(2)
+    repeated.txn.start_ts = 0
+    rig.idle(1)
+    assert rig.barriers() == [snapshot.txn.start_ts - 1]

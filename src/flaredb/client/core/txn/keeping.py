@@ -107,7 +107,7 @@ def _oldest_needed(core: TxnCore) -> int:
         for txn in list(core.kept.values())
         if (txn.past_ts >= kept_from if txn.past_ts else now_ms - txn.began_ms >= SHORT_MS)
     ]
-    oldest = min((ts for ts in starts if ts >= kept_from), default=0)
+    oldest = min((ts for ts in starts if ts and ts >= kept_from), default=0)
     # Garbage collection rolls back transactions that began at the safe point itself.
     return max(oldest - 1, kept_from) if oldest else 0
 
