@@ -4,10 +4,15 @@ from contextlib import suppress
 
 import pytest
 
-from flaredb.errors import ConflictError, LockTimeoutError
+from flaredb.client.core.scans import FIRST_PAGE_ROWS
+from flaredb.client.core.steps import AskTimestamp, AskTxnStore
+from flaredb.errors import ConflictError, LockTimeoutError, RequestRefusedError
 from flaredb.testing import MemoryDatabase, MemoryStore
+from flaredb.txn.answers import Abort, PessimisticLockAnswer
+from flaredb.txn.commands import KvScan, PessimisticLock
 from tests.client.test_database import conflicts
 from tests.client.test_txn_expiry import Clock
+from tests.client.test_txn_plans import Interrupted
 
 any_isolation = pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
 
@@ -90,3 +95,96 @@ def test_work_that_has_committed_by_itself_is_not_repeated(db):
     with pytest.raises(ConflictError):
         db.run_transaction(work, timeout=1)
     assert db.get(b"a") == b"51"
+
+
+@any_isolation
+@pytest.mark.parametrize("before", [None, 3_600])
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_a_change_of_the_expiry_alone_counts(db, clock, isolation, before, is_changed):
+    db.put(b"a", b"50", ttl=before)
+    audit = db.transaction(pessimistic=True, isolation=isolation)
+    audit.lock(b"a")
+    audit.ttl(b"a")
+    clock.now += 60
+    with db.transaction() as txn:
+        if is_changed:
+            txn.expire(b"a", 7_200)
+        txn.put(b"b", b"renewed")
+    assert audit.get_for_update(b"b") == b"renewed"
+    assert conflicts(audit) == is_changed
+
+
+def test_a_page_that_was_fetched_ahead_is_no_conflict():
+    store = Interrupted()
+    db = MemoryDatabase(store)
+    db.put_many({b"row/%04d" % number: b"" for number in range(FIRST_PAGE_ROWS + 1)})
+    txn = db.transaction(pessimistic=True)
+    txn.lock(b"a")
+    cursor = txn._operations.cursor(None, None, b"row/", False, False, None)
+    db._client._run(txn._operations.page(cursor))
+
+    def let_the_next_page_arrive(command):
+        if isinstance(command, KvScan):
+            store.before = lambda _command: None
+            assert db._client._run(txn._operations.page(cursor))
+
+    store.before = let_the_next_page_arrive
+    txn.commit()
+    assert cursor.is_over
+
+
+@any_isolation
+@pytest.mark.parametrize("writes", [False, True])
+@pytest.mark.parametrize("scanned", [b"a", b"c"])
+def test_a_scan_may_have_seen_a_lock_that_a_failed_call_gave_up(isolation, writes, scanned):
+    store = Interrupted()
+    db = MemoryDatabase(store)
+    db.put_many({b"a": b"50", b"b": b"50"})
+    audit, rows = db.transaction(pessimistic=True, isolation=isolation), {}
+    audit.get(b"b")
+    transfer(db)
+
+    def scan_and_refuse(command):
+        if isinstance(command, PessimisticLock) and command.mutations[0].key == b"z":
+            rows.update(audit.scan(prefix=scanned))
+            return PessimisticLockAnswer([Abort("refused")])
+        return None
+
+    store.before = scan_and_refuse
+    with pytest.raises(RequestRefusedError):
+        audit.lock(b"a", b"z")
+    if writes:
+        audit.put(b"sum", b"90")
+    assert rows == ({b"a": b"40"} if scanned == b"a" else {})
+    assert conflicts(audit) == (bool(rows) or (writes and isolation == "serializable"))
+
+
+def cancel_once_locked(db, store, plan, txn):
+    """Give a call up at its first request after it has got a lock."""
+    outcome = None
+    while not isinstance(step := plan.send(outcome), AskTxnStore | AskTimestamp) or not txn._operations.txn.locks:
+        outcome = store._outcome(db._client._core, step)
+    plan.close()
+
+
+@pytest.mark.parametrize("read", ["get", "get_many", "scan"])
+def test_a_value_that_a_cancelled_call_has_locked_must_not_expire_after_it_was_read(clock, read):
+    store = MemoryStore(clock)
+    db = MemoryDatabase(store)
+    db.put(b"a", b"50", ttl=5)
+    txn = db.transaction(pessimistic=True)
+    cancel_once_locked(db, store, txn._operations.lock([b"a", b"b"]), txn)
+    reads = {"get": lambda: [txn.get(b"a")], "get_many": lambda: txn.get_many([b"a"])}
+    assert reads.get(read, lambda: [value for _, value in txn.scan()])() == [b"50"]
+    clock.now += 6
+    txn.put(b"copy", b"50")
+    assert conflicts(txn)
+
+
+def test_a_lock_that_a_cancelled_call_has_waited_for_gets_heartbeats():
+    store = Interrupted()
+    db = MemoryDatabase(store)
+    txn = db.transaction(pessimistic=True)
+    store.before = lambda command: db.put(b"a", b"1") if isinstance(command, PessimisticLock) else None
+    cancel_once_locked(db, store, txn._operations.lock([b"a"]), txn)
+    assert txn._operations.txn in txn._operations.core.kept.values()

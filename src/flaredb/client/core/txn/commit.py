@@ -144,6 +144,9 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     Errors: ConflictError, LockTimeoutError and others: nothing was applied. UndeterminedError: all or nothing was.
     """
     txn.check_open()
+    if (key := txn.unprotected) is not None:
+        yield from _end(core, txn, Phase.ROLLED_BACK)
+        raise ConflictError(f"a scan has read key {shown(key)} under a lock that was then given up: {AGAIN}", key=key)
     if not txn.writes:
         try:
             check_unexpired(txn, txn.for_update_ts)

@@ -43,13 +43,13 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
             # Others ask the primary whether the transaction lives, so it must be locked before any other key.
             txn.primary = wanted[0]
             yield from lock([(wanted[0],)])
-            yield from keep_alive(core, txn)
         rest = [(key,) for key in wanted if key not in txn.locks]
         if rest:
             yield from run_by_region(core, rest, lock, deadline_ms)
     except ClientError as error:
         for key in wanted:
-            txn.locks.pop(key, None)
+            if (held := txn.locks.pop(key, None)) is not None and held.is_read:
+                txn.unprotected = key
         if not txn.locks:
             txn.primary = None
         if isinstance(error, TransactionError):  # else a lock may have a later for_update_ts than is known here
@@ -137,8 +137,9 @@ def _note_locks(
     for key, expires_ms in zip(keys, answer.expires_ms, strict=False):
         txn.locks[key].expires_ms = expires_ms
     txn.asked.difference_update(keys)
+    txn.for_update_ts = max(txn.for_update_ts, conflict_ts)
+    yield from keep_alive(core, txn)  # before any request, at which the caller may give up
     if conflict_ts:
-        txn.for_update_ts = max(txn.for_update_ts, conflict_ts)
         newest_ts = yield from core.timestamp(deadline_ms)  # a snapshot needs one of PD's
         txn.for_update_ts = max(txn.for_update_ts, newest_ts)
 

@@ -72,6 +72,7 @@ class TxnOperations:
             return txn.writes[key]
         held = txn.locks.get(key)
         if held is not None and held.has_value:
+            self._note_locked([key])
             return held.value
         now_ms = self.core.now_ms()
         deadline_ms = txn.deadline_ms(now_ms)
@@ -86,6 +87,16 @@ class TxnOperations:
             if view.expiries:
                 self._rely_on([key])
         return value
+
+    def _note_locked(self, keys: Iterable[bytes]) -> None:
+        """Remember the reads that are answered with what a lock has found."""
+        txn = self.txn
+        for key in keys if txn.locks else ():
+            held = txn.locks.get(key)
+            if held is not None and held.has_value and key not in txn.writes:
+                held.is_read = True
+                if txn.reads is not None:
+                    self._rely_on([key])
 
     def _rely_on(self, keys: Iterable[bytes]) -> None:
         """Commit only while the values that were just read from the cluster have not expired."""
@@ -127,6 +138,7 @@ class TxnOperations:
         changes = txn.changes()
         others = [key for key in keys if key not in changes]
         found: dict[bytes, bytes | None] = {key: changes[key] for key in keys if key in changes}
+        self._note_locked(found)
         if others:
             deadline_ms = txn.deadline_ms(self.core.now_ms())
             view = yield from self._view(deadline_ms)
@@ -147,7 +159,9 @@ class TxnOperations:
         self.txn.check_open()
         if self.txn.is_pessimistic:
             self.txn.read_ranges.append((low, high))
-        return open_cursor(low, high, limit, reverse, keys_only, self.txn.changes())
+        cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.changes())
+        self._note_locked(key for key, _ in cursor.changes)
+        return cursor
 
     def page(self, cursor: TxnCursor) -> Plan:
         """The cursor's next page. Result: list of Row, [] at the end."""

@@ -38,9 +38,9 @@ class RowsDigest:
         self.size_bytes += len(data) + len(parts) * ROW_OVERHEAD_BYTES
         self._hash.update(data)
 
-    def matches(self, other: RowsDigest) -> bool:
-        """True if both are of the same rows."""
-        return self._hash.digest() == other._hash.digest()
+    def value(self) -> bytes:
+        """Equal for the same rows, and for no others."""
+        return self._hash.digest()
 
 
 @dataclass(slots=True, eq=False)

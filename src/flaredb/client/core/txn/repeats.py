@@ -90,8 +90,6 @@ class Repeats:
         if not txn.is_pessimistic:
             for lock in txn.locks.values():
                 lock.has_value = False  # it reads its snapshot, which holds even if the turn ends too early
-        elif txn.reads is not None:
-            txn.relies_on.update((key, lock.expires_ms) for key, lock in txn.locks.items() if lock.expires_ms)
 
 
 def lock_rest(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Plan:

@@ -42,6 +42,9 @@ class HeldLock:
     expires_ms: int = 0
     """Unix time at which that value expires; 0: never."""
 
+    is_read: bool = False
+    """The caller has seen that value, or a scan will return it."""
+
 
 class Expiry(NamedTuple):
     """When a value that a transaction writes expires."""
@@ -116,6 +119,9 @@ class TxnState:
 
     asked: set[bytes] = field(default_factory=set)
     """Pessimistic: keys whose lock was asked for without an answer yet. If the caller gave up, they may be locked."""
+
+    unprotected: bytes | None = None
+    """A key that a scan has read under a lock which a failed call then gave up. Nothing checks that read."""
 
     primary: bytes | None = None
     """The key whose lock tells others whether the transaction lives; None while it needs no heartbeats."""
@@ -215,7 +221,7 @@ class TxnState:
         """What this transaction sees in place of its snapshot: values that it has locked, and its writes."""
         if not self.locks:
             return self.writes
-        return {key: lock.value for key, lock in self.locks.items() if lock.has_value} | self.writes
+        return {key: lock.value for key, lock in self.locks.copy().items() if lock.has_value} | self.writes
 
     def note_read(self, keys: list[bytes]) -> None:
         """Remember keys that were read without a lock."""

@@ -48,9 +48,10 @@ def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Pla
     """
     ts = txn.for_update_ts
     earlier = [key for key, lock in txn.locks.items() if lock.for_update_ts < ts]
-    found = yield from reads.get_many(core, _view_at(txn, ts), earlier, deadline_ms)
+    view = _view_at(txn, ts)
+    found = yield from reads.get_many(core, view, earlier, deadline_ms)
     for key in earlier:
-        if found.get(key) != txn.locks[key].value:
+        if (found.get(key), view.expiries.get(key, 0)) != (txn.locks[key].value, txn.locks[key].expires_ms):
             raise ConflictError(
                 f"key {shown(key)} has changed since this transaction locked it, because the lock or the value has "
                 f"expired: {AGAIN}",
@@ -76,12 +77,13 @@ def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes
 def _check_range(core: TxnCore, view: ReadView, all_reads: ReadSet, before: ReadRange, deadline_ms: int) -> Plan:
     rows_max = before.digest.rows + len(before.own_keys) + 1
     low, high = before.passed()
+    expected = before.digest.value()  # a page that was fetched ahead may still be added
     cursor = reads.open_cursor(low, high, rows_max, before.reverse, before.keys_only, {})
     cursor.view = view
     now = RowsDigest()
     while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
         now.add(rows, before.own_keys)
-    if not now.matches(before.digest):
+    if now.value() != expected:
         all_reads.is_outdated = True
         end = f"up to {shown(high)}" if high and high != BEYOND_ALL_KEYS else "on"
         raise ConflictError(
