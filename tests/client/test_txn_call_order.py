@@ -2,17 +2,23 @@
 
 import asyncio
 import secrets
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import NoneType
 
 import pytest
 
 import flaredb
-from flaredb import aio
+from flaredb import aio, recipes
+from flaredb.client.core.txn.reads import open_cursor
+from flaredb.client.txn.performer import TxnPerformer
 from flaredb.client.views.coding import TypedSwapResult
 from flaredb.errors import ClosedError, ConflictError, WrongLoopError
+from flaredb.local.waiting import wait_until
 from flaredb.recipes.aio import Queue
+from flaredb.recipes.errors import LeaseLostError
 from flaredb.testing import MemoryDatabase
-from flaredb.txn.commands import KvGet, PessimisticLock
+from flaredb.txn.commands import KvGet, PessimisticLock, Prewrite
 from tests.client.test_txn_plans import Interrupted
 from tests.patience import HANG_S
 
@@ -51,6 +57,57 @@ async def test_a_commit_takes_the_calls_before_it_and_refuses_those_after(db, ke
     txn = db.transaction(pessimistic=pessimistic)
     outcomes = await asyncio.gather(txn.increment(a), txn.commit(), txn.put(z, b"late"), return_exceptions=True)
     assert await db.get_many(keys) == [b"2", None if isinstance(outcomes[2], ClosedError) else b"late"]
+
+
+async def test_a_job_that_is_put_while_the_commit_waits_is_queued_or_refused(db, keys):
+    a, _ = keys
+    txn, queue = db.transaction(pessimistic=True), Queue(db, a + b"/queue")
+    *_, put = await asyncio.gather(txn.increment(a), txn.commit(), queue.put(b"job", txn=txn), return_exceptions=True)
+    jobs = int(not isinstance(put, ClosedError))
+    assert (await db.get(a), await queue.count(), await db.count(prefix=a + b"/queue/due/")) == (b"1", jobs, jobs)
+
+
+@both_kinds
+async def test_a_job_is_done_by_only_one_of_two_gathered_calls(db, keys, pessimistic):
+    queue = Queue(db, keys[0] + b"/queue")
+    await queue.put(b"job")
+    job, txn = await queue.claim(timeout=HANG_S), db.transaction(pessimistic=pessimistic)
+    outcomes = await asyncio.gather(job.done(txn=txn), job.done(txn=txn), txn.commit(), return_exceptions=True)
+    assert ([type(each) for each in outcomes], await queue.count()) == ([NoneType, LeaseLostError, NoneType], 0)
+
+
+def test_a_commit_of_another_thread_does_not_come_between_the_steps_of_a_recipe(monkeypatch):
+    with MemoryDatabase() as db, ThreadPoolExecutor(1) as thread:
+        txn, queue, commits = db.transaction(), recipes.Queue(db, b"queue"), []
+        put, acquire, has_tried = txn.put, txn._order._lock.acquire, threading.Event()
+
+        def commit():
+            if acquire(blocking=False):
+                txn.commit()
+                has_tried.set()
+            else:
+                has_tried.set()
+                txn.commit()
+
+        def put_and_let_it_commit(*pair):
+            put(*pair)
+            commits.append(thread.submit(commit))
+            assert has_tried.wait(HANG_S)
+
+        monkeypatch.setattr(txn, "put", put_and_let_it_commit)
+        queue.put(b"job", txn=txn)
+        commits[0].result(HANG_S)
+        assert queue.claim(timeout=0).data == b"job"
+
+
+def test_a_scan_begins_while_another_thread_writes():
+    class Low(bytes):
+        def __le__(self, other):  # compared with each write
+            writes[b"later"] = b""
+            return True
+
+    writes = {b"a": b"1", b"b": b"2"}
+    assert open_cursor(Low(), b"", None, False, False, writes).changes == [(b"a", b"1"), (b"b", b"2")]
 
 
 async def test_reads_run_together(db, keys, monkeypatch):
@@ -153,3 +210,28 @@ async def test_another_error_beside_a_conflict_is_raised(db):
 
     with pytest.raises(ExceptionGroup, match="both"):
         await db.run_transaction(work)
+
+
+def test_a_commit_that_is_lost_with_the_connections_gets_no_more_heartbeats(shared_cluster, monkeypatch):
+    """A signal handler raises while its thread does the client's I/O. The caller keeps the transaction's object."""
+    take, thread = TxnPerformer.take, threading.get_ident()
+
+    def take_or_raise(performer, step, run):
+        if isinstance(getattr(step, "command", None), Prewrite) and threading.get_ident() == thread:
+            raise KeyboardInterrupt
+        take(performer, step, run)
+
+    def is_interrupted():
+        txns.append(db.transaction(pessimistic=True))
+        txns[-1].put(b"A/order/" + secrets.token_bytes(8), b"1")
+        try:
+            txns[-1].commit()
+        except KeyboardInterrupt:
+            return True
+        return False  # the background thread had the turn
+
+    monkeypatch.setattr(TxnPerformer, "take", take_or_raise)
+    with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
+        txns = []
+        assert wait_until(is_interrupted, HANG_S)
+        assert wait_until(lambda: not txns[-1]._operations.core.kept, HANG_S)

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from time import monotonic
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from flaredb.client.core.errors import ClosedError, UndeterminedError, WrongLoopError
 from flaredb.client.core.region_cache import RegionCache
@@ -31,6 +31,9 @@ from flaredb.client.driver import Driver
 from flaredb.client.forks import fork_error
 from flaredb.client.plan_driver import closed_error
 from flaredb.client.turn_loop import READ, Bell, Events, TurnLoop, new_poll, start_thread
+
+if TYPE_CHECKING:
+    from flaredb.client.core.txn.regions import TxnCore
 
 PARK_MS = 5
 """While callers do the I/O, the background thread looks this often whether they have stopped."""
@@ -413,6 +416,8 @@ class Runner:
         self._loop.close()
         for one in filter(None, (core, core.txn)):
             one.cache = RegionCache()
+        if core.txn is not None:
+            cast("TxnCore", core.txn).abandon_commits()
         self._loop = self._new_loop()
         self._driver = Driver(core, self._loop)
         self._driver.take_over_from(former)

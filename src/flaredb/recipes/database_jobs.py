@@ -137,10 +137,11 @@ class DatabaseJobs:
         self._db.run_transaction(work, timeout=self._timeout)
 
     def _add(self, txn: Transaction, job_id: bytes, data: bytes) -> None:
-        txn.put(self._job + job_id, data)
-        arrivals = txn._partners.setdefault(self._due, _Arrivals(self))
-        assert isinstance(arrivals, _Arrivals)
-        arrivals.ids.append(job_id)
+        with txn._order.alone():
+            txn.put(self._job + job_id, data)
+            arrivals = txn._partners.setdefault(self._due, _Arrivals(self))
+            assert isinstance(arrivals, _Arrivals)
+            arrivals.ids.append(job_id)
 
     def line_up(self, txn: Transaction, ids: list[bytes]) -> None:
         """Give new jobs their places. Pre: the commit follows."""
@@ -172,13 +173,14 @@ class DatabaseJobs:
     def finish_in(self, txn: Transaction, job_id: bytes, owner: bytes) -> None:
         """Whoever else claims or finishes the job writes its state too, so only one of them commits."""
         key = self._state + job_id
-        state = _state_in(txn.get_for_update(key))
-        if state.owner == owner:
-            self._remove(txn, job_id, state.place)
-        elif key not in txn._operations.txn.writes and _state_in(self._db.get(key)).owner == owner:
+        with txn._order.alone():
+            state = _state_in(txn.get_for_update(key))
+            if state.owner == owner:
+                self._remove(txn, job_id, state.place)
+                return
+        if key not in txn._operations.txn.writes and _state_in(self._db.get(key)).owner == owner:
             raise ConflictError("this transaction began before the job was claimed: run it again", key=key)
-        else:
-            raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
+        raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
 
     def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
         """See Queue."""

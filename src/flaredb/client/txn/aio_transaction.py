@@ -298,10 +298,10 @@ class Transaction(_Reads, AsyncDictWrites):
         cluster failed to answer, and either everything was applied or nothing.
         """
         try:
-            await self._order.drain()
-            while self._partners:
-                await self._partners.popitem()[1].prepare(self)
-            await self._order.change(self._operations.commit())
+            async with self._order.alone():  # no recipe can join after the others are prepared
+                while self._partners:
+                    await self._partners.popitem()[1].prepare(self)
+                await self._order.change(self._operations.commit())
         except BaseException:
             if self._operations.is_open:
                 await self.rollback()

@@ -76,12 +76,6 @@ class AsyncCallOrder:
         self._reads_ended = asyncio.Event()
         await self._reads_ended.wait()
 
-    async def drain(self) -> None:
-        """Wait for the calls under way that write or lock."""
-        if self._lock.locked():
-            async with self._lock:
-                pass
-
 
 class SyncCallOrder:
     """The calls of several threads run one after the other."""
@@ -124,6 +118,3 @@ class SyncCallOrder:
     def _acquire(self) -> None:
         while not self._lock.acquire(timeout=LOOK_S):
             self._core.now_ms()  # raises in a forked child, which lacks the thread that holds the lock
-
-    def drain(self) -> None:
-        """Do nothing: the calls of threads that do not wait for each other have no order."""

@@ -294,10 +294,10 @@ class Transaction(_Reads, DictWrites):
         cluster failed to answer, and either everything was applied or nothing.
         """
         try:
-            self._order.drain()
-            while self._partners:
-                self._partners.popitem()[1].prepare(self)
-            self._order.change(self._operations.commit())
+            with self._order.alone():  # no recipe can join after the others are prepared
+                while self._partners:
+                    self._partners.popitem()[1].prepare(self)
+                self._order.change(self._operations.commit())
         except BaseException:
             if self._operations.is_open:
                 self.rollback()

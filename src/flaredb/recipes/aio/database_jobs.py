@@ -145,10 +145,11 @@ class DatabaseJobs:
         await self._db.run_transaction(work, timeout=self._timeout)
 
     async def _add(self, txn: Transaction, job_id: bytes, data: bytes) -> None:
-        await txn.put(self._job + job_id, data)
-        arrivals = txn._partners.setdefault(self._due, _Arrivals(self))
-        assert isinstance(arrivals, _Arrivals)
-        arrivals.ids.append(job_id)
+        async with txn._order.alone():
+            await txn.put(self._job + job_id, data)
+            arrivals = txn._partners.setdefault(self._due, _Arrivals(self))
+            assert isinstance(arrivals, _Arrivals)
+            arrivals.ids.append(job_id)
 
     async def line_up(self, txn: Transaction, ids: list[bytes]) -> None:
         """Give new jobs their places. Pre: the commit follows."""
@@ -180,13 +181,14 @@ class DatabaseJobs:
     async def finish_in(self, txn: Transaction, job_id: bytes, owner: bytes) -> None:
         """Whoever else claims or finishes the job writes its state too, so only one of them commits."""
         key = self._state + job_id
-        state = _state_in(await txn.get_for_update(key))
-        if state.owner == owner:
-            await self._remove(txn, job_id, state.place)
-        elif key not in txn._operations.txn.writes and _state_in(await self._db.get(key)).owner == owner:
+        async with txn._order.alone():
+            state = _state_in(await txn.get_for_update(key))
+            if state.owner == owner:
+                await self._remove(txn, job_id, state.place)
+                return
+        if key not in txn._operations.txn.writes and _state_in(await self._db.get(key)).owner == owner:
             raise ConflictError("this transaction began before the job was claimed: run it again", key=key)
-        else:
-            raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
+        raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
 
     async def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
         """See Queue."""

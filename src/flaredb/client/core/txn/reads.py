@@ -140,7 +140,8 @@ def open_cursor(
     low: bytes, high: bytes, limit: int | None, reverse: bool, keys_only: bool, changes: Changes
 ) -> TxnCursor:
     """A cursor for the rows of [low, high). It copies what it needs of ``changes``."""
-    inside = sorted(key for key in changes if key >= low and (not high or key < high))
+    keys = list(changes)  # in one step: another thread may be writing
+    inside = sorted(key for key in keys if key >= low and (not high or key < high))
     own = [(key, changes[key]) for key in inside]
     cursor = TxnCursor(0, low, high, None, reverse, keys_only, limit=limit, changes=own)
     cursor.is_over = cursor.finished or limit == 0
