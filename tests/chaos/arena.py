@@ -12,7 +12,7 @@ from typing import Any
 
 from flaredb.local.ports import HOST
 from flaredb.local.probe import ProbeFailed
-from flaredb.local.waiting import pause, wait_until
+from flaredb.local.waiting import pause
 from flaredb.server.settings.toml_file import dump_toml, merge
 from tests.chaos.bank import Bank
 from tests.chaos.clocks import WallClock, sweep
@@ -24,7 +24,7 @@ from tests.chaos.links import PD, Gate, Links
 from tests.chaos.load import SPLIT_KEYS, Load
 from tests.chaos.recipes import Counting, Jobs, Locking
 from tests.chaos.tickets import Tickets
-from tests.chaos.workload import Setting, summary
+from tests.chaos.workload import Setting, await_progress, summary
 from tests.integration.calls import Calls
 from tests.integration.cluster import Cluster
 from tests.integration.moves import equal_checksums
@@ -121,15 +121,7 @@ class Arena:
 
     def wait_for_database(self) -> None:
         """Wait until every kind of call on the database has succeeded once more. That needs PD."""
-
-        def successes() -> dict[str, int]:
-            return {kind: times for workload in self.workloads for kind, times in workload.successes().items()}
-
-        def stuck() -> list[str]:
-            return [kind for kind, times in successes().items() if times == before[kind]]
-
-        before = successes()
-        assert wait_until(lambda: not stuck(), self._patience_s), f"no success in {self._patience_s:g} s: {stuck()}"
+        await_progress(self.workloads, self._patience_s)
 
     def database_outcomes(self) -> Counter[tuple[str, Outcome]]:
         """Of all workloads, by kind of call."""

@@ -22,6 +22,7 @@ TOTAL = OPENING_BALANCE * len(ACCOUNTS)
 TELLERS = 3
 LOCKING_AUDIT_SHARE = 0.15
 """Such an audit stops all tellers."""
+KEPT_SNAPSHOTS, SNAPSHOT_EVERY_S = 3, 5.0
 
 
 class Bank(Workload):
@@ -31,7 +32,7 @@ class Bank(Workload):
         self._acknowledged: dict[str, bytes] = {}
         """Key of the last acknowledged transfer of each teller."""
         tellers = [(f"teller-{number}", self._run_teller) for number in range(TELLERS)]
-        super().__init__(setting, [*tellers, ("auditor", self._run_auditor)])
+        super().__init__(setting, [*tellers, ("auditor", self._run_auditor), ("historian", self._run_historian)])
 
     def _prepare(self) -> None:
         self.db.put_many(dict.fromkeys(ACCOUNTS, b"%d" % OPENING_BALANCE), timeout=HANG_S)
@@ -64,6 +65,22 @@ class Bank(Workload):
                 balances, notes = seen
                 assert sum(map(int, balances)) == TOTAL, f"the sum of this {kind} is not {TOTAL}: {balances}"
                 assert None not in notes, f"a later {kind} does not see all of {acknowledged}: {notes}"
+
+    def _run_historian(self, _name: str, _chance: random.Random) -> None:
+        """Keeps several snapshots open through faults, and reads them again before it closes them."""
+        kept: list[tuple[Any, list[bytes]]] = []
+        while True:
+            snapshot = self.db.snapshot()
+            outcome, balances = self._attempt("old snapshot", snapshot.get_many, ACCOUNTS)
+            if outcome is Outcome.DONE:
+                kept.append((snapshot, balances))
+            if len(kept) > KEPT_SNAPSHOTS:
+                oldest, before = kept.pop(0)
+                with oldest:
+                    outcome, balances = self._attempt("old snapshot", _scan_balances, oldest)
+                assert outcome is not Outcome.DONE or balances == before, f"a snapshot had {before}, now {balances}"
+            if self._stop.wait(SNAPSHOT_EVERY_S):
+                return
 
     def _audit(self, locks: bool, acknowledged: list[bytes], chance: random.Random) -> Any:
         """What a transaction has read counts only once it has committed."""

@@ -10,6 +10,7 @@ from typing import Any, Self
 
 import flaredb
 from flaredb.errors import ClientError, TransactionError, WatchLostError
+from flaredb.local.waiting import wait_until
 from flaredb.recipes import LeaseLostError
 from tests.chaos.client_threads import ClientThreads, Worker
 from tests.chaos.history import Outcome
@@ -106,6 +107,19 @@ class Workload(ClientThreads):
         assert not lost, f"transactions that were acknowledged are lost: {lost[:5]}"
         revived = [note for note in found if self._notes.get(note, Outcome.REFUSED) is Outcome.REFUSED]
         assert not revived, f"transactions that failed were applied: {revived[:5]}"
+
+
+def await_progress(workloads: Sequence[Workload], patience_s: float) -> None:
+    """Wait until every kind of call has succeeded once more. Errors: AssertionError."""
+
+    def successes() -> dict[str, int]:
+        return {kind: times for workload in workloads for kind, times in workload.successes().items()}
+
+    def stuck() -> list[str]:
+        return [kind for kind, times in successes().items() if times == before[kind]]
+
+    before = successes()
+    assert wait_until(lambda: not stuck(), patience_s), f"no success in {patience_s:g} s: {stuck()}"
 
 
 def summary(outcomes: Counter[tuple[str, Outcome]]) -> str:
