@@ -141,6 +141,15 @@ def test_a_transaction_does_not_commit_without_its_lock(shop, kind, ending, is_d
     other.release()
 
 
+def test_a_reader_may_require_a_lock_that_it_got_after_its_own(shop):
+    with shop.db.transaction(pessimistic=True) as txn:
+        txn.lock(b"k")
+        with Lock(shop.db, b"l") as lock:
+            lock.require(txn)
+            txn.commit()
+    assert shop.db.put_if_absent(b"k", b"free")
+
+
 def test_only_transactions_on_the_same_data_are_joined(shop):
     raw = MemoryClient(shop.store)
     with pytest.raises(TypeError, match="raw data cannot join"):

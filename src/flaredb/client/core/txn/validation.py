@@ -47,6 +47,8 @@ def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Pla
     that out. Errors: ConflictError; other ClientErrors.
     """
     ts = txn.for_update_ts
+    if txn.reads is not None and txn.reads.required:  # a recipe's condition is about the present
+        ts = yield from core.timestamp(deadline_ms)
     earlier = [key for key, lock in txn.locks.items() if lock.for_update_ts < ts]
     view = _view_at(txn, ts)
     found = yield from reads.get_many(core, view, earlier, deadline_ms)
