@@ -115,6 +115,21 @@ def test_nothing_expires_early_when_a_clock_that_was_behind_is_corrected(restart
     assert WALL_MS <= driver.timestamps().physical_ms <= WALL_MS + 1_000
 
 
+@pytest.mark.parametrize("jumps_ms", [[HOUR_MS, HOUR_MS], [2 * HOUR_MS - 120_000], [-DAY_MS, DAY_MS]])
+def test_nothing_expires_early_when_a_clock_is_corrected_in_part(jumps_ms: list[int]) -> None:
+    driver = set_back(2 * HOUR_MS)
+    for jump_ms in jumps_ms:
+        driver.wall_ms += jump_ms
+        stamp = driver.timestamps()
+        assert stamp.physical_ms == stamp.offset.physical_ms(driver.wall_ms) == WALL_MS
+
+
+def test_a_timestamp_from_before_an_offset_tells_its_own_time() -> None:
+    driver = Driver()
+    driver.ask(RaiseTimestamps((WALL_MS + HOUR_MS) << 18))
+    assert driver.timestamps().offset.unix_ms(WALL_MS - 1) == WALL_MS - 1
+
+
 @pytest.mark.parametrize(("by_ms", "gone_after_ms"), [(800, 1_600), (HOUR_MS, 1_000 * HOUR_MS)])
 def test_an_offset_shrinks_until_it_is_gone(by_ms: int, gone_after_ms: int) -> None:
     driver = set_back(by_ms)

@@ -63,6 +63,8 @@ class Offset(NamedTuple):
 
     def unix_ms(self, physical_ms: int) -> int:
         """When timestamps show this millisecond."""
+        if physical_ms < self.since_ms:
+            return physical_ms
         passed_ms = physical_ms - self.since_ms - self.ms
         return min(physical_ms, self.since_ms + passed_ms + max(0, passed_ms) // (self._period - 1))
 

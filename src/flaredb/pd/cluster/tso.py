@@ -43,6 +43,8 @@ class TimestampOracle:
         self._time_ms = self._now_ms = self._wall_ms = 0
         self._seen = self._issued = (record.reached_ms, -1)
         """The oracle's time and the monotonic time: at the last confirmed step or timestamp; at the last timestamp."""
+        self._knows_time = False
+        """False until the first confirmed step: before it, no monotonic clock has measured the time that passed."""
 
     @property
     def physical_ms(self) -> int:
@@ -62,15 +64,19 @@ class TimestampOracle:
         offset, issued_ms = self._confirmed, self._issued[0]
         ahead_ms = offset.at(wall_ms)
         due_ms = self._seen[0] + now_ms - self._seen[1]
-        if wall_ms + ahead_ms > due_ms + TOLERANCE_MS and wall_ms >= due_ms - TOLERANCE_MS - ahead_ms // 100:
-            # The clock may have been behind, and be right again. Then keeping the offset would expire values early.
-            offset, ahead_ms = NO_OFFSET, 0
+        if wall_ms + ahead_ms > due_ms + TOLERANCE_MS:
+            # The clock may have been behind, and have been corrected. Keeping the offset would expire values early.
+            if self._knows_time:
+                ahead_ms = max(0, due_ms - wall_ms)
+                offset = Offset(ahead_ms, wall_ms)
+            elif wall_ms >= due_ms - TOLERANCE_MS - ahead_ms // 100:  # any other difference counts as time passed
+                offset, ahead_ms = NO_OFFSET, 0
         if wall_ms + ahead_ms < self._seen[0]:
             ahead_ms = max(ahead_ms, max(issued_ms, min(due_ms, issued_ms + now_ms - self._issued[1])) - wall_ms)
             offset = Offset(ahead_ms, wall_ms)
         self.offset, self._time_ms = offset if ahead_ms else NO_OFFSET, wall_ms + ahead_ms
         if is_confirmed:
-            self._seen = self._time_ms, now_ms
+            self._seen, self._knows_time = (self._time_ms, now_ms), True
             before, self._confirmed = self._confirmed, self.offset
             if before != self.offset and (before.is_large or self.offset.is_large):
                 self._save()
