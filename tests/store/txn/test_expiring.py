@@ -73,10 +73,12 @@ def test_what_has_expired_stays_so_under_a_new_leader():
     assert rig.read(ts=MAX_TS) is None
 
 
-def test_an_idle_store_takes_a_timestamp_so_that_pd_collects_what_has_expired():
+@pytest.mark.parametrize("ahead_ms", [0, 3_600_000])
+def test_an_idle_store_takes_a_timestamp_so_that_pd_collects_what_has_expired(ahead_ms):
     rig = hear(Rig(CONFIG.changed(sweep_interval_ms=100)))
-    end_ts = rig.now_ms + 500 << 18
-    put(rig, 500)
+    rig.take_ts = lambda true=rig.take_ts: true() + (ahead_ms << 18)
+    end_ts = rig.now_ms + ahead_ms + 500 << 18
+    put(rig, ahead_ms + 500)
     raise_safe_point(rig, rig.take_ts())
     rig.run_until(lambda: rig.leader.store.read_times.max_ts > end_ts)
     assert rig.rows(rig.leader.id, "txn-latest")

@@ -111,7 +111,7 @@ class GarbageCollection:
         """Take a timestamp once a value has expired: PD raises the safe point only up to the last one that it gave."""
         if store.read_times.max_ts > self._expiry_ts:
             self._expiry_ts = 0
-        elif store.wall_ms > physical_ms(self._expiry_ts):
+        elif max(store.wall_ms, store.read_times.estimate_ms(store.now_ms)) > physical_ms(self._expiry_ts):
             store.pd_time.request()
 
     def _finish(self) -> None:

@@ -37,6 +37,10 @@ class ReadTimes:
         self._offset_ms = (ts >> LOGICAL_BITS) - now_ms
         self.max_ts = max(self.max_ts, ts)
 
+    def estimate_ms(self, now_ms: int) -> int:
+        """What PD's timestamps show now, going by the last one; 0 before the first."""
+        return 0 if self._offset_ms is None else now_ms + self._offset_ms
+
     def accepts(self, ts: int, now_ms: int) -> bool:
         """False if the timestamp is further ahead of PD's clock than it can be, as far as is known here."""
         return ts <= self.max_ts or (
