@@ -9,9 +9,12 @@ from random import Random
 import pytest
 
 from flaredb.backup.as_of import rows_as_of, shown_time, timestamp_of
+from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import Manifest
 from flaredb.backup.restore import CannotRestore, _check_as_of
 from flaredb.model.commands import DATA_CFS, PUT, TXN_CFS
+from flaredb.model.timestamps import Offset
+from flaredb.model.version_gaps import VersionGap
 from flaredb.txn.commands import MAX_TS
 from tests.txn.clients import World
 from tests.txn.harness import Rows
@@ -98,3 +101,10 @@ def test_no_time_is_taken_for_a_commit_while_timestamps_are_ahead() -> None:
     with pytest.raises(CannotRestore, match="59 min ahead of the clock"):
         _check_as_of(manifest(timedelta(minutes=59)), as_of)
     _check_as_of(manifest(timedelta(minutes=59)), 0)
+
+
+def test_a_gap_is_shown_in_the_time_of_the_clock() -> None:
+    """PD was recovered at 18:00."""
+    since, recovered, until = (timestamp_of(f"2026-12-24T{hour}:00:00Z") for hour in (17, 18, 19))
+    shown = shown_gap(VersionGap("", "", since, until + (60_000 << 18)), Offset(3_600_000, recovered >> 18))
+    assert shown.endswith("from 2026-12-24T17:00:00Z to 2026-12-24T18:01:00Z")

@@ -7,12 +7,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
 import flaredb
-from flaredb.backup import create
+from flaredb.backup import create, restore
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.manifest import find_backup, write_manifest
 from flaredb.backup.storage import DirectoryStorage, StorageError
@@ -20,7 +21,7 @@ from flaredb.backup.upkeep import keep_newest
 from flaredb.errors import ConflictError, WatchLostError
 from flaredb.local.waiting import wait_until
 from flaredb.model.commands import DATA_CFS
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.timestamps import LOGICAL_BITS, Offset
 from flaredb.rpc.admin import CommandRefused, StoreAdmin
 from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster
@@ -33,6 +34,7 @@ from tests.server.pd_rig import running_pd
 pytestmark = pytest.mark.process
 RELEASE = Path(__file__).parent / "testdata" / "4ed4f5f"
 PREFIX = ("--prefix", "order/")
+DAY_MS = 86_400_000
 
 
 class Shop:
@@ -290,12 +292,15 @@ def test_timestamps_are_raised_to_those_of_the_backup(old):
         assert "more than 24 h ahead" in shop.backup("restore", old / "all", code=1)
         ahead = int(time.time() + 3_600) * 1000 << LOGICAL_BITS
         rewrite(old / "all", timestamp=ahead)
-        shop.backup("restore", old / "all")
+        assert "timestamps were raised by" in shop.backup("restore", old / "all")
         assert shop.committed() == ORDERS | OTHERS
         with db.transaction() as txn:
             txn.put(b"k", b"v")
         assert txn.commit_ts > ahead
         assert dict(db.scan()) == RAW
+        expiring = shutil.copytree(RELEASE.with_name("format-2"), old / "expiring")
+        shop.wipe()
+        assert "the backup's transactional values expire" in shop.backup("restore", expiring)
 
 
 @pytest.mark.thorough
@@ -374,6 +379,24 @@ def test_a_range_is_not_replaced_with_nothing(shop, tmp_path, left):
     assert shop.committed()[b"order/0"] == b"new"
     shop.backup("restore", tmp_path, useful, *PREFIX, "--replace")
     assert shop.committed()[b"order/0"] == b"old"
+
+
+@pytest.mark.parametrize("is_ahead", [False, True])
+def test_the_cluster_time_decides_which_raw_values_have_expired(shop, tmp_path, monkeypatch, is_ahead):
+    async def min_ts(self, true=PdClient.min_ts):
+        ts = await true(self)
+        self.offset = Offset(DAY_MS, ts >> LOGICAL_BITS)
+        return ts + (DAY_MS << LOGICAL_BITS)
+
+    shop.db.put(b"order/1", b"old", ttl=3_600 if is_ahead else 1)
+    shop.backup("create", tmp_path)
+    assert is_ahead or wait_until(lambda: shop.db.get(b"order/1") is None, HANG_S)
+    shop.db.put(b"order/1", b"new")
+    error_ns = DAY_MS * (10**6 if is_ahead else -(10**6))
+    monkeypatch.setattr(restore, "time", SimpleNamespace(time_ns=lambda: time.time_ns() + error_ns))
+    monkeypatch.setattr(PdClient, "min_ts", min_ts)
+    shop.backup("restore", tmp_path, "--replace", code=0 if is_ahead else 1)
+    assert shop.db.get(b"order/1") == (b"old" if is_ahead else b"new")
 
 
 def test_a_range_is_not_taken_back_to_before_its_first_row(shop, tmp_path):

@@ -27,7 +27,7 @@ from flaredb.model.commands import CLIENT_CFS, DATA_CFS, PUT, TXN_CFS, TXN_HISTO
 from flaredb.model.errors import FlareDBError
 from flaredb.model.features import Feature, Features
 from flaredb.model.keys import format_key, format_range, rows_range
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.timestamps import LOGICAL_BITS, SMALL_OFFSET_MS
 from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.pd import PdClient
 from flaredb.txn.commands import MAX_TS
@@ -113,9 +113,17 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
                 await asyncio.to_thread(_check_kept, storage, manifest)
         async with ClusterRows(pd) as rows:
             outcomes = await _find_outcomes(rows, storage, manifest, selection, options)
-            now_ms = min(time.time_ns() // 1_000_000, await pd.min_ts() >> LOGICAL_BITS)  # one clock may be wrong
-            await _check_live_rows(rows, storage, manifest, selection, outcomes, options, now_ms)
+            stamp_ms = await pd.min_ts() >> LOGICAL_BITS
+            cluster_ms = pd.offset.unix_ms(stamp_ms)
+            now_ms = min(time.time_ns() // 1_000_000, cluster_ms)  # one clock may be wrong
+            await _check_live_rows(rows, storage, manifest, selection, outcomes, options, cluster_ms)
             versions = await _prepare(rows, storage, manifest, chunks, start, end, options)
+            early_ms = stamp_ms - cluster_ms - manifest.timestamp_offset.ms
+            if early_ms > SMALL_OFFSET_MS and any(chunk.expires for chunk in chunks):
+                options.warn(
+                    f"timestamps are {early_ms // 1_000} s further ahead of the clock than when the backup was made: "
+                    "the backup's transactional values expire that much earlier"
+                )
             await _split_like(pd, manifest, start, end)
             raw_keys = () if options.as_of else selection.raw_keys(now_ms)
             now_ts = await pd.min_ts()
@@ -158,7 +166,7 @@ async def _check_live_rows(
         )
     lack = f"backup {manifest.id} has no live {what} of {format_range(start, end)}"
     if as_of:
-        lack += f" as of {shown_time(as_of)} (--as-of restores transactional data only)"
+        lack += f" as of {shown_time(as_of, manifest.timestamp_offset)} (--as-of restores transactional data only)"
     other = await asyncio.to_thread(other_backup, storage, options.start, options.end, lacking, as_of, now_ms)
     if options.replaces:
         raise CannotRestore(f"{lack}: --replace would only delete, so nothing was changed. {other}{cure}")
@@ -230,12 +238,18 @@ async def _note_gaps(pd: PdClient, source: Manifest | None, start: bytes, end: b
 
 
 async def _catch_up(pd: PdClient, timestamp: int, options: Options) -> None:
-    if await pd.min_ts() < timestamp:
+    behind_ms = timestamp - await pd.min_ts() >> LOGICAL_BITS
+    if behind_ms >= 0:
         await asyncio.to_thread(options.raise_timestamps, timestamp)
     if await pd.min_ts() < timestamp:
         raise CannotRestore(
-            f"PD's timestamps are behind the backup's, {shown_time(timestamp)}: transactions would not see all rows. "
-            "Check PD's clock, or wait until then"
+            f"PD's timestamps are behind the backup's, {shown_time(timestamp, pd.offset)}: transactions would not see "
+            "all rows. Check PD's clock, or wait until then"
+        )
+    if behind_ms > SMALL_OFFSET_MS:
+        options.warn(
+            f"timestamps were raised by {behind_ms // 1_000} s to the backup's: any transactional values that the "
+            "cluster held already expire that much earlier"
         )
 
 
@@ -319,8 +333,9 @@ def _check_gaps(manifest: Manifest, start: bytes, end: bytes, as_of: int) -> Non
     for gap in gaps_in(manifest.version_gaps, start, end):
         if as_of and gap.since <= as_of <= gap.until:
             raise CannotRestore(
-                f"backup {manifest.id} lacks the versions of {shown_gap(gap)}, because an earlier restore had replaced "
-                "them: choose a backup from before that restore, or another moment or range"
+                f"backup {manifest.id} lacks the versions of {shown_gap(gap, manifest.timestamp_offset)}, because an "
+                "earlier restore had replaced them: choose a backup from before that restore, or another moment or "
+                "range"
             )
 
 

@@ -80,7 +80,7 @@ def show(session: Session, place: str, backup_id: str) -> None:
         ("versions since", _since(manifest)),
         ("flaredb", manifest.flaredb),
         *((f"rows in {name}", f"{rows:,}") for name, rows in families.items()),
-        *(("versions missing", shown_gap(gap)) for gap in manifest.version_gaps),
+        *(("versions missing", shown_gap(gap, manifest.timestamp_offset)) for gap in manifest.version_gaps),
     ]
     session.show({**_summary(manifest), "families": families}, Facts(facts))
 
