@@ -10,7 +10,7 @@ from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster import messages as m
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.gc import FOREVER_S, GC_WORKER
-from flaredb.pd.cluster.timekeeping import PATIENCE_MS
+from flaredb.pd.cluster.timekeeping import PATIENCE_MS, TIMESTAMP_LAG_MS
 from flaredb.pd.core import PdCore
 from tests.pd.helpers import WALL_MS, cluster_of
 
@@ -130,6 +130,22 @@ def test_an_offset_from_an_unconfirmed_clock_is_not_saved():
     rig.restart()
     rig.run(4_000)
     assert rig.timestamp_ms() - rig.true_ms == pytest.approx(HOUR_MS, abs=100)
+
+
+def test_a_rebuilt_pd_goes_on_above_the_timestamps_that_stores_remember():
+    def compare(rig, timestamp_ms):
+        return rig.ask(m.CompareClocks(9, ClockReport(rig.true_ms, timestamp_ms=timestamp_ms))).timestamp_ms
+
+    lost, rebuilt = Rig(), Rig()
+    lost.timestamp_ms()
+    assert compare(lost, 0) == 0
+    lost.ask(m.RaiseTimestamps((lost.true_ms + DAY_MS - 1) << LOGICAL_BITS))
+    told_ms = compare(lost, 0)
+    compare(lost, told_ms)
+    assert lost.timestamp_ms() == told_ms
+    lost.skip(TIMESTAMP_LAG_MS)
+    compare(rebuilt, told_ms)
+    assert lost.timestamp_ms() <= rebuilt.timestamp_ms() < told_ms + HOUR_MS
 
 
 def test_heartbeats_of_stores_before_0_3_outvote_pd():

@@ -10,6 +10,7 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.model.errors import ConfigError
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import AllocIds, IsBootstrapped, PutStore
+from flaredb.pd.cluster.state import TSO_TIME_KEY
 from flaredb.pd_member.recovery import (
     IDS_SKIPPED,
     TIMESTAMPS_SKIPPED_MS,
@@ -18,6 +19,8 @@ from flaredb.pd_member.recovery import (
     keep_one_member,
     rows_of_cluster,
 )
+from flaredb.wire.pd_states import TsoRecord
+from flaredb.wire.records import dump_record
 from tests.pd.helpers import WALL_MS, store
 from tests.pd_member.rig import Group, Node
 
@@ -78,6 +81,17 @@ def test_the_id_of_the_cluster_is_enough() -> None:
     group.nodes.append(Node(group, "pd", engine))
     check_goes_on(group, 7, 0, (WALL_MS, 0))
     assert group.ask(PutStore(store(9))) is None
+
+
+def test_only_what_is_left_of_an_offset_is_skipped_again() -> None:
+    """Whatever is skipped makes values expire early."""
+    engine, hour_ms = MemoryEngine(), 3_600_000
+    time = dump_record(TsoRecord(1, 1, 2 * hour_ms, WALL_MS - 1_000 * hour_ms))
+    begin_from_rows(engine, [*rows_of_cluster(7, WALL_MS, 3), (TSO_TIME_KEY, time)], Random(1))
+    group = Group(0)
+    group.nodes.append(Node(group, "pd", engine))
+    group.await_leader()
+    assert group.timestamp()[0] - WALL_MS == pytest.approx(hour_ms + TIMESTAMPS_SKIPPED_MS, abs=60_000)
 
 
 def test_a_directory_without_a_member_is_refused() -> None:

@@ -67,6 +67,9 @@ class ClockReport(msgspec.Struct, array_like=True, frozen=True, gc=False):
     echo_ms: _Time = 0
     """``sent_ms`` of the last report of ``echo_process``, plus the time since it came. It bounds the delay."""
 
+    timestamp_ms: Annotated[int, msgspec.Meta(ge=0, lt=1 << 45)] = 0
+    """From PD: what its newest timestamp shows, if that is far ahead of the clock. To PD: the last one so heard."""
+
 
 @dataclass(slots=True)
 class _Reading:

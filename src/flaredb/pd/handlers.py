@@ -7,6 +7,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+import msgspec
+
 from flaredb.model.clocks import ClusterClock
 from flaredb.model.cluster import NodeState, SplitIds
 from flaredb.model.ids import INVALID_ID, ClusterId, PeerId, RegionId
@@ -67,7 +69,7 @@ from flaredb.pd.cluster.messages import (
 from flaredb.pd.cluster.region_tree import RegionTree, StaleRegion, TreeChange
 from flaredb.pd.cluster.state import CLUSTER_KEY, EXPIRING_KEY, IDENT_KEY, LAYOUT_KEY, PdState
 from flaredb.pd.cluster.stores import Stores, version_on_disk
-from flaredb.pd.cluster.timekeeping import Timekeeper
+from flaredb.pd.cluster.timekeeping import TIMESTAMP_LAG_MS, Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.pd.cluster.version_gaps import VersionGaps
 from flaredb.pd.schedule.calls import ScheduleCalls
@@ -262,7 +264,13 @@ class Handlers:
         report = self.time.compare(request.store_id, request.report)
         if not self.time.is_confirmed:
             self._advance_time()
-        return report
+        # The safe point may have passed the newest timestamp.
+        newest_ms, remembered_ms = max(self.tso.physical_ms, self.gc.readable_from_ms), request.report.timestamp_ms
+        if remembered_ms > newest_ms:  # PD was rebuilt, and has lost the offset
+            self.tso.raise_above(remembered_ms + TIMESTAMP_LAG_MS << LOGICAL_BITS, allowed_ms=remembered_ms)
+        return (
+            msgspec.structs.replace(report, timestamp_ms=newest_ms) if report and self.tso.offset.is_large else report
+        )
 
     def _take_timestamps(self, request: TakeTimestamps) -> Timestamps:
         # In an idle cluster the safe point passes the newest timestamp. A clock that is behind must not lead below it.

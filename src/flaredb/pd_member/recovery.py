@@ -15,6 +15,7 @@ from flaredb.model.commands import Operation
 from flaredb.model.errors import ConfigError
 from flaredb.model.keys import region_state_key
 from flaredb.model.region import FORCED_CONF_VER_STEP, PeerRole, RegionEpoch
+from flaredb.model.timestamps import Offset
 from flaredb.pd.cluster.state import (
     CLUSTER_KEY,
     ID_BOUND_KEY,
@@ -104,7 +105,8 @@ def recover_rows(engine: Engine, own_id: int, wall_ms: int) -> list[Operation]:
         return load_record(data, int) if data is not None else 0
 
     saved = engine.get(CF_DEFAULT, TSO_TIME_KEY)
-    offset_ms = load_record(saved, pd_states.TsoRecord).offset_ms if saved is not None else 0
+    record = load_record(saved, pd_states.TsoRecord) if saved is not None else pd_states.TsoRecord(0, 0)
+    offset_ms = Offset(record.offset_ms, record.offset_since_ms).at(wall_ms)
     stamp_ms = max(bound(TSO_BOUND_KEY), wall_ms + offset_ms) + TIMESTAMPS_SKIPPED_MS
     lost = [record.id for record in read_members(engine) if record.id != own_id]
     return [

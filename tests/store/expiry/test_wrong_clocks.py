@@ -1,6 +1,7 @@
 """Expiry under wrong clocks: stores' cores, and PD's clock."""
 
 import pytest
+from msgspec.structs import replace
 
 from flaredb.model.clocks import ClusterClock
 from flaredb.model.commands import COMPARE_AND_SWAP, MODIFY, PUT_EXPIRING, CasResult, GetTtl, Write
@@ -133,3 +134,20 @@ def test_replicas_can_read_what_was_written_while_the_time_was_unknown(operation
     assert not isinstance(rig.ask(Write([operation], 10)), Exception)
     assert not rig.await_leader(1).store.time.is_known
     rig.run_until(lambda: all(rig.rows(number) == [(b"k", b"v")] for number in rig.nodes))
+
+
+def test_a_store_remembers_timestamps_that_are_ahead_through_a_power_cut():
+    def compare(asked):
+        remembered.append(asked.report.timestamp_ms)
+        return ClockHeard(replace(Rig.compare(rig, asked).report, timestamp_ms=told_ms))
+
+    rig, remembered = Rig(1), []
+    rig.compare, told_ms = compare, rig.wall_ms(0) + DAY_MS
+    rig.idle(2_500)
+    rig.put_for(b"key", DAY_MS)
+    ahead_ms, told_ms = told_ms, 0
+    rig.crash(1)
+    rig.restart(1)
+    remembered.clear()
+    rig.idle(2_500)
+    assert set(remembered) == {ahead_ms}

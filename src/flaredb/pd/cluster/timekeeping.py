@@ -18,6 +18,9 @@ PLAUSIBLE_MS = 60_000
 PATIENCE_MS = 5_000
 """For so long calls for timestamps wait if the clock is further ahead."""
 
+TIMESTAMP_LAG_MS = 60_000
+"""How far the timestamp that a store remembers may be below the newest one."""
+
 STORES_INTERVAL_MS = 1_000
 HEARTBEAT_FRESH_MS = 25_000
 

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from flaredb.engine.base import CF_EXPIRY, Reader
+from msgspec.structs import replace
+
+from flaredb.engine.base import CF_EXPIRY, CF_META, Engine, Reader
 from flaredb.model.clocks import PD, ClusterClock
 from flaredb.model.commands import (
     COMPARE_AND_SWAP,
@@ -25,10 +27,12 @@ from flaredb.model.commands import (
 )
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.ids import StoreId
+from flaredb.model.keys import TIMESTAMP_KEY
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.messages import AskClock, ClockHeard
 from flaredb.wire.clocks import clock_envelope, report_in
 from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.records import dump_record, load_record
 
 if TYPE_CHECKING:
     from flaredb.store.state import StoreState
@@ -38,11 +42,16 @@ ASK_SOON_MS = 200
 TIMESTAMPS_AHEAD_MS = 3_000
 """How far PD's timestamps are ahead of its clock after a restart."""
 
+SAVE_TIMESTAMP_MS = 10_000
+"""While PD's timestamps are far ahead of the clock, the store saves one so often, for a PD that is rebuilt."""
+
 
 class Timekeeping:
     """Exchanges clock readings with PD, and holds the requests that wait for the time."""
 
-    def __init__(self, process: int) -> None:
+    def __init__(self, process: int, engine: Engine) -> None:
+        saved = engine.get(CF_META, TIMESTAMP_KEY)
+        self._timestamp_ms = 0 if saved is None else load_record(saved, int)
         self.clock = ClusterClock(process)
         self.clock.expect("pd", [0])
         self.is_known = True
@@ -70,7 +79,7 @@ class Timekeeping:
         self.is_known = clock.is_known
         if self._asked_ms is None and (store.now_ms >= self._next_ask_ms or clock.upsets != self._upsets):
             self._asked_ms, self._upsets = store.now_ms, clock.upsets
-            store.emit(AskClock(clock.report(PD), store.store_id))
+            store.emit(AskClock(replace(clock.report(PD), timestamp_ms=self._timestamp_ms), store.store_id))
         return clock.time_ms
 
     def tell(self, store: StoreState, other: StoreId) -> None:
@@ -94,6 +103,11 @@ class Timekeeping:
         clock, asked_ms, self._asked_ms = self.clock, self._asked_ms, None
         if heard.report is not None:
             clock.hear(PD, heard.report)
+            if heard.report.timestamp_ms >= self._timestamp_ms + SAVE_TIMESTAMP_MS:
+                self._timestamp_ms = heard.report.timestamp_ms
+                batch = store.engine.batch()
+                batch.put(CF_META, TIMESTAMP_KEY, dump_record(self._timestamp_ms))
+                store.engine.write(batch)
         elif heard.timestamp_ms and asked_ms is not None:
             latest_ms = heard.timestamp_ms + store.now_ms - asked_ms
             clock.hear_roughly(PD, heard.timestamp_ms - TIMESTAMPS_AHEAD_MS, latest_ms)
