@@ -142,9 +142,10 @@ def test_a_transaction_does_not_commit_without_its_lock(shop, kind, ending, is_d
 
 
 def test_a_reader_may_require_a_lock_that_it_got_after_its_own(shop):
+    lock = Lock(shop.db, b"l")
     with shop.db.transaction(pessimistic=True) as txn:
         txn.lock(b"k")
-        with Lock(shop.db, b"l") as lock:
+        with lock:
             lock.require(txn)
             txn.commit()
     assert shop.db.put_if_absent(b"k", b"free")
