@@ -72,6 +72,8 @@ OWN = {
     "pdpb.AskBatchSplitRequest 1001 bounds repeated:uint64",
     "pdpb.SplitRegionsRequest 1001 may_merge bool",
     "pdpb.RegionHeartbeatResponse 1001 merge_into metapb.Region",
+    "pdpb.Timestamp 1001 offset_ms int64",
+    "pdpb.Timestamp 1002 offset_since_ms int64",
     "pdpb.StoreHeartbeatRequest 1001 clock bytes",
     "pdpb.StoreHeartbeatResponse 1001 clock bytes",
 }
