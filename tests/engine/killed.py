@@ -28,5 +28,8 @@ def kill(engine: RocksEngine, copy: Path) -> None:
     engine.sync()
     engine._database.cancel_all_background(True)
     shutil.copytree(engine.path, copy, copy_function=_copy_unless_gone)
+    for manifest in copy.glob("MANIFEST-*"):
+        if manifest.name != (copy / "CURRENT").read_text().strip():
+            manifest.unlink()  # one of those; tests damage the only one
     with pytest.raises(EngineFailed, match="Shutdown in progress"):
         engine.close()
