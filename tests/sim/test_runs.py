@@ -7,11 +7,15 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
+from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
+from flaredb.sim.cluster import SimCluster
 from flaredb.sim.options import draw
 from flaredb.sim.run import run
+from flaredb.sim.world import SECOND, World
 from tests.patience import HANG_S
 
 from .fresh import SECONDS, check
@@ -25,6 +29,23 @@ def test_short_runs_see_splits_and_moves_too(seed: int) -> None:
     report = check(seed, 20)
     assert report.splits >= 2
     assert report.moves >= 2
+
+
+def test_slow_transfers_of_snapshots_end_with_the_faults(monkeypatch: pytest.MonkeyPatch) -> None:
+    """One that began just before would otherwise outlast the time in which the cluster has to heal."""
+    world = World(1)
+    cluster = SimCluster(world, replace(draw(1, 1), snapshot_chunk_us=10**12))
+    source, told = cluster.stores[0], []
+    monkeypatch.setattr(source, "submit", told.append)
+    monkeypatch.setattr("flaredb.sim.snapshots.encode_envelopes", lambda _envelopes: b"")
+    cluster.snapshots.send(source, Mock(to_store=0, **{"source.chunks": list}))
+    world.run_until(SECOND)
+    assert not told
+    cluster.snapshots.heal()
+    world.run_until(2 * SECOND)
+    assert len(told) == 1
+    world.run_until(10**13)
+    assert len(told) == 1
 
 
 def test_a_cluster_that_cannot_elect_on_its_disks_forms_once_they_are_well() -> None:

@@ -158,6 +158,7 @@ class SimCluster:
         for node in self.stores:
             node.disk.mend()  # again, because stores may have joined since faults ended
         self.admin.settle()
+        self.snapshots.heal()
         for client in self.clients:
             client.stop()
 

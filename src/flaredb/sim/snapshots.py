@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from flaredb.sim.world import MS
+from flaredb.sim.world import MS, SECOND, Action
 from flaredb.store.messages import SendSnapshot, SnapshotReceived, SnapshotSent
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import decode_envelopes, encode_envelopes
@@ -14,6 +14,9 @@ from flaredb.wire.snapshots import decode_chunk, encode_chunk
 if TYPE_CHECKING:
     from flaredb.sim.cluster import SimCluster
     from flaredb.sim.store_node import StoreNode
+
+HEALING_US_MAX = 20 * SECOND
+"""How long a slow transfer may go on after the faults have ended."""
 
 ROWS_PER_CHUNK = 8
 """Small, so that even a snapshot with few rows has several chunks."""
@@ -76,6 +79,15 @@ class SnapshotCarrier:
         self._cluster = cluster
         self._rng = cluster.world.rng("snapshots")
         self.carried = 0
+        self._under_way: dict[Action, tuple[int, StoreNode, int]] = {}
+        """By what ends a transfer: when it is due, its sender, and the sender's incarnation."""
+
+    def heal(self) -> None:
+        """End the transfers that are so slow that they alone would use up the time to heal."""
+        world = self._cluster.world
+        for arrive, (due_us, source, incarnation) in self._under_way.items():
+            if due_us > world.now_us + HEALING_US_MAX:
+                world.after(MS, arrive, source, incarnation)
 
     def send(self, source: StoreNode, effect: SendSnapshot) -> None:
         """Read the rows, deliver them after a delay, and report the result to the sender once."""
@@ -90,9 +102,12 @@ class SnapshotCarrier:
         self._cluster.world.trace(source.name, "snapshot", f"r{effect.envelope.region_id} {size_bytes} bytes")
 
         def arrive() -> None:
+            if self._under_way.pop(arrive, None) is None:
+                return
             arrived = target is not None and self._arrive(source, target, decode_envelopes(frame)[0], chunks)
             source.submit(SnapshotSent(effect.envelope.region_id, effect.envelope.to_peer, arrived))
 
+        self._under_way[arrive] = self._cluster.world.now_us + travel_us, source, source.incarnation
         source.later(travel_us, arrive)
 
     def _arrive(self, source: StoreNode, target: StoreNode, envelope: RaftEnvelope, chunks: list[bytes]) -> bool:
