@@ -36,6 +36,9 @@ FAULT_EVERY_S = 60.0
 FAULT_S = 3.0
 GROWTH_MIB_MAX = 8.0
 """By how much a process's peak in the last quarter of a run may exceed its peak before."""
+STORE_BUFFER_MIB = 8.0
+"""A store may take this much more. RocksDB's buffer for a new table file doubles as the orders grow, up to a limit
+(engine/rocks_setup.py), and the allocator keeps what it has freed. Within an hour the largest step is of this size."""
 JUDGED_FROM_S = 1800
 """In a shorter run memory is only shown: caches are still filling."""
 
@@ -52,7 +55,8 @@ def peaks(samples: Sequence[float]) -> list[float]:
 
 def grown(memory: Mapping[str, Sequence[float]]) -> list[str]:
     """The processes whose memory is not flat."""
-    return [name for name, samples in memory.items() if peaks(samples)[3] > max(peaks(samples)[:3]) + GROWTH_MIB_MAX]
+    rises = {name: peaks(samples)[3] - max(peaks(samples)[:3]) for name, samples in memory.items()}
+    return [name for name, mib in rises.items() if mib > GROWTH_MIB_MAX + STORE_BUFFER_MIB * name.startswith("store")]
 
 
 def faults(cluster: Cluster) -> Iterator[str]:
