@@ -38,6 +38,12 @@ Finish = Callable[[Any], None]
 """Takes an operation's result, or the error that ended it."""
 
 
+def raise_error(outcome: Any) -> None:
+    """A Finish for plans that must not fail."""
+    if isinstance(outcome, Exception):
+        raise outcome
+
+
 class NoAnswer:
     """No answer came in time. The request may have been carried out."""
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from flaredb.client.core.errors import ClientError, NotSupportedError, WatchLostError
 from flaredb.client.core.limits import ClientOptions
@@ -21,6 +21,7 @@ from flaredb.client.core.txn.events import CommitEvent, position_of
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.watching import CommitWatching, new_watch
+from flaredb.sim.client import raise_error
 from flaredb.sim.long_lived import LongLivedClient
 from flaredb.sim.txn_driver import TxnDriver
 from flaredb.sim.world import MS, SECOND, Violation
@@ -64,10 +65,10 @@ class DatabaseWatchers:
         for number, bounds in enumerate(self._rng.sample(RANGES, min(count, len(RANGES)))):
             core, driver = shared or self._connect(f"v{number}")
             self.watchers.append(_Watcher(self._cluster, f"v{number}", core, bounds, self._rng))
-            driver.start(self.watchers[-1].run(), _raise)
+            driver.start(self.watchers[-1].run(), raise_error)
         if count:
             core, driver = self._connect("v-writer")
-            driver.start(self._write(core), _raise)
+            driver.start(self._write(core), raise_error)
 
     def check(self) -> None:
         """Have each watcher compare once more, and stop. Pre: the cluster has converged. Errors: Violation."""
@@ -94,11 +95,6 @@ class DatabaseWatchers:
             with suppress(ClientError):
                 yield from single_calls.once(core, partial(TxnOperations.put_many, pairs=pairs, ttl=ttl), None)
             yield Wait(rng.randint(1, WRITE_MS_MAX))
-
-
-def _raise(outcome: Any) -> None:
-    if isinstance(outcome, Exception):
-        raise outcome
 
 
 class _Watcher:

@@ -18,6 +18,7 @@ from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.state import Phase
 from flaredb.client.plan_driver import PlanRun
 from flaredb.model.modify import Action
+from flaredb.sim.client import raise_error
 from flaredb.sim.old_readers import LIFE_MS_MIN, OldReader
 from flaredb.sim.world import Violation
 from flaredb.txn.commands import TxnHeartBeat
@@ -45,9 +46,9 @@ class LongLivedClient(OldReader):
     def run(self) -> None:
         """Begin the snapshots and the transactions."""
         for _ in range(SNAPSHOTS):
-            self.start(self._repeat(self._snapshot), _raise)
+            self.start(self._repeat(self._snapshot), raise_error)
         for pair in PAIRS:
-            self.start(self._repeat(self._transaction, pair), _raise)
+            self.start(self._repeat(self._transaction, pair), raise_error)
 
     def perform(self, step: Any, run: PlanRun) -> None:
         """See PlanDriver."""
@@ -101,8 +102,3 @@ class LongLivedClient(OldReader):
         except ClientError:
             yield from txn.roll_back()
             raise
-
-
-def _raise(outcome: Any) -> None:
-    if isinstance(outcome, Exception):
-        raise outcome
