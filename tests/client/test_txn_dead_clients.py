@@ -147,5 +147,5 @@ def test_a_single_call_that_stops_with_its_lock_holds_others_up_for_less_than_th
             sums.append(other.increment(b"k"))
         return total
 
-    assert db._repeated(increment, 60) == b"3"
+    assert db._repeated(increment, 60) == 3
     assert sums == [1, 2]

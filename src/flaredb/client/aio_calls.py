@@ -44,8 +44,7 @@ class AsyncCalls(AsyncValues, AsyncBegin, Viewing):
 
     async def get(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
         """The value of a key, as of some moment during the call; None if it has none. b"" is a value."""
-        value: bytes | None = await self._run(self._operations.get(key, cf, timeout))
-        return value
+        return await self._run(self._operations.get(key, cf, timeout))
 
     async def put(
         self,
@@ -94,8 +93,7 @@ class AsyncCalls(AsyncValues, AsyncBegin, Viewing):
         The result is true if it swapped, and contains the previous value. Never retried if its outcome is unknown.
         """
         plan = self._operations.compare_and_swap(key, old, new, ttl, cf, timeout)
-        result: SwapResult = await self._run(plan)
-        return result
+        return await self._run(plan)
 
     async def delete(
         self,
@@ -111,8 +109,7 @@ class AsyncCalls(AsyncValues, AsyncBegin, Viewing):
     async def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
         """Seconds until a key of the default column family expires; math.inf if it never does, None if it has no
         value. Servers round up to whole seconds."""
-        left: float | None = await self._run(self._operations.ttl(key, timeout))
-        return left
+        return await self._run(self._operations.ttl(key, timeout))
 
     # ------------------------------------------------------------ many keys
 
@@ -123,15 +120,13 @@ class AsyncCalls(AsyncValues, AsyncBegin, Viewing):
 
         Not a snapshot: regions are read at different moments during the call.
         """
-        values: list[bytes | None] = await self._run(self._operations.get_many(keys, cf, timeout))
-        return values
+        return await self._run(self._operations.get_many(keys, cf, timeout))
 
     async def get_dict(
         self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
     ) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, in the order of ``keys``. Not a snapshot, like get_many."""
-        pairs: dict[bytes, bytes] = await self._run(self._operations.get_dict(keys, cf, timeout))
-        return pairs
+        return await self._run(self._operations.get_dict(keys, cf, timeout))
 
     async def put_many(
         self,
@@ -190,8 +185,7 @@ class AsyncCalls(AsyncValues, AsyncBegin, Viewing):
         timeout: float | None = None,
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
-        rows: int = await self._run(self._operations.count(start, end, prefix, cf, timeout))
-        return rows
+        return await self._run(self._operations.count(start, end, prefix, cf, timeout))
 
     async def checksum(
         self,
@@ -205,8 +199,7 @@ class AsyncCalls(AsyncValues, AsyncBegin, Viewing):
 
         The stores compute it. FlareDB needs about 100 us per row, so give large ranges a longer ``timeout``.
         """
-        result: RangeChecksum = await self._run(self._operations.checksum(start, end, prefix, timeout))
-        return result
+        return await self._run(self._operations.checksum(start, end, prefix, timeout))
 
     @overload
     def scan(

@@ -15,7 +15,7 @@ from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.core.errors import WrongLoopError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, T
 from flaredb.client.driver import Driver, make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.pending import AsyncPending, FuturePending
@@ -98,15 +98,15 @@ class Client(AsyncCalls):
             if forks.pid == os.getpid() and not driver.loop.is_closed():
                 driver.loop.call_soon_threadsafe(driver.begin_close)
 
-    async def _run(self, plan: Plan) -> Any:
+    async def _run(self, plan: Plan[T]) -> T:
         driver = self._driver
         if driver is None or driver.loop is not asyncio.get_running_loop() or forks.pid != os.getpid():
             driver = self._connected()
-        future = driver.loop.create_future()
+        future: asyncio.Future[T] = driver.loop.create_future()
         driver.start(plan, future)
         return await future
 
-    def _begin(self, plan: Plan) -> AsyncPending:
+    def _begin(self, plan: Plan[T]) -> AsyncPending[T]:
         driver = self._connected()
         future = driver.loop.create_future()
         driver.start(plan, future)

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import Any
 
 from flaredb.client.core.limits import Buffer
 from flaredb.client.core.operations import Operations
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, T
 from flaredb.model.modify import Action
 
 
@@ -23,7 +22,7 @@ class AsyncValues:
 
     _operations: Operations
 
-    async def _run(self, plan: Plan) -> Any:
+    async def _run(self, plan: Plan[T]) -> T:
         raise NotImplementedError
 
     async def increment(
@@ -43,7 +42,7 @@ class AsyncValues:
         the client repeats the call: right for numbers that only have to be new.
         """
         plan = self._operations.count_with(Action.INCREMENT, key, by, ttl, cf, timeout, idempotent)
-        return int(await self._run(plan))
+        return await self._run(plan)
 
     async def minimum(
         self,
@@ -55,7 +54,7 @@ class AsyncValues:
         timeout: float | None = None,
     ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(await self._run(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout)))
+        return await self._run(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout))
 
     async def maximum(
         self,
@@ -67,7 +66,7 @@ class AsyncValues:
         timeout: float | None = None,
     ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(await self._run(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout)))
+        return await self._run(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout))
 
     async def append(
         self,
@@ -82,7 +81,7 @@ class AsyncValues:
 
         Errors: RequestRefusedError if the value would have more than 8 MiB.
         """
-        return int(await self._run(self._operations.change(Action.APPEND, key, value, ttl, cf, timeout)))
+        return await self._run(self._operations.append(key, value, ttl, cf, timeout))
 
     async def get_and_set(
         self,
@@ -94,20 +93,16 @@ class AsyncValues:
         timeout: float | None = None,
     ) -> bytes | None:
         """Write a pair and return the value before, None if there was none. ``ttl`` as for put."""
-        before: bytes | None = await self._run(self._operations.change(Action.REPLACE, key, value, ttl, cf, timeout))
-        return before
+        return await self._run(self._operations.change(Action.REPLACE, key, value, ttl, cf, timeout))
 
     async def get_and_delete(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
-        before: bytes | None = await self._run(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout))
-        return before
+        return await self._run(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout))
 
     async def expire(self, key: Buffer, ttl: float | timedelta, *, timeout: float | None = None) -> bool:
         """Let a key of the default column family expire ``ttl`` seconds from now. False if it has no value."""
-        found: bool = await self._run(self._operations.set_ttl(key, ttl, timeout))
-        return found
+        return await self._run(self._operations.set_ttl(key, ttl, timeout))
 
     async def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
         """Let a key of the default column family never expire. False if it has no value."""
-        found: bool = await self._run(self._operations.set_ttl(key, None, timeout))
-        return found
+        return await self._run(self._operations.set_ttl(key, None, timeout))

@@ -5,18 +5,20 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Protocol
 
+from flaredb.client.core.steps import T_co
 
-class AsyncPending(Protocol):
+
+class AsyncPending(Protocol[T_co]):
     """A running plan that a coroutine can wait for."""
 
-    async def result(self) -> Any:
+    async def result(self) -> T_co:
         """Wait for the plan's result. Errors: the plan's."""
 
 
-class SyncPending(Protocol):
+class SyncPending(Protocol[T_co]):
     """A running plan that a thread can wait for."""
 
-    def result(self) -> Any:
+    def result(self) -> T_co:
         """Wait for the plan's result. Errors: the plan's."""
 
 

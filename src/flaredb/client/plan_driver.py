@@ -37,7 +37,7 @@ class PlanRun(RoutedCall):
 
     __slots__ = ("_answer", "_driver", "_plan")
 
-    def __init__(self, driver: PlanDriver, plan: Plan, answer: Answer) -> None:
+    def __init__(self, driver: PlanDriver, plan: Plan[object], answer: Answer) -> None:
         self._driver = driver
         self._plan = plan
         self._answer = answer
@@ -234,7 +234,7 @@ class PlanDriver:
         """
         raise NotImplementedError
 
-    def start(self, plan: Plan, answer: Answer) -> None:
+    def start(self, plan: Plan[object], answer: Answer) -> None:
         """Run ``plan``. ``answer`` receives its result, at once or later."""
         if self.closed:
             plan.close()
@@ -250,7 +250,7 @@ class PlanDriver:
         else:
             self.begin(plan, answer)
 
-    def begin(self, plan: Plan, answer: Answer) -> None:
+    def begin(self, plan: Plan[object], answer: Answer) -> None:
         """Like start, for a part of a running plan: ``calls_max`` does not apply."""
         self._under_way += 1
         self.run_type(self, plan, answer).answered(None)
@@ -259,7 +259,7 @@ class PlanDriver:
         """Begin a plan for which nobody waits."""
         self.begin(step.plan, _Unawaited(self.unfinished if step.is_finished else set()))
 
-    def adopt(self, plan: Plan, step: Any, answer: Answer) -> None:
+    def adopt(self, plan: Plan[object], step: Any, answer: Answer) -> None:
         """Like begin, for a plan that has yielded its first step already."""
         self._under_way += 1
         self.run_type(self, plan, answer).go_on(step)

@@ -158,7 +158,7 @@ class Runner:
 
     # ------------------------------------------------------------ callers
 
-    def run(self, plan: Plan) -> Any:
+    def run(self, plan: Plan[object]) -> Any:
         """Run a plan, and return its result. Errors: the plan's."""
         ticket, turn = Ticket(), self._turn
         ticket.thread = threading.get_ident()
@@ -184,7 +184,7 @@ class Runner:
             raise
         return ticket.value if ticket.error is None else ticket.result()
 
-    def begin(self, plan: Plan) -> Ticket:
+    def begin(self, plan: Plan[object]) -> Ticket:
         """Start a plan that goes on while its caller does something else."""
         ticket = Ticket()
         if self._is_held_here():
@@ -234,7 +234,7 @@ class Runner:
                         "there may wait for a lock that this thread holds"
                     )
 
-    def _take_turn(self, plan: Plan, ticket: Ticket) -> None:
+    def _take_turn(self, plan: Plan[object], ticket: Ticket) -> None:
         """Take the plan's first step, and go on for as long as no other call and no task needs the loop."""
         loop, driver, work = self._loop, self._driver, self._work
         if not driver.admits(len(work)):
@@ -287,7 +287,7 @@ class Runner:
         if work or loop.ready or self._is_watching:
             self._is_watching, self._is_turn_wanted = False, True
 
-    def _hand_over(self, plan: Plan, step: Any, ticket: Ticket) -> None:
+    def _hand_over(self, plan: Plan[object], step: Any, ticket: Ticket) -> None:
         self._enlist(ticket)
         self._work.append(partial(self._start, plan, step, ticket))
 
@@ -303,7 +303,7 @@ class Runner:
         is_held = holder is not None and holder.thread == threading.get_ident() and not holder.has_left
         return is_held and not sys.is_finalizing()
 
-    def _run_nested(self, plan: Plan, holder: Ticket) -> Any:
+    def _run_nested(self, plan: Plan[object], holder: Ticket) -> Any:
         """Run a plan for a signal handler or finalizer that has interrupted a call, on connections of its own."""
         if holder is self._server:
             raise WrongLoopError(
@@ -398,7 +398,7 @@ class Runner:
             while self._closers:
                 self._closers.pop().set_result(None)
 
-    def _start(self, plan: Plan, step: Any, ticket: Ticket) -> None:
+    def _start(self, plan: Plan[object], step: Any, ticket: Ticket) -> None:
         if step is _UNSTARTED:
             self._driver.start(plan, ticket)
         elif not ticket.has_left:

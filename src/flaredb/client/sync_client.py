@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, overl
 from flaredb.client import forks
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, T
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.driver import make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
@@ -102,13 +102,13 @@ class Client(MappingCalls):
             runner.begin_close()
             warnings.warn(f"{self!r} was not closed; use with, or close()", ResourceWarning, 2, source=self)
 
-    def _run(self, plan: Plan) -> Any:
+    def _run(self, plan: Plan[T]) -> T:
         runner = self._runner
         if runner is None or runner.pid != os.getpid():
             runner = self._connected()
-        return runner.run(plan)
+        return runner.run(plan)  # type: ignore[no-any-return]
 
-    def _begin(self, plan: Plan) -> SyncPending:
+    def _begin(self, plan: Plan[T]) -> SyncPending[T]:
         return self._connected().begin(plan)
 
     def _after_fork(self) -> None:

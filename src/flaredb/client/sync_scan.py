@@ -14,10 +14,10 @@ __all__ = ["Pending", "SyncScan"]
 class SyncScan(Iterator[Any]):
     """Iterator over the rows of a scan. Fetches the next page while the current one is used."""
 
-    def __init__(self, fetch: Callable[[], Pending], cursor: Cursor) -> None:
+    def __init__(self, fetch: Callable[[], Pending[list[Any]]], cursor: Cursor) -> None:
         self._fetch = fetch
         self._cursor = cursor
-        self._pending: Pending | None = None
+        self._pending: Pending[list[Any]] | None = None
         self._rows: list[Any] = []
         """The rest of the current page in reverse, so that pop() returns the next row."""
 

@@ -18,7 +18,7 @@ class SyncWatch(Iterator["Event"]):
     It needs no closing: when nobody asks for the next event, it stops asking the servers.
     """
 
-    def __init__(self, begin: Callable[[Plan], Pending], watching: Watching) -> None:
+    def __init__(self, begin: Callable[[Plan[None]], Pending[None]], watching: Watching) -> None:
         self._begin = begin
         self._watching = watching
 

@@ -44,13 +44,13 @@ class FlareDBInstrumentor:
         """Trace all calls from now on. Without a provider, the global one is used. Doing it twice changes nothing."""
         tracer = get_tracer("flaredb", __version__, tracer_provider)
 
-        def traced(start: Callable[[Any, Plan], Any]) -> Callable[[Any, Plan], Any]:
-            def start_traced(client: Any, plan: Plan) -> Any:
+        def traced(start: Callable[[Any, Plan[object]], Any]) -> Callable[[Any, Plan[object]], Any]:
+            def start_traced(client: Any, plan: Plan[object]) -> Any:
                 name = _name_of_call(plan)
                 if name:
                     span = tracer.start_span(name, kind=SpanKind.CLIENT)
                     if span.is_recording():
-                        plan = cast(Plan, _TracedCall(plan, span, name))
+                        plan = cast("Plan[object]", _TracedCall(plan, span, name))
                 return start(client, plan)
 
             return start_traced
@@ -67,7 +67,7 @@ class FlareDBInstrumentor:
             setattr(owner, name, original)
 
 
-def _name_of_call(plan: Plan) -> str:
+def _name_of_call(plan: Plan[object]) -> str:
     """The name of the client's method that the program has called, such as "get"; "" if the client itself made the
     call."""
     caller = sys._getframe(2)  # behind this function and start_traced
@@ -87,7 +87,7 @@ def _name_of_call(plan: Plan) -> str:
 class _TracedPart:
     """A plan whose requests are noted. It stands in for the plan where plans are run."""
 
-    def __init__(self, plan: Plan, notes: _Notes) -> None:
+    def __init__(self, plan: Plan[object], notes: _Notes) -> None:
         self._plan = plan
         self._notes = notes
         self._step: Any = None
@@ -102,7 +102,7 @@ class _TracedPart:
         elif isinstance(step, Wait):
             self._notes.waited_ms += step.duration_ms
         elif isinstance(step, Together):
-            step.plans = cast(Sequence[Plan], [_TracedPart(plan, self._notes) for plan in step.plans])
+            step.plans = cast("Sequence[Plan[object]]", [_TracedPart(plan, self._notes) for plan in step.plans])
         return step
 
     def close(self) -> None:
@@ -113,7 +113,7 @@ class _TracedPart:
 class _TracedCall(_TracedPart):
     """The plan of a whole call. Its end is the end of the span."""
 
-    def __init__(self, plan: Plan, span: Span, name: str) -> None:
+    def __init__(self, plan: Plan[object], span: Span, name: str) -> None:
         super().__init__(plan, _Notes(span))
         span.set_attributes({"db.system.name": "flaredb", "db.operation.name": name})
 

@@ -17,13 +17,14 @@ row never expires. Only rows of the first family can expire. DROP_EXPIRED delete
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Literal, Protocol
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, Protocol
 
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.watch import Watch
 
 if TYPE_CHECKING:
     from flaredb.model.orders import ChangePeers  # clients start without it
+    from flaredb.txn.commands import ReadCommand, WriteCommand
 
 DATA_CFS = ("default", "lock", "write", "expiry", "txn-lock", "txn-latest", "txn-history")
 """Column families that hold the rows of regions. Log entries and snapshots store the index, so it never changes."""
@@ -73,8 +74,9 @@ Operation = (
 
 @dataclass(slots=True)
 class Write:
-    """Operations of one request, applied together. Result: None, or a CasResult for a COMPARE_AND_SWAP."""
+    """Operations of one request, applied together. Result: None; CasResult of a swap; Modified of a MODIFY."""
 
+    RESULT: ClassVar[Any]
     operations: list[Operation]
     size_bytes: int
     """Bytes of all keys and values. Flow control and the size limit of a log entry count these."""
@@ -103,14 +105,16 @@ class LongWrite:
 class Get:
     """Read one key. Result: the value, or None if the key is absent."""
 
+    RESULT: ClassVar[bytes | None]
     cf: int
     key: bytes
 
 
 @dataclass(slots=True)
 class GetTtl:
-    """Read when a key of the first column family expires. Result: KeyTtl."""
+    """Read when a key of the first column family expires."""
 
+    RESULT: ClassVar[KeyTtl]
     key: bytes
 
 
@@ -118,17 +122,19 @@ class GetTtl:
 class BatchGet:
     """Read several keys. Result: list of (key, value) of the keys that exist, in request order."""
 
+    RESULT: ClassVar[list[tuple[bytes, bytes]]]
     cf: int
     keys: list[bytes]
 
 
 @dataclass(slots=True)
 class Scan:
-    """Rows of [start, end) in the region, at most ``limit``; an empty end is no bound. Result: list of (key, value).
+    """Rows of [start, end) in the region, at most ``limit``; an empty end is no bound.
 
     ``start`` is the lower bound whatever the direction; reverse returns the same rows from the upper end.
     """
 
+    RESULT: ClassVar[list[tuple[bytes, bytes]]]
     cf: int
     start: bytes
     end: bytes
@@ -146,8 +152,9 @@ class BatchScan:
 
 @dataclass(slots=True)
 class Checksum:
-    """CRC-64/XZ over key and value of each pair in the ranges, XORed. Result: ChecksumResult."""
+    """CRC-64/XZ over key and value of each pair in the ranges, XORed."""
 
+    RESULT: ClassVar[ChecksumResult]
     ranges: list[tuple[bytes, bytes]]
 
 
@@ -186,9 +193,7 @@ class ChangeMembers:
 class TxnRead:
     """A read of a transaction. Result: the answer that flaredb.txn documents for the command."""
 
-    command: Any
-    """A flaredb.txn.commands.ReadCommand."""
-
+    command: ReadCommand
     awaits_question: int = 0
     """Of a read at MAX_TS: the number of the question to PD whose answer tells what has expired; 0: none."""
 
@@ -197,9 +202,7 @@ class TxnRead:
 class TxnWrite:
     """A command of a transaction that may write. Result: the answer that flaredb.txn documents for it."""
 
-    command: Any
-    """A flaredb.txn.commands.WriteCommand."""
-
+    command: WriteCommand
     size_bytes: int
     """Bytes of all keys and values in the request."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import ClassVar
 
 from flaredb.model.region import FORCED_CONF_VER_STEP, RegionEpoch
 
@@ -45,11 +46,12 @@ Entry = tuple[int, int, list[Item]]
 
 @dataclass(slots=True)
 class Watch:
-    """Wait for changes in [start, end) of a region, column family default. Result: Changes.
+    """Wait for changes in [start, end) of a region, column family default.
 
     The result comes as soon as there are changes after ``after``, and without any after ``wait_ms``.
     """
 
+    RESULT: ClassVar[Changes]
     start: bytes
     end: bytes
     """Empty: no bound but the region's."""

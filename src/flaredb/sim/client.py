@@ -97,7 +97,7 @@ class Driver(PlanDriver):
         self._routes = RouteReader(1)
         self._rules = RequestRules(rows_at_once=cluster.options.store.apply_operations_max)
 
-    def start(self, plan: Plan, answer: Answer | Finish) -> None:
+    def start(self, plan: Plan[object], answer: Answer | Finish) -> None:
         """Run ``plan``. ``answer`` may be a function, which gets its result or the error that it raised."""
         super().start(plan, _Told(answer) if callable(answer) else answer)
 

@@ -112,7 +112,7 @@ class DatabaseClients:
             self._world.after(SECOND // 2, bury)
         driver.start(self._call(core, record), ended)
 
-    def _call(self, core: TxnCore, record: Observed) -> Plan:
+    def _call(self, core: TxnCore, record: Observed) -> Plan[None]:
         rng, mark = self._rng, b"%d," % record.number
         stems = [b"%b%04d/" % (prefix, record.number // TRANSACTIONS_OF_A_GROUP) for prefix in PREFIXES]
         keys = [stem + b"%d" % number for stem in stems for number in range(KEYS_OF_A_PREFIX)]
@@ -144,7 +144,7 @@ class DatabaseClients:
                 yield from txn.roll_back()
                 raise
 
-    def _outlast_locks(self, core: TxnCore, record: Observed, keys: list[bytes]) -> Plan:
+    def _outlast_locks(self, core: TxnCore, record: Observed, keys: list[bytes]) -> Plan[None]:
         """A pessimistic transaction that is slower than its locks last."""
         txn = TxnOperations(core, True, None, is_serializable=True)
         txn.txn.lock_ttl_ms = SHORT_LOCK_MS
@@ -160,7 +160,7 @@ class DatabaseClients:
             yield from txn.roll_back()
             raise
 
-    def _read(self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]) -> Plan:
+    def _read(self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]) -> Plan[None]:
         rng = self._rng
         dice, chosen = rng.random(), rng.sample(keys, 2)
         if dice < 0.4:
@@ -177,7 +177,9 @@ class DatabaseClients:
             record.scans.append((low, high, rows))
 
 
-def _scan(txn: TxnOperations, prefix: bytes, reverse: bool = False, limit: int | None = None) -> Plan:
+def _scan(
+    txn: TxnOperations, prefix: bytes, reverse: bool = False, limit: int | None = None
+) -> Plan[dict[bytes, Writers]]:
     cursor = txn.cursor(None, None, prefix, reverse, False, limit)
     found: dict[bytes, Writers] = {}
     while rows := (yield from txn.page(cursor)):
@@ -185,7 +187,7 @@ def _scan(txn: TxnOperations, prefix: bytes, reverse: bool = False, limit: int |
     return found
 
 
-def _read_all(txn: TxnOperations) -> Plan:
+def _read_all(txn: TxnOperations) -> Plan[dict[bytes, Writers]]:
     return (yield from _scan(txn, PREFIXES[0])) | (yield from _scan(txn, PREFIXES[1]))
 
 

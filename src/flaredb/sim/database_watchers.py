@@ -87,7 +87,7 @@ class DatabaseWatchers:
         self._drivers.append(TxnDriver(self._cluster, name, core))
         return core, self._drivers[-1]
 
-    def _write(self, core: TxnCore) -> Plan:
+    def _write(self, core: TxnCore) -> Plan[None]:
         rng = self._rng
         while not self._cluster.is_healing:
             pairs = {key: rng.randbytes(4) for key in rng.sample(EXPIRING_KEYS, rng.randint(1, 3))}
@@ -115,7 +115,7 @@ class _Watcher:
         if not self._cluster.drift.missed_us:
             raise Violation(f"the watch of {self._name} on {self._bounds} {what}")
 
-    def run(self) -> Plan:
+    def run(self) -> Plan[None]:
         """Go on until the last comparison."""
         while not self.has_ended:
             ts, self._copy = yield from self._snapshot()
@@ -135,7 +135,7 @@ class _Watcher:
         if self._watching is not None:
             self._watching.close()
 
-    def _snapshot(self) -> Plan:
+    def _snapshot(self) -> Plan[tuple[int, dict[bytes, bytes]]]:
         """Result: a timestamp, and the rows of the range then."""
         while True:
             reading = TxnOperations(self._core, False, None)
@@ -151,7 +151,7 @@ class _Watcher:
             finally:
                 reading.abandon()
 
-    def _begin(self, after: int | str) -> Plan:
+    def _begin(self, after: int | str) -> Plan[None]:
         """Errors: WatchLostError."""
         while True:
             if self._watching is not None:
@@ -165,7 +165,7 @@ class _Watcher:
                     raise
             yield Wait(100)
 
-    def _turn(self) -> Plan:
+    def _turn(self) -> Plan[None]:
         """Follow for a while, perhaps pause, and compare with a snapshot. Errors: WatchLostError."""
         due_ms = self._core.now_ms() + self._rng.randrange(FOLLOW_MS_MAX)
         while self._core.now_ms() < due_ms:
@@ -190,7 +190,7 @@ class _Watcher:
         self.has_ended |= is_last
         yield from self._apply(events)
 
-    def _next(self, due_ms: int) -> Plan:
+    def _next(self, due_ms: int) -> Plan[list[CommitEvent]]:
         """Result: the next event or transaction, as a list; empty if none came. Errors: WatchLostError."""
         watching = self._watching
         whole = self._is_whole = self._rng.random() < 0.5
@@ -202,7 +202,7 @@ class _Watcher:
         done = watching.pop_transaction()
         return [] if done is None else done.events
 
-    def _apply(self, events: list[CommitEvent]) -> Plan:
+    def _apply(self, events: list[CommitEvent]) -> Plan[None]:
         for event in events:
             if event.position <= self._position:
                 self.fail(f"returns {event} at {event.position}, after {self._position}")

@@ -184,7 +184,7 @@ class ExpiringClient:
         operations, ttl = self._operations, ttl_s or None
         fields: dict[str, Any] = {"operand": value, "ttl_s": ttl_s}
         if act == "put":
-            plan = operations.put(key, value, ttl, None, None, None)
+            plan: Plan[object] = operations.put(key, value, ttl, None, None, None)
             self._run(key, Action.REPLACE, plan, tells=False, **fields)
         elif act == "swap":
             expected = self._seen.get(key) if self._rng.random() < 0.7 else None
@@ -206,7 +206,7 @@ class ExpiringClient:
             return b"%d" % (COUNTER_SPACING * (100 * self._count + int(self.name[1:])))
         return b"%b.%d;" % (self.name.encode(), self._count)
 
-    def _run(self, key: bytes, what: Ask | Action, plan: Plan, tells: bool = True, **fields: Any) -> None:
+    def _run(self, key: bytes, what: Ask | Action, plan: Plan[object], tells: bool = True, **fields: Any) -> None:
         """Run an operation, then think. ``tells``: its result says something about the value."""
         operation = self._cluster.expiry.begin(self.name, key, what, **fields)
 

@@ -137,7 +137,7 @@ class ExpiringVersions:
             plan = self._write(core, self._rng.sample(keys, self._rng.randint(1, 2)), self._calls)
         driver.start(plan, ended)
 
-    def _read_newest(self, core: TxnCore, key: bytes) -> Plan:
+    def _read_newest(self, core: TxnCore, key: bytes) -> Plan[None]:
         """As TiKV's clients may."""
         deadline_ms, view = core.now_ms() + core.options.timeout_ms, ReadView(MAX_TS)
         first_ts = yield from core.timestamp(deadline_ms)
@@ -147,7 +147,7 @@ class ExpiringVersions:
         if not self._cluster.options.faults.pd_copy_ms:  # a recovery skips an hour, which no store foresees
             self.seen.append(Seen(key, value, view.expiries.get(key, 0), first_ts, last_ts, invoked))
 
-    def _scan(self, core: TxnCore, stem: bytes, keys: list[bytes]) -> Plan:
+    def _scan(self, core: TxnCore, stem: bytes, keys: list[bytes]) -> Plan[None]:
         snapshot = TxnOperations(core, False, None)
         cursor = snapshot.cursor(None, None, stem, self._rng.random() < 0.3, False, None)
         found: dict[bytes, tuple[bytes | None, int]] = {}
@@ -162,7 +162,7 @@ class ExpiringVersions:
                 value, expires_ms = found.get(key, (None, 0))
                 self.seen.append(Seen(key, value, expires_ms, ts, ts))
 
-    def _write(self, core: TxnCore, keys: list[bytes], number: int) -> Plan:
+    def _write(self, core: TxnCore, keys: list[bytes], number: int) -> Plan[None]:
         rng = self._rng
         operations = TxnOperations(core, rng.random() < 0.3, None, is_serializable=True)
         txn, writes = operations.txn, []

@@ -58,18 +58,18 @@ class LongLivedClient(OldReader):
             self._beats_ms[command.primary_key] = self.core.now_ms()
         super().perform(step, run)
 
-    def _repeat(self, use: Callable[..., Plan], *arguments: Any) -> Plan:
+    def _repeat(self, use: Callable[..., Plan[None]], *arguments: Any) -> Plan[None]:
         while not self._cluster.is_healing:
             yield Wait(self._turns.randrange(1, PAUSE_MS_MAX))
             with suppress(ClientError):
                 yield from use(*arguments)
 
-    def _stay_idle(self) -> Plan:
+    def _stay_idle(self) -> Plan[None]:
         end_ms = self.core.now_ms() + self._turns.choice(OPEN_MS)
         while self.core.now_ms() < end_ms and not self._cluster.is_healing:
             yield Wait(min(TICK_MS, end_ms - self.core.now_ms()))
 
-    def _snapshot(self) -> Plan:
+    def _snapshot(self) -> Plan[None]:
         core = self.txn_core
         is_past = self._turns.random() < 0.5
         at = (yield from core.timestamp(core.now_ms() + core.options.timeout_ms)) if is_past else None
@@ -88,7 +88,7 @@ class LongLivedClient(OldReader):
         if (after != before or before[::2] != before[1::2]) and not self._cluster.drift.missed_us:
             raise Violation(f"the snapshot at {at or snapshot.txn.start_ts} read {before}, and later {after}")
 
-    def _transaction(self, pair: tuple[bytes, bytes]) -> Plan:
+    def _transaction(self, pair: tuple[bytes, bytes]) -> Plan[None]:
         txn = TxnOperations(self.txn_core, True, None, is_serializable=True)
         try:
             yield from txn.count_with(Action.INCREMENT, pair[0], 1)

@@ -127,7 +127,7 @@ class _Round:
         self._writer.start(self._write(), told)
         self._driver.start(self._meet(), met)
 
-    def _write(self) -> Plan:
+    def _write(self) -> Plan[None]:
         yield from self._writing.put_many(dict.fromkeys(self._keys, b"v"))
         txn = self._writing.txn
         if txn.is_pessimistic:
@@ -138,7 +138,7 @@ class _Round:
             yield from ask(self._writer_core, key, stale, self._core.now_ms() + CALL_MS)
         yield from self._writing.commit()
 
-    def _meet(self) -> Plan:
+    def _meet(self) -> Plan[None]:
         core, who = self._core, self._who
         yield Wait(2 * COMMIT_MS if who == "reader" else self._rng.choice((self._rng.randint(1, 50), 200, 200)))
         deadline_ms = core.now_ms() + CALL_MS
@@ -161,7 +161,7 @@ class _Round:
             ways = {"cleanup": by_cleanup, "status": by_status, "rollback": by_rollback, "gc": old_locks.finish_all}
             yield from ways[who](core, locks, deadline_ms)
 
-    def _check(self) -> Plan:
+    def _check(self) -> Plan[None]:
         reading = TxnOperations(self._core, False, None)
         try:
             found = yield from reading.get_dict(self._keys)

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, Query, T
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.sim.world import Violation
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, BatchRollback, CheckTxnStatus, Cleanup, Op, ResolveLock
 
 
-def by_cleanup(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan:
+def by_cleanup(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
     """Python and older Rust: KvCleanup at the first lock's primary decides for whole regions."""
     lock = locks[0]
     answer = yield from ask(core, lock.primary, Cleanup(lock.primary, lock.start_ts), deadline_ms)
@@ -18,7 +18,7 @@ def by_cleanup(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan:
     yield from _resolve_regions(core, locks, answer.commit_version, deadline_ms)
 
 
-def by_status(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan:
+def by_status(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
     """Rust and Java: the same by CheckTxnStatus. Their reads never look at the secondaries of an async commit."""
     lock = locks[0]
     is_pessimistic = lock.op == Op.PESSIMISTIC_LOCK
@@ -29,17 +29,17 @@ def by_status(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan:
     yield from _resolve_regions(core, locks, answer.commit_version, deadline_ms)
 
 
-def by_rollback(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan:
+def by_rollback(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
     """Rust: rollback() after a commit without a response goes to all regions, whatever the primary's answers."""
     for lock in reversed(locks):
         yield from ask(core, lock.key, BatchRollback([lock.key], lock.start_ts), deadline_ms)
 
 
-def _resolve_regions(core: TxnCore, locks: list[LockInfo], commit_ts: int, deadline_ms: int) -> Plan:
+def _resolve_regions(core: TxnCore, locks: list[LockInfo], commit_ts: int, deadline_ms: int) -> Plan[None]:
     for lock in locks:
         yield from ask(core, lock.key, ResolveLock({lock.start_ts: commit_ts}), deadline_ms)
 
 
-def ask(core: TxnCore, key: bytes, command: object, deadline_ms: int) -> Plan:
-    """Send a command to the region of ``key``. Result: its answer."""
+def ask(core: TxnCore, key: bytes, command: Query[T], deadline_ms: int) -> Plan[T]:
+    """Send a command to the region of ``key``."""
     return ask_region(core, [(key,)], lambda: command, deadline_ms)

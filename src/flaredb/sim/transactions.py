@@ -97,7 +97,7 @@ class TxnClient:
         is_pessimistic = self._rng.random() < 0.4
         dice = self._rng.random()
         if dice < 0.5:
-            work: Callable[[Transaction, TxnOperations], Plan] = self._transfer
+            work: Callable[[Transaction, TxnOperations], Plan[None]] = self._transfer
         elif dice < 0.7:
             work = self._audit
         elif dice < 0.85:
@@ -119,7 +119,7 @@ class TxnClient:
 
     def run(
         self,
-        work: Callable[[Transaction, TxnOperations], Plan],
+        work: Callable[[Transaction, TxnOperations], Plan[None]],
         is_pessimistic: bool,
         then: Callable[[], None],
         lost_on: bytes | None = None,
@@ -132,7 +132,7 @@ class TxnClient:
         is_over = False
         self.is_running = True
 
-        def plan() -> Plan:
+        def plan() -> Plan[None]:
             if lost_on is not None:
                 yield from _take_turn(operations, lost_on)
             yield from work(record, operations)
@@ -196,7 +196,7 @@ class TxnClient:
 
     # ------------------------------------------------ transactions
 
-    def _transfer(self, record: Transaction, operations: TxnOperations) -> Plan:
+    def _transfer(self, record: Transaction, operations: TxnOperations) -> Plan[None]:
         source, target = self._rng.sample(self._accounts, 2)
         is_locking = operations.txn.is_pessimistic or self._rng.random() < 0.2
         balances = []
@@ -206,8 +206,8 @@ class TxnClient:
         yield from operations.put(source, self._value(balances[0] - amount))
         yield from operations.put(target, self._value(balances[1] + amount))
 
-    def _read(self, record: Transaction, operations: TxnOperations, key: bytes, is_locking: bool) -> Plan:
-        """Read one key, and note what was seen. Result: bytes | None."""
+    def _read(self, record: Transaction, operations: TxnOperations, key: bytes, is_locking: bool) -> Plan[bytes | None]:
+        """Read one key, and note what was seen."""
         value = yield from operations.get_for_update(key) if is_locking else operations.get(key)
         txn = operations.txn
         held = txn.locks.get(key)
@@ -218,7 +218,7 @@ class TxnClient:
             record.reads.append(Read(key, txn.view.ts, value, is_locking))
         return value
 
-    def _audit(self, record: Transaction, operations: TxnOperations) -> Plan:
+    def _audit(self, record: Transaction, operations: TxnOperations) -> Plan[None]:
         """Read all accounts, in one call or by a scan: their sum is 0."""
         if self._rng.random() < 0.5:
             found = yield from operations.get_dict(self._accounts)
@@ -229,12 +229,11 @@ class TxnClient:
         if total and not self._cluster.drift.missed_us:
             raise Violation(f"{self.name}: the accounts have {total} in all, not 0, at {operations.txn.start_ts}")
 
-    def _read_all(self, record: Transaction, operations: TxnOperations) -> Plan:
+    def _read_all(self, record: Transaction, operations: TxnOperations) -> Plan[None]:
         found = yield from self._scan(operations)
         self._note_all(record, operations, found, self._accounts + self._others)
 
-    def _scan(self, operations: TxnOperations) -> Plan:
-        """Result: dict of all rows."""
+    def _scan(self, operations: TxnOperations) -> Plan[dict[bytes, bytes]]:
         cursor = operations.cursor(b"k", b"l", None, self._rng.random() < 0.3, False, None)
         found: dict[bytes, bytes] = {}
         while rows_found := (yield from operations.page(cursor)):
@@ -246,7 +245,7 @@ class TxnClient:
         assert operations.txn.view is not None
         record.reads += [Read(key, operations.txn.view.ts, found.get(key)) for key in keys]
 
-    def _insert(self, record: Transaction, operations: TxnOperations) -> Plan:
+    def _insert(self, record: Transaction, operations: TxnOperations) -> Plan[None]:
         """Insert a key that does not exist, or delete it if it does."""
         key = self._rng.choice(self._others)
         if (yield from self._read(record, operations, key, self._rng.random() < 0.5)) is None:
@@ -255,7 +254,7 @@ class TxnClient:
         else:
             yield from operations.delete(key)
 
-    def _overwrite(self, _record: Transaction, operations: TxnOperations) -> Plan:
+    def _overwrite(self, _record: Transaction, operations: TxnOperations) -> Plan[None]:
         """Write several keys without reading them."""
         for key in self._rng.sample(self._others, min(3, len(self._others))):
             yield from operations.put(key, self._value(0))
@@ -265,7 +264,7 @@ class TxnClient:
         return b"%d|%b.%d" % (balance, self.name.encode(), self._count)
 
 
-def _take_turn(operations: TxnOperations, key: bytes) -> Plan:
+def _take_turn(operations: TxnOperations, key: bytes) -> Plan[None]:
     repeats = Repeats(operations.core, operations.txn.deadline_ms(operations.core.now_ms()))
     while not repeats.needs_turn:
         yield from repeats.pause(ConflictError("lost", key=key))

@@ -231,7 +231,7 @@ class SimClient:
     def _write_together(
         self,
         records: list[Record],
-        plan: Plan,
+        plan: Plan[object],
         then: Callable[[], None],
         end_others: Callable[[Any], None] = lambda _result: None,
     ) -> None:

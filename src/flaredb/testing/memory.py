@@ -24,6 +24,7 @@ from flaredb.client.core.steps import (
     Group,
     KeepVersions,
     Plan,
+    T,
     Together,
     Wait,
 )
@@ -76,7 +77,7 @@ class MemoryStore:
         self._interrupted: dict[Group, list[Generator[int, None, Any]]] = {}
         self._keeping = threading.Lock()
 
-    def run(self, core: Core, plan: Plan, check_open: Callable[[], None]) -> Any:
+    def run(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
         """Run a plan and return its result. Errors: the plan's; those of ``check_open``, called when it has waited."""
         running = self._drive(core, plan)
         try:
@@ -86,11 +87,11 @@ class MemoryStore:
                     self._changed.wait(wait_ms / 1000)
                 check_open()
         except StopIteration as stop:
-            return stop.value
+            return stop.value  # type: ignore[no-any-return]
         finally:
             running.close()
 
-    async def run_async(self, core: Core, plan: Plan, check_open: Callable[[], None]) -> Any:
+    async def run_async(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
         """Like run, for an event loop: other tasks run while the plan waits for another transaction."""
         running = self._drive(core, plan)
         try:
@@ -98,11 +99,11 @@ class MemoryStore:
                 await asyncio.sleep(next(running) / 1000)
                 check_open()
         except StopIteration as stop:
-            return stop.value
+            return stop.value  # type: ignore[no-any-return]
         finally:
             running.close()
 
-    def _drive(self, core: Core, plan: Plan, due_ms: int | None = None) -> Generator[int, None, Any]:
+    def _drive(self, core: Core, plan: Plan[object], due_ms: int | None = None) -> Generator[int, None, Any]:
         """Carry out a plan's steps. Yields how many milliseconds to wait; only transactions and watches do.
 
         ``due_ms``: when a watch returns in any case. Errors: the plan's.
@@ -154,7 +155,7 @@ class MemoryStore:
             if members:
                 self._interrupted[step.group] = members
 
-    def _try(self, core: Core, plan: Plan, due_ms: int | None = None) -> Generator[int, None, Any]:
+    def _try(self, core: Core, plan: Plan[object], due_ms: int | None = None) -> Generator[int, None, Any]:
         try:
             return (yield from self._drive(core, plan, due_ms))
         except Exception as error:
@@ -270,11 +271,11 @@ class MemoryClient(_OnStore, MappingCalls):
     def __iter__(self) -> Iterator[bytes]:
         return super().__iter__()
 
-    def _run(self, plan: Plan) -> Any:
+    def _run(self, plan: Plan[T]) -> T:
         self._check_open()
         return self.store.run(self._core, plan, self._check_open)
 
-    def _begin(self, plan: Plan) -> SyncPending:
+    def _begin(self, plan: Plan[T]) -> SyncPending[T]:
         try:
             return _Ended(self._run(plan), None)
         except Exception as error:
@@ -296,9 +297,9 @@ class AsyncMemoryClient(_OnStore, AsyncCalls):
     ) -> None:
         await self.close()
 
-    async def _run(self, plan: Plan) -> Any:
+    async def _run(self, plan: Plan[T]) -> T:
         self._check_open()
         return await self.store.run_async(self._core, plan, self._check_open)
 
-    def _begin(self, plan: Plan) -> AsyncPending:
+    def _begin(self, plan: Plan[T]) -> AsyncPending[T]:
         return _Begun(lambda: self._run(plan))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import IntEnum
+from typing import final
 
 from flaredb.txn.commands import Assertion, Op
 
@@ -160,6 +161,7 @@ TxnKeyError = (
 # --- reads ------------------------------------------------------------------------------------------------------------
 
 
+@final
 @dataclass(slots=True)
 class GetAnswer:
     """The answer to a KvGet that is more than the value alone."""

@@ -1,12 +1,17 @@
 """Commands of transactions. Fields are named as in kvrpcpb; all keys are users' keys, never encoded.
 
 A timestamp (``ts``) is PD's: physical milliseconds << 18 | logical. MAX_TS is 'newest' where a field allows it.
+``RESULT`` declares the type of a command's answer for type checkers.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import IntEnum
+from typing import TYPE_CHECKING, ClassVar
+
+if TYPE_CHECKING:
+    from flaredb.txn import answers
 
 MAX_TS = (1 << 64) - 1
 NO_LOCKS: frozenset[int] = frozenset()
@@ -74,6 +79,7 @@ class Isolation(IntEnum):
 class KvGet:
     """Read one key at ``version``. Answer: the value, None if there is none, or GetAnswer if there is more to say."""
 
+    RESULT: ClassVar[bytes | answers.GetAnswer | None]
     key: bytes
     version: int
     """Read timestamp; MAX_TS: the newest committed value."""
@@ -93,6 +99,7 @@ class KvGet:
 class KvBatchGet:
     """Read several keys at ``version``. Answer: PairsAnswer of existing and of locked keys, in request order."""
 
+    RESULT: ClassVar[answers.PairsAnswer]
     keys: list[bytes]
     version: int
     resolved_locks: frozenset[int] = NO_LOCKS
@@ -104,11 +111,12 @@ class KvBatchGet:
 
 @dataclass(slots=True)
 class KvScan:
-    """Read the rows of [start_key, end_key) at ``version``. Answer: PairsAnswer.
+    """Read the rows of [start_key, end_key) at ``version``.
 
     ``start_key`` is the lower bound whatever the direction, unlike in kvrpcpb. Empty bounds are open.
     """
 
+    RESULT: ClassVar[answers.PairsAnswer]
     start_key: bytes
     end_key: bytes
     limit: int
@@ -126,8 +134,9 @@ class KvScan:
 
 @dataclass(slots=True)
 class ScanLock:
-    """List the locks of [start_key, end_key) with start_ts up to ``max_version``. Answer: ScanLockAnswer."""
+    """List the locks of [start_key, end_key) with start_ts up to ``max_version``."""
 
+    RESULT: ClassVar[answers.ScanLockAnswer]
     max_version: int
     start_key: bytes = b""
     end_key: bytes = b""
@@ -149,8 +158,9 @@ class Mutation:
 
 @dataclass(slots=True)
 class Prewrite:
-    """Lock keys and store their new values; with ``try_one_pc`` commit them at once. Answer: PrewriteAnswer."""
+    """Lock keys and store their new values; with ``try_one_pc`` commit them at once."""
 
+    RESULT: ClassVar[answers.PrewriteAnswer]
     mutations: list[Mutation]
     primary: bytes
     start_ts: int
@@ -181,8 +191,9 @@ class Prewrite:
 
 @dataclass(slots=True)
 class Commit:
-    """Turn locks into committed values. Answer: CommitAnswer."""
+    """Turn locks into committed values."""
 
+    RESULT: ClassVar[answers.CommitAnswer]
     keys: list[bytes]
     start_ts: int
     commit_ts: int
@@ -190,16 +201,18 @@ class Commit:
 
 @dataclass(slots=True)
 class BatchRollback:
-    """Roll keys back, whether they are locked or not. Answer: RollbackAnswer."""
+    """Roll keys back, whether they are locked or not."""
 
+    RESULT: ClassVar[answers.RollbackAnswer]
     keys: list[bytes]
     start_ts: int
 
 
 @dataclass(slots=True)
 class Cleanup:
-    """Roll the primary back unless the transaction is alive or committed. Answer: CleanupAnswer."""
+    """Roll the primary back unless the transaction is alive or committed."""
 
+    RESULT: ClassVar[answers.CleanupAnswer]
     key: bytes
     start_ts: int
     current_ts: int = 0
@@ -208,8 +221,9 @@ class Cleanup:
 
 @dataclass(slots=True)
 class CheckTxnStatus:
-    """What became of a transaction, asked at its primary; rolls an expired one back. Answer: TxnStatusAnswer."""
+    """What became of a transaction, asked at its primary; rolls an expired one back."""
 
+    RESULT: ClassVar[answers.TxnStatusAnswer]
     primary_key: bytes
     lock_ts: int
     """start_ts of the transaction in question."""
@@ -225,19 +239,21 @@ class CheckTxnStatus:
 
 @dataclass(slots=True)
 class CheckSecondaryLocks:
-    """Whether all keys of an asynchronous commit are locked; prevents missing locks. Answer: SecondaryLocksAnswer."""
+    """Whether all keys of an asynchronous commit are locked; prevents missing locks."""
 
+    RESULT: ClassVar[answers.SecondaryLocksAnswer]
     keys: list[bytes]
     start_ts: int
 
 
 @dataclass(slots=True)
 class ResolveLock:
-    """Finish the locks of transactions whose outcome is known. Answer: ResolveLockAnswer.
+    """Finish the locks of transactions whose outcome is known.
 
     Without ``keys`` it concerns a whole region: :func:`flaredb.txn.ranges.next_slice` finds them.
     """
 
+    RESULT: ClassVar[answers.ResolveLockAnswer]
     txns: dict[int, int]
     """start_ts -> commit_ts; 0: roll back."""
     keys: list[bytes] = field(default_factory=list)
@@ -247,8 +263,9 @@ class ResolveLock:
 
 @dataclass(slots=True)
 class TxnHeartBeat:
-    """Extend the life of a lock. Answer: HeartBeatAnswer."""
+    """Extend the life of a lock."""
 
+    RESULT: ClassVar[answers.HeartBeatAnswer]
     primary_key: bytes
     start_ts: int
     advise_lock_ttl: int
@@ -258,8 +275,9 @@ class TxnHeartBeat:
 
 @dataclass(slots=True)
 class PessimisticLock:
-    """Lock all keys or none, before the prewrite. Answer: PessimisticLockAnswer."""
+    """Lock all keys or none, before the prewrite."""
 
+    RESULT: ClassVar[answers.PessimisticLockAnswer]
     mutations: list[Mutation]
     """``op`` and ``value`` are ignored. Assertion.NOT_EXIST: the key must not exist."""
     primary: bytes
@@ -280,11 +298,12 @@ class PessimisticLock:
 
 @dataclass(slots=True)
 class PessimisticRollback:
-    """Remove pessimistic locks without a rollback record. Answer: PessimisticRollbackAnswer.
+    """Remove pessimistic locks without a rollback record.
 
     Without ``keys`` it concerns a whole region: :func:`flaredb.txn.ranges.next_slice` finds them.
     """
 
+    RESULT: ClassVar[answers.PessimisticRollbackAnswer]
     start_ts: int
     for_update_ts: int
     """Only locks with a for_update_ts up to this."""
@@ -293,19 +312,21 @@ class PessimisticRollback:
 
 @dataclass(slots=True)
 class CollectGarbage:
-    """Remove what no read at or above ``safe_point`` needs. Answer: GarbageAnswer.
+    """Remove what no read at or above ``safe_point`` needs.
 
     Without ``keys`` it concerns a whole region: :func:`flaredb.txn.ranges.next_slice` finds them.
     """
 
+    RESULT: ClassVar[answers.GarbageAnswer]
     safe_point: int
     keys: list[bytes] = field(default_factory=list)
 
 
 @dataclass(slots=True)
 class DeleteRange:
-    """Delete all versions of [start_key, end_key) in one region. Stores read it as a TxnDelete. Answer: None."""
+    """Delete all versions of [start_key, end_key) in one region. Stores read it as a TxnDelete."""
 
+    RESULT: ClassVar[None]
     start_key: bytes
     end_key: bytes
 

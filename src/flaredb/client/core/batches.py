@@ -4,17 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, Generic
 
 from flaredb.client.core.deadlines import too_many_keys
 from flaredb.client.core.errors import ClientError, PartialWriteError, partial_write
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved, raise_if_maybe_applied
-from flaredb.client.core.steps import Plan, Together
-from flaredb.model.commands import Command
+from flaredb.client.core.steps import Plan, Query, T, Together
 from flaredb.model.region import Region
 
-Item = TypeVar("Item")
 SCOUT_KEYS = 16
 """Read this many of the keys first, to learn how large their values are."""
 
@@ -23,19 +21,19 @@ REGIONS_ASKED_FOR = 64
 
 
 @dataclass(slots=True)
-class Batch:
+class Batch(Generic[T]):
     """What all parts of a batch share. Items are tuples whose first element is the key, in ascending order."""
 
-    make: Callable[[Sequence[Any]], Command]
+    make: Callable[[Sequence[Any]], Query[T]]
     deadline_ms: int
     idempotent: bool = False
     is_write: bool = False
 
 
-def run_batch(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> Plan:
+def run_batch(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
     """Send all of ``items`` and retry their requests. Pre: items are in ascending order and not empty.
 
-    Result: list of the requests' results, in no particular order. Errors: one of the parts' ClientErrors, preferably
+    Result: the requests' results, in no particular order. Errors: one of the parts' ClientErrors, preferably
     one with ``undetermined``; PartialWriteError if some parts of a write were applied.
     """
     if not batch.is_write and len(items) > max(core.options.batch_keys_max if core.row_bytes else 0, SCOUT_KEYS):
@@ -44,7 +42,7 @@ def run_batch(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> P
     return (yield from _send(core, batch, items))
 
 
-def _send(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> Plan:
+def _send(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
     parts = yield from cut(core, items, batch.deadline_ms, 0 if batch.is_write else core.row_bytes)
     results, errors = yield from run_each(core, parts, lambda part: _part(core, batch, part), batch.deadline_ms)
     if errors:
@@ -55,16 +53,16 @@ def _send(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> Plan:
 def run_each(
     core: Core,
     parts: Sequence[Sequence[tuple[bytes, ...]]],
-    run: Callable[[Sequence[tuple[bytes, ...]]], Plan],
+    run: Callable[[Sequence[tuple[bytes, ...]]], Plan[list[T]]],
     deadline_ms: int,
-) -> Plan:
+) -> Plan[tuple[list[T], list[Exception]]]:
     """Run a plan for each part, in parallel. Each results in a list. If there is only one, its error is raised.
 
     Result: these lists joined, and the errors, of which the first is preferably one with ``undetermined``.
     """
     answered_ms = 0
 
-    def timed(part: Sequence[tuple[bytes, ...]]) -> Plan:
+    def timed(part: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
         nonlocal answered_ms
         result = yield from run(part)
         answered_ms = core.now_ms()
@@ -85,10 +83,10 @@ def run_each(
     return [], errors
 
 
-def _part(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> Plan:
+def _part(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
     last = items[-1][0]
 
-    def make(_region: Region) -> Command:
+    def make(_region: Region) -> Query[T]:
         return batch.make(items)
 
     def fits(region: Region) -> bool:
@@ -107,14 +105,16 @@ def _part(core: Core, batch: Batch, items: Sequence[tuple[bytes, ...]]) -> Plan:
     except AnswerTooLarge as error:
         core.row_bytes = max(2 * core.row_bytes, error.size_bytes // len(items))
         return (yield from _send(core, batch, items))
-    if not batch.is_write and result:
+    if isinstance(result, list) and result:  # the rows of a read
         size_bytes = sum([len(key) + len(value) for key, value in result])
         core.row_bytes = max(size_bytes // len(result), core.row_bytes // 2, 1)
     return [result]
 
 
-def cut(core: Core, items: Sequence[tuple[bytes, ...]], deadline_ms: int, item_bytes_min: int = 0) -> Plan:
-    """Split items into slices, each within one region and the limits of a request. Result: list of slices.
+def cut(
+    core: Core, items: Sequence[tuple[bytes, ...]], deadline_ms: int, item_bytes_min: int = 0
+) -> Plan[list[Sequence[tuple[bytes, ...]]]]:
+    """Split items into slices, each within one region and the limits of a request.
 
     ``item_bytes_min``: count each item as at least this large, such as the row that a read of its key may return.
     """

@@ -10,13 +10,12 @@ from flaredb.client.core.errors import ClientError, RequestRefusedError
 from flaredb.client.core.retry import Core, refused
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.tikv import has_expiry, note_refusal, require_conditional_delete
-from flaredb.model.commands import MODIFY, SWAP_EXPIRING, Get, GetTtl, Operation, Write
-from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
+from flaredb.model.commands import MODIFY, SWAP_EXPIRING, CasResult, Get, GetTtl, Operation, Write
+from flaredb.model.modify import KEEPING_EXPIRY, Action, Modified, modify
 from flaredb.model.region import Region
 
 REMEMBERED_MAX = 4_096
 SECOND_MS = 1_000
-_LOST = object()
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,13 +29,13 @@ class Change:
     ttl_ms: int = 0
 
 
-def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan:
+def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan[bytes | None]:
     """Result: the action's answer. Errors: ClientError; RequestRefusedError if the value does not allow the change."""
     if not core.lacks_modify:
         operation: Operation = (MODIFY, change.cf, change.key, change.action, change.operand, change.ttl_ms)
         command = Write([operation], len(change.key) + len(change.operand))
         try:
-            result = yield from core.call_with_retry(
+            result: Modified = yield from core.call_with_retry(
                 change.key, lambda _region: command, deadline_ms, idempotent=idempotent
             )
         except RequestRefusedError as error:
@@ -52,7 +51,14 @@ def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -
     return (yield from _by_swaps(core, change, deadline_ms, idempotent))
 
 
-def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan:
+def as_number(change: Plan[bytes | None]) -> Plan[int]:
+    """The plan of a change whose answer is a number."""
+    answer = yield from change
+    assert answer is not None
+    return int(answer)
+
+
+def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan[bytes | None]:
     """Read the value and write the changed one, until no other client has written the key in between."""
     if change.action == Action.REMOVE:
         yield from require_conditional_delete(core, change.key, deadline_ms)
@@ -60,16 +66,16 @@ def _by_swaps(core: Core, change: Change, deadline_ms: int, idempotent: bool) ->
     while True:
         took_ms = core.now_ms() - first_ms
         try:
-            answer = yield from _swap_once(core, change, deadline_ms, idempotent)
+            result = yield from _swap_once(core, change, deadline_ms, idempotent)
         except ClientError as error:
             raise conflicts(error, lost, took_ms) from error.__cause__
-        if answer is not _LOST:
-            return answer
+        if result is not None:
+            return result.answer
         lost += 1
 
 
-def _swap_once(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan:
-    """Result: the action's answer, or _LOST if another client has come in between."""
+def _swap_once(core: Core, change: Change, deadline_ms: int, idempotent: bool) -> Plan[Modified | None]:
+    """Result: None if another client has come in between."""
     key, get = change.key, Get(change.cf, change.key)
     while True:
         value = yield from core.call_with_retry(key, lambda _region: get, deadline_ms)
@@ -77,7 +83,7 @@ def _swap_once(core: Core, change: Change, deadline_ms: int, idempotent: bool) -
         if result.error:
             raise refused(result.error, key, 0)
         if result.value == value and (value is None or change.action not in (Action.EXPIRE, Action.REPLACE)):
-            return result.answer
+            return result
         ttl_ms, expires_ms = change.ttl_ms, change.ttl_ms and core.now_ms() + change.ttl_ms
         if value is not None and change.action in KEEPING_EXPIRY and not change.cf:
             kept = yield from _kept_expiry(core, key, value, deadline_ms)
@@ -86,14 +92,16 @@ def _swap_once(core: Core, change: Change, deadline_ms: int, idempotent: bool) -
             ttl_ms, expires_ms = kept
         operation: Operation = (SWAP_EXPIRING, change.cf, key, value, result.value, ttl_ms)
         swap = Write([operation], len(key) + len(value or b"") + len(result.value or b""))
-        outcome = yield from core.call_with_retry(key, partial(_given, swap), deadline_ms, idempotent=idempotent)
+        outcome: CasResult = yield from core.call_with_retry(
+            key, partial(_given, swap), deadline_ms, idempotent=idempotent
+        )
         if not outcome.succeeded:
-            return _LOST
+            return None
         _remember(core, key, result.value, expires_ms)
-        return result.answer
+        return result
 
 
-def _kept_expiry(core: Core, key: bytes, value: bytes, deadline_ms: int) -> Plan:
+def _kept_expiry(core: Core, key: bytes, value: bytes, deadline_ms: int) -> Plan[tuple[int, int] | None]:
     """Result: the ttl of a swap that keeps the value's expiry, and that expiry, both 0 for never; None: read again.
 
     A swap sets the ttl anew, in whole seconds, so each one can delay the expiry by up to a second. The client goes by

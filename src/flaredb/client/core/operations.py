@@ -5,7 +5,7 @@ The asyncio, synchronous and in-memory clients share this code and differ only i
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -24,11 +24,11 @@ from flaredb.client.core.limits import (
     check_timeout,
     check_ttl,
 )
-from flaredb.client.core.modifying import Change, run_change
-from flaredb.client.core.results import RangeChecksum, SwapResult
+from flaredb.client.core.modifying import Change, as_number, run_change
+from flaredb.client.core.results import RangeChecksum, Row, SwapResult
 from flaredb.client.core.retry import Core
 from flaredb.client.core.scans import Cursor, next_page
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, Query, T
 from flaredb.client.core.tikv import has_expiry, require_conditional_delete
 from flaredb.model.commands import (
     COMPARE_AND_SWAP,
@@ -38,8 +38,8 @@ from flaredb.model.commands import (
     PUT_EXPIRING,
     SWAP_EXPIRING,
     BatchGet,
+    CasResult,
     Checksum,
-    Command,
     Get,
     GetTtl,
     Operation,
@@ -62,8 +62,8 @@ class Operations:
 
     # ------------------------------------------------------------ one key
 
-    def get(self, key: Any, cf: str | None, timeout: float | None) -> Plan:
-        """Result: bytes | None."""
+    def get(self, key: Any, cf: str | None, timeout: float | None) -> Plan[bytes | None]:
+        """Read a value."""
         command = Get(self._cf(cf), check_key(key, self._options))
         return self._core.call_with_retry(command.key, lambda _region: command, self._deadline(timeout))
 
@@ -75,8 +75,8 @@ class Operations:
         idempotent: bool | None,
         cf: str | None,
         timeout: float | None,
-    ) -> Plan:
-        """Result: None."""
+    ) -> Plan[None]:
+        """Write a pair."""
         key, value = check_pair(key, value, self._options)
         ttl_ms, index = check_ttl(ttl), self._cf(cf)
         operation: Operation = (PUT_EXPIRING, index, key, value, ttl_ms) if ttl_ms else (PUT, index, key, value)
@@ -88,8 +88,8 @@ class Operations:
             idempotent=self._options.idempotent if idempotent is None else idempotent,
         )
 
-    def delete(self, key: Any, idempotent: bool | None, cf: str | None, timeout: float | None) -> Plan:
-        """Result: None."""
+    def delete(self, key: Any, idempotent: bool | None, cf: str | None, timeout: float | None) -> Plan[None]:
+        """Remove a key."""
         key = check_key(key, self._options)
         command = Write([(DELETE, self._cf(cf), key)], len(key))
         return self._core.call_with_retry(
@@ -98,8 +98,8 @@ class Operations:
 
     def compare_and_swap(
         self, key: Any, old: Any, new: Any, ttl: float | Duration | None, cf: str | None, timeout: float | None
-    ) -> Plan:
-        """Result: SwapResult."""
+    ) -> Plan[SwapResult]:
+        """Write ``new`` if the value is ``old``."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
         _, wanted = check_pair(key, b"" if new is None else new, self._options)
         ttl_ms = check_ttl(ttl)
@@ -114,18 +114,18 @@ class Operations:
         command = Write([operation], len(key) + len(expected) + len(wanted))
         return self._swap(key, command, new is None, self._deadline(timeout))
 
-    def _swap(self, key: bytes, command: Write, deletes: bool, deadline_ms: int) -> Plan:
+    def _swap(self, key: bytes, command: Write, deletes: bool, deadline_ms: int) -> Plan[SwapResult]:
         if deletes:
             yield from require_conditional_delete(self._core, key, deadline_ms)
-        result = yield from self._core.call_with_retry(key, lambda _region: command, deadline_ms)
+        result: CasResult = yield from self._core.call_with_retry(key, lambda _region: command, deadline_ms)
         return SwapResult(result.succeeded, result.previous)
 
-    def ttl(self, key: Any, timeout: float | None) -> Plan:
-        """Result: float | None."""
+    def ttl(self, key: Any, timeout: float | None) -> Plan[float | None]:
+        """Read how many seconds a value has left."""
         command = GetTtl(check_key(key, self._options))
         return self._ttl(command, self._deadline(timeout))
 
-    def _ttl(self, command: GetTtl, deadline_ms: int) -> Plan:
+    def _ttl(self, command: GetTtl, deadline_ms: int) -> Plan[float | None]:
         if not (yield from has_expiry(self._core, command.key, deadline_ms)):
             get = Get(0, command.key)
             value = yield from self._core.call_with_retry(command.key, lambda _region: get, deadline_ms)
@@ -135,12 +135,12 @@ class Operations:
             return None
         return found.left_ms / 1000 if found.left_ms else inf
 
-    def set_ttl(self, key: Any, ttl: float | Duration | None, timeout: float | None) -> Plan:
-        """Let a value expire after ``ttl`` seconds; None: never. Result: bool, False if the key has no value."""
+    def set_ttl(self, key: Any, ttl: float | Duration | None, timeout: float | None) -> Plan[bool]:
+        """Let a value expire after ``ttl`` seconds; None: never. Result: False if the key has no value."""
         change = Change(Action.EXPIRE, check_key(key, self._options), ttl_ms=check_ttl(ttl))
         return self._set_ttl(change, self._deadline(timeout))
 
-    def _set_ttl(self, change: Change, deadline_ms: int) -> Plan:
+    def _set_ttl(self, change: Change, deadline_ms: int) -> Plan[bool]:
         return (yield from run_change(self._core, change, deadline_ms, self._may_repeat(None))) is not None
 
     def change(
@@ -152,8 +152,8 @@ class Operations:
         cf: str | None,
         timeout: float | None,
         idempotent: bool | None = None,
-    ) -> Plan:
-        """Result: the action's answer, bytes | None."""
+    ) -> Plan[bytes | None]:
+        """Change a value, and return the action's answer."""
         key, operand = check_pair(key, operand, self._options)
         change = Change(action, key, operand, self._cf(cf), check_ttl(ttl))
         may_repeat = action not in ANSWERING_BEFORE and self._may_repeat(idempotent)
@@ -168,29 +168,35 @@ class Operations:
         cf: str | None,
         timeout: float | None,
         idempotent: bool | None = None,
-    ) -> Plan:
-        """Result: bytes, the value afterwards."""
-        return self.change(action, key, check_number(number), ttl, cf, timeout, idempotent)
+    ) -> Plan[int]:
+        """Change a counter, and return its value afterwards."""
+        return as_number(self.change(action, key, check_number(number), ttl, cf, timeout, idempotent))
+
+    def append(
+        self, key: Any, value: Any, ttl: float | Duration | None, cf: str | None, timeout: float | None
+    ) -> Plan[int]:
+        """Append to a value, and return its new length."""
+        return as_number(self.change(Action.APPEND, key, value, ttl, cf, timeout))
 
     # ------------------------------------------------------------ many keys
 
-    def get_many(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan:
-        """Result: list of bytes | None, parallel to ``keys``."""
+    def get_many(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan[list[bytes | None]]:
+        """Read values, in the order of ``keys``."""
         return self._get_many(check_keys(keys, self._options), self._cf(cf), self._deadline(timeout))
 
-    def _get_many(self, keys: list[bytes], cf: int, deadline_ms: int) -> Plan:
+    def _get_many(self, keys: list[bytes], cf: int, deadline_ms: int) -> Plan[list[bytes | None]]:
         found = yield from self._find(keys, cf, deadline_ms)
         return [found.get(key) for key in keys]
 
-    def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan:
-        """Result: dict of the keys that exist, in the order of ``keys``."""
+    def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan[dict[bytes, bytes]]:
+        """Read the pairs that exist, in the order of ``keys``."""
         return self._get_dict(check_keys(keys, self._options), self._cf(cf), self._deadline(timeout))
 
-    def _get_dict(self, keys: list[bytes], cf: int, deadline_ms: int) -> Plan:
+    def _get_dict(self, keys: list[bytes], cf: int, deadline_ms: int) -> Plan[dict[bytes, bytes]]:
         found = yield from self._find(keys, cf, deadline_ms)
         return {key: found[key] for key in keys if key in found}
 
-    def _find(self, keys: list[bytes], cf: int, deadline_ms: int) -> Plan:
+    def _find(self, keys: list[bytes], cf: int, deadline_ms: int) -> Plan[dict[bytes, bytes]]:
         if not keys:
             return {}
         batch = Batch(lambda items: BatchGet(cf, [key for (key,) in items]), deadline_ms)
@@ -199,13 +205,13 @@ class Operations:
 
     def put_many(
         self, pairs: Any, ttl: float | Duration | None, idempotent: bool | None, cf: str | None, timeout: float | None
-    ) -> Plan:
-        """Result: None. If a key is given twice, its last value counts."""
+    ) -> Plan[None]:
+        """If a key is given twice, its last value counts."""
         given = pairs.items() if isinstance(pairs, Mapping) else pairs
         checked = dict(check_pair(key, value, self._options) for key, value in given)
         ttl_ms, index = check_ttl(ttl), self._cf(cf)
 
-        def make(items: Any) -> Command:
+        def make(items: Any) -> Write:
             size_bytes = sum(len(key) + len(value) for key, value in items)
             if ttl_ms:
                 return Write([(PUT_EXPIRING, index, key, value, ttl_ms) for key, value in items], size_bytes)
@@ -213,17 +219,19 @@ class Operations:
 
         return self._write_many(make, sorted(checked.items()), idempotent, self._deadline(timeout))
 
-    def delete_many(self, keys: Iterable[Any], idempotent: bool | None, cf: str | None, timeout: float | None) -> Plan:
-        """Result: None."""
+    def delete_many(
+        self, keys: Iterable[Any], idempotent: bool | None, cf: str | None, timeout: float | None
+    ) -> Plan[None]:
+        """Remove many keys."""
         checked = sorted(set(check_keys(keys, self._options)))
         index = self._cf(cf)
 
-        def make(items: Any) -> Command:
+        def make(items: Any) -> Write:
             return Write([(DELETE, index, key) for (key,) in items], sum(len(key) for (key,) in items))
 
         return self._write_many(make, [(key,) for key in checked], idempotent, self._deadline(timeout))
 
-    def _write_many(self, make: Any, items: list[Any], idempotent: bool | None, deadline_ms: int) -> Plan:
+    def _write_many(self, make: Any, items: list[Any], idempotent: bool | None, deadline_ms: int) -> Plan[None]:
         if items:
             batch = Batch(make, deadline_ms, self._may_repeat(idempotent), is_write=True)
             yield from run_batch(self._core, batch, items)
@@ -239,22 +247,27 @@ class Operations:
         cf: str | None,
         timeout: float | None,
         everything: bool = False,
-    ) -> Plan:
-        """Result: None."""
+    ) -> Plan[None]:
+        """Remove the keys of a range."""
         low, high = check_deleted_range(start, end, prefix, everything, self._options)
         index = self._cf(cf)
 
-        def make(part_low: bytes, part_high: bytes) -> Command:
+        def make(part_low: bytes, part_high: bytes) -> Write:
             return Write([(DELETE_RANGE, index, part_low, part_high)], len(part_low) + len(part_high))
 
-        return self._walk(low, high, make, self._deadline(timeout), self._may_repeat(idempotent), is_write=True)
+        return self._write_range(low, high, make, self._deadline(timeout), self._may_repeat(idempotent))
 
-    def checksum(self, start: Any, end: Any, prefix: Any, timeout: float | None) -> Plan:
-        """Result: RangeChecksum."""
+    def _write_range(
+        self, low: bytes, high: bytes, make: Callable[[bytes, bytes], Write], deadline_ms: int, idempotent: bool
+    ) -> Plan[None]:
+        yield from self._walk(low, high, make, deadline_ms, idempotent, is_write=True)
+
+    def checksum(self, start: Any, end: Any, prefix: Any, timeout: float | None) -> Plan[RangeChecksum]:
+        """Have the stores compute the checksum of a range."""
         low, high = check_range(start, end, prefix, self._options)
         return self._checksum(low, high, self._deadline(timeout))
 
-    def _checksum(self, low: bytes, high: bytes, deadline_ms: int) -> Plan:
+    def _checksum(self, low: bytes, high: bytes, deadline_ms: int) -> Plan[RangeChecksum]:
         try:
             parts = yield from self._walk(low, high, lambda a, b: Checksum([(a, b)]), deadline_ms)
         except ClientError as error:
@@ -268,12 +281,12 @@ class Operations:
             size_bytes += part.total_bytes
         return RangeChecksum(checksum, rows, size_bytes)
 
-    def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: float | None) -> Plan:
-        """Result: int."""
+    def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: float | None) -> Plan[int]:
+        """Count the keys of a range."""
         low, high = check_range(start, end, prefix, self._options)
         return self._count(low, high, self._cf(cf), self._deadline(timeout))
 
-    def _count(self, low: bytes, high: bytes, cf: int, deadline_ms: int) -> Plan:
+    def _count(self, low: bytes, high: bytes, cf: int, deadline_ms: int) -> Plan[int]:
         cursor = Cursor(cf, low, high, None, keys_only=True)
         rows = 0
         while page := (yield from next_page(self._core, cursor, deadline_ms)):
@@ -284,24 +297,24 @@ class Operations:
         self,
         start: bytes,
         high: bytes,
-        make: Any,
+        make: Callable[[bytes, bytes], Query[T]],
         deadline_ms: int,
         idempotent: bool = False,
         is_write: bool = False,
-    ) -> Plan:
-        """Send a command to each region of [start, high), in key order. Result: list of results.
+    ) -> Plan[list[T]]:
+        """Send a command to each region of [start, high), in key order.
 
         Errors: ClientError; PartialWriteError if ``is_write`` and earlier regions had applied theirs.
         """
-        results: list[Any] = []
+        results: list[T] = []
         low = start
         while not high or low < high:
             bound = b""
 
-            def part(region: Region, low: bytes = low) -> Command:
+            def part(region: Region, low: bytes = low) -> Query[T]:
                 nonlocal bound
                 bound = region.end_key if region.end_key and (not high or region.end_key < high) else high
-                return make(low, bound)  # type: ignore[no-any-return]
+                return make(low, bound)
 
             try:
                 result = yield from self._core.call_with_retry(
@@ -337,15 +350,15 @@ class Operations:
             raise ValueError(f"limit must be a number of rows from 0 on, or None for all, not {limit!r}")
         return Cursor(self._cf(cf), low, high, limit, reverse, keys_only), check_timeout(timeout, self._options)
 
-    def page(self, cursor: Cursor, timeout_ms: int) -> Plan:
-        """The cursor's next page. Result: list of Row, [] at the end."""
+    def page(self, cursor: Cursor, timeout_ms: int) -> Plan[list[Row]]:
+        """The cursor's next page. Result: [] at the end."""
         return next_page(self._core, cursor, self._core.now_ms() + timeout_ms)
 
     # ------------------------------------------------------------ watches
 
     def watch(
         self, start: Any, end: Any, prefix: Any, after: str | None, old_values: bool, timeout: float | None
-    ) -> tuple[Watching, Plan]:
+    ) -> tuple[Watching, Plan[None]]:
         """A watch of a range, and the plan that begins it."""
         from flaredb.client.core.watching import Watching  # here, because most programs never watch
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from typing import Any
 
 from flaredb.client.core.backoff import (
     FIRST_CONTACT_MS_MAX,
@@ -31,7 +32,7 @@ from flaredb.client.core.errors import (
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import ClientOptions, value_too_large
 from flaredb.client.core.region_cache import RegionCache, Route
-from flaredb.client.core.steps import AskPd, AskStore, Plan, Wait
+from flaredb.client.core.steps import AskPd, AskStore, Plan, Query, T, Wait
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import TIMED_FROM, Command, GetTtl, Write
 from flaredb.model.errors import TTL_FAMILY
@@ -123,7 +124,7 @@ class Core:
     def call_with_retry(
         self,
         key: bytes,
-        make: Callable[[Region], Command],
+        make: Callable[[Region], Query[T]],
         deadline_ms: int,
         *,
         below: bool = False,
@@ -131,15 +132,14 @@ class Core:
         idempotent: bool = False,
         fits: Callable[[Region], bool] | None = None,
         history: History | None = None,
-    ) -> Plan:
+    ) -> Plan[T]:
         """Send the command built by ``make`` to the region that holds ``key``, retrying until ``deadline_ms``.
 
         ``below``: choose the region that holds the largest possible key below ``key``. ``patient``: one attempt may
         take all of the time. ``idempotent``: a write may be applied twice. ``fits``: whether the request can go to the
         region as it is now. ``history``: to look at afterwards.
 
-        Result: the command's result. Errors: ClientError; Moved if the region does not fit any more; AnswerTooLarge,
-        for reads of several rows only.
+        Errors: ClientError; Moved if the region does not fit any more; AnswerTooLarge, for reads of several rows only.
         """
         cache = self.cache
         try_ms = self.options.read_try_ms
@@ -153,14 +153,14 @@ class Core:
                     now_ms = self.now_ms()
                 if fits is not None and not fits(route.region):
                     raise Moved(history)
-                command = make(route.region)
+                command: Any = make(route.region)
                 is_write = type(command) is Write
                 due_ms = deadline_ms
                 if not is_write and not patient:
                     due_ms = min(deadline_ms, now_ms + try_ms)
                 outcome = yield self.ask_store(command, route, due_ms, is_write and not idempotent)
                 if type(outcome) not in FAILURES:
-                    return outcome
+                    return outcome  # type: ignore[no-any-return]
                 if type(outcome) is ResponseLost:
                     try_ms *= 2  # the store may be slow rather than gone: do not add requests to those that it has
                 if not is_write and isinstance(outcome, Refusal) and outcome.cause is Cause.RAFT_ENTRY_TOO_LARGE:
@@ -175,8 +175,10 @@ class Core:
             raise_if_maybe_applied(error, history)
             raise
 
-    def locate(self, key: bytes, deadline_ms: int, history: History, *, count: int = 1, below: bool = False) -> Plan:
-        """Ask PD for the route of a key. Result: Route. Errors: TimeoutError, ConnectionError."""
+    def locate(
+        self, key: bytes, deadline_ms: int, history: History, *, count: int = 1, below: bool = False
+    ) -> Plan[Route]:
+        """Ask PD for the route of a key. Errors: TimeoutError, ConnectionError."""
         while True:
             outcome = yield self.ask_pd(key, deadline_ms, count, below)
             now_ms = self.now_ms()
@@ -199,7 +201,7 @@ class Core:
         deadline_ms: int,
         must_not_repeat: bool,
         has_ttl: bool,
-    ) -> Plan:
+    ) -> Plan[None]:
         """Learn from a failed attempt and wait before the next. Errors: the ClientError that ends the call."""
         region_id = route.region.id
         if isinstance(outcome, Rejected):
@@ -223,7 +225,7 @@ class Core:
         asked_ms = outcome.backoff_ms if isinstance(outcome, Refusal) else 0
         yield from self.pause(rule, cause, tries_before, history, deadline_ms, key, region_id, asked_ms)
 
-    def _recheck(self, key: bytes, route: Route, history: History, deadline_ms: int) -> Plan:
+    def _recheck(self, key: bytes, route: Route, history: History, deadline_ms: int) -> Plan[None]:
         """Ask PD for a route whose replicas all fail: they may have moved. It stays in use if PD does not answer."""
         history.misses = 0
         below = not route.region.contains(key)
@@ -289,7 +291,7 @@ class Core:
         key: bytes | None,
         region_id: int,
         asked_ms: int = 0,
-    ) -> Plan:
+    ) -> Plan[None]:
         """Wait before the next attempt. Errors: TimeoutError or ConnectionError if the deadline has passed."""
         left_ms = deadline_ms - self.now_ms()
         if left_ms <= 0 or rule.ends:

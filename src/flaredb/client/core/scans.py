@@ -53,16 +53,16 @@ class Cursor:
         return range_too_large(error) if deadline_ms == self.answered_for_ms else error
 
 
-def next_page(core: Core, cursor: Cursor, deadline_ms: int) -> Plan:
+def next_page(core: Core, cursor: Cursor, deadline_ms: int) -> Plan[list[Row]]:
     """Fetch the next rows in the scan's order and advance the cursor.
 
-    Result: list of Row, [] at the end. Errors: ClientError; the cursor has then not moved, so the caller can try again.
+    Result: [] at the end. Errors: ClientError; the cursor has then not moved, so the caller can try again.
     """
     while not cursor.finished:
         asked = PageRequest(cursor)
         try:
             if cursor.reverse:
-                rows = yield from core.call_with_retry(cursor.high, asked.make, deadline_ms, below=True)
+                rows: list[Row] = yield from core.call_with_retry(cursor.high, asked.make, deadline_ms, below=True)
             else:
                 rows = yield from core.call_with_retry(cursor.low, asked.make, deadline_ms)
         except AnswerTooLarge:

@@ -22,10 +22,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol, TypeVar
 
 from flaredb.client.core.region_cache import Route
 from flaredb.model.commands import Command
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+
+
+class Query(Protocol[T_co]):
+    """A command whose result has the type that its class declares as ``RESULT``."""
+
+    @property
+    def RESULT(self) -> T_co:  # noqa: N802
+        """Only type checkers see this attribute."""
 
 
 @dataclass(slots=True)
@@ -63,7 +74,7 @@ class Wait:
 class Together:
     """Run plans in parallel, at most ``at_once`` at a time."""
 
-    plans: Sequence[Plan]
+    plans: Sequence[Plan[object]]
     at_once: int
 
 
@@ -94,7 +105,7 @@ class AnyOf:
     """Start ``plans`` as part of a group, and wait until any plan of the group has ended, or until ``due_ms``."""
 
     group: Group
-    plans: Sequence[Plan]
+    plans: Sequence[Plan[object]]
     due_ms: int | None = None
 
 
@@ -131,10 +142,11 @@ class KeepVersions:
 class Background:
     """Start a plan without waiting for it. Its result is ignored, and so is a ClientError; others are logged."""
 
-    plan: Plan
+    plan: Plan[object]
     is_finished: bool = True
     """Closing the client waits a moment for the plan's end."""
 
 
 Step = AskStore | AskPd | Wait | Together | AnyOf | AskTimestamp | KeepVersions | Background
-Plan = Generator[Step, Any, Any]
+Plan = Generator[Step, Any, T]
+"""``Plan[X]`` ends with a result of type X."""

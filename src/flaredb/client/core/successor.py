@@ -8,12 +8,13 @@ from flaredb.client.core.region_cache import Route
 from flaredb.client.core.steps import AskStore, Plan
 from flaredb.model.commands import Get
 from flaredb.model.outcomes import FAILURES, Cause, Refusal
+from flaredb.model.region import Peer
 
 ASK_MS = 1_200
 """A replica holds a request for up to a second during an election."""
 
 
-def leader_by_replicas(route: Route, now_ms: Callable[[], int]) -> Plan:
+def leader_by_replicas(route: Route, now_ms: Callable[[], int]) -> Plan[Peer | None]:
     """Send a read to the other replicas. Result: the Peer that serves it or is named as leader; None if none is."""
     region = route.region
     read = Get(0, region.start_key + b"\x00")

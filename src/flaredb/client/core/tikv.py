@@ -30,8 +30,8 @@ def note_refusal(core: Core, error: RequestRefusedError) -> None:
         core.is_tikv = True
 
 
-def is_tikv(core: Core, key: bytes, deadline_ms: int) -> Plan:
-    """Result: bool, True unless the stores show that they are FlareDB's. Errors: ClientError; nothing was applied."""
+def is_tikv(core: Core, key: bytes, deadline_ms: int) -> Plan[bool]:
+    """Result: True unless the stores show that they are FlareDB's. Errors: ClientError; nothing was applied."""
     if core.is_tikv is None:
         if core.cache.find(key, core.now_ms()) is None:
             yield from core.locate(key, deadline_ms, History(core.now_ms()))
@@ -47,8 +47,8 @@ def is_tikv(core: Core, key: bytes, deadline_ms: int) -> Plan:
     return core.is_tikv
 
 
-def has_expiry(core: Core, key: bytes, deadline_ms: int) -> Plan:
-    """Result: bool, whether raw values can expire in this cluster. Errors: ClientError; nothing was applied."""
+def has_expiry(core: Core, key: bytes, deadline_ms: int) -> Plan[bool]:
+    """Result: whether raw values can expire in this cluster. Errors: ClientError; nothing was applied."""
     if not (yield from is_tikv(core, key, deadline_ms)):
         return True
     if core.has_expiry is None:
@@ -60,7 +60,7 @@ def has_expiry(core: Core, key: bytes, deadline_ms: int) -> Plan:
     return core.has_expiry
 
 
-def require_conditional_delete(core: Core, key: bytes, deadline_ms: int) -> Plan:
+def require_conditional_delete(core: Core, key: bytes, deadline_ms: int) -> Plan[None]:
     """Errors: NotSupportedError on TiKV."""
     if (yield from is_tikv(core, key, deadline_ms)):
         raise NotSupportedError(
@@ -70,8 +70,8 @@ def require_conditional_delete(core: Core, key: bytes, deadline_ms: int) -> Plan
         )
 
 
-def _refusal_of(core: Core, operation: Operation, deadline_ms: int) -> Plan:
-    """Send a write that cannot take effect. Result: RequestRefusedError | None."""
+def _refusal_of(core: Core, operation: Operation, deadline_ms: int) -> Plan[RequestRefusedError | None]:
+    """Send a write that cannot take effect. Result: the refusal, if any."""
     key = operation[2]
     command = Write([operation], len(key))
     try:

@@ -170,7 +170,7 @@ class Watching:
 
     # ------------------------------------------------ plans
 
-    def begin(self, deadline_ms: int) -> Plan:
+    def begin(self, deadline_ms: int) -> Plan[None]:
         """Begin the watch in every region. All writes that begin after this plan has ended are seen.
 
         Errors: ClientError; NotSupportedError if the cluster is not FlareDB's.
@@ -189,7 +189,7 @@ class Watching:
         if not self._places:
             self._places = tuple((part.start, part.end, part.after) for part in self._parts if part.after is not None)
 
-    def fetch(self, due_ms: int | None) -> Plan:
+    def fetch(self, due_ms: int | None) -> Plan[None]:
         """Wait until ``pop`` has something to return, or until ``due_ms``. A cluster that cannot be reached is waited
         for. Errors: WatchLostError, after which the watch can go on; ClientError.
         """
@@ -204,12 +204,12 @@ class Watching:
             plans = [self._ask(part, deadline_ms) for part in self._parts if not part.is_asked]
             yield AnyOf(self._group, plans, due_ms)
 
-    def _ask(self, part: _Part, deadline_ms: int) -> Plan:
+    def _ask(self, part: _Part, deadline_ms: int) -> Plan[tuple[_Part, Changes | list[bytes] | ClientError]]:
         part.is_asked = True
         return self._request(part, deadline_ms)
 
-    def _request(self, part: _Part, deadline_ms: int) -> Plan:
-        """Ask for the changes of a part. Result: (part, Changes, or the keys at which to cut it, or an error)."""
+    def _request(self, part: _Part, deadline_ms: int) -> Plan[tuple[_Part, Changes | list[bytes] | ClientError]]:
+        """Ask for the changes of a part. The result has them, or the keys at which to cut the part, or an error."""
         size_bytes = min(max(ALL_PARTS_BYTES // len(self._parts), PART_BYTES_MIN), PART_BYTES_MAX)
         wait_ms = self._core.options.watch_wait_ms if part.has_begun else 0
         watch = Watch(part.start, part.end, part.after, self._with_old, size_bytes, wait_ms)
@@ -234,7 +234,7 @@ class Watching:
             return part, error
         return part, changes
 
-    def _cuts(self, first: bytes, end: bytes, deadline_ms: int) -> Plan:
+    def _cuts(self, first: bytes, end: bytes, deadline_ms: int) -> Plan[list[bytes]]:
         """The bounds of the regions from ``first`` on, as far as they are known after one question."""
         cuts = [first]
         yield AskPd(first, deadline_ms, LOOKUP_REGIONS)

@@ -64,10 +64,10 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
         await self.get(b"\x00", timeout=timeout)
         return time.perf_counter() - began
 
-    async def _once(self, call: single_calls.Call, timeout: float | None) -> Any:
+    async def _once(self, call: single_calls.Call[T], timeout: float | None) -> T:
         return await self._client._run(single_calls.once(txn_core(self._client._core), call, timeout))
 
-    async def _repeated(self, call: single_calls.Call, timeout: float | None, then_locks: bool = True) -> Any:
+    async def _repeated(self, call: single_calls.Call[T], timeout: float | None, then_locks: bool = True) -> T:
         return await self._client._run(single_calls.repeated(txn_core(self._client._core), call, timeout, then_locks))
 
     # ------------------------------------------------------------ transactions
@@ -110,8 +110,7 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
 
     async def get(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
-        value: bytes | None = await self._client._run(single_calls.get(txn_core(self._client._core), key, timeout))
-        return value
+        return await self._client._run(single_calls.get(txn_core(self._client._core), key, timeout))
 
     async def put(
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
@@ -142,8 +141,7 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
         timeout: float | None = None,
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        result: SwapResult = await self._repeated(lambda txn: txn.compare_and_swap(key, old, new, ttl), timeout)
-        return result
+        return await self._repeated(lambda txn: txn.compare_and_swap(key, old, new, ttl), timeout)
 
     async def increment(
         self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
@@ -152,64 +150,57 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
 
         The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
         """
-        return int(await self._repeated(lambda txn: txn.count_with(Action.INCREMENT, key, by, ttl), timeout))
+        return await self._repeated(lambda txn: txn.count_with(Action.INCREMENT, key, by, ttl), timeout)
 
     async def minimum(
         self, key: Buffer, number: int, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(await self._repeated(lambda txn: txn.count_with(Action.MINIMUM, key, number, ttl), timeout))
+        return await self._repeated(lambda txn: txn.count_with(Action.MINIMUM, key, number, ttl), timeout)
 
     async def maximum(
         self, key: Buffer, number: int, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(await self._repeated(lambda txn: txn.count_with(Action.MAXIMUM, key, number, ttl), timeout))
+        return await self._repeated(lambda txn: txn.count_with(Action.MAXIMUM, key, number, ttl), timeout)
 
     async def append(
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return int(await self._repeated(lambda txn: txn.change(Action.APPEND, key, value, ttl), timeout))
+        return await self._repeated(lambda txn: txn.append(key, value, ttl), timeout)
 
     async def get_and_set(
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> bytes | None:
         """Write a pair and return the value before, None if there was none."""
-        before: bytes | None = await self._repeated(lambda txn: txn.change(Action.REPLACE, key, value, ttl), timeout)
-        return before
+        return await self._repeated(lambda txn: txn.change(Action.REPLACE, key, value, ttl), timeout)
 
     async def get_and_delete(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
-        before: bytes | None = await self._repeated(lambda txn: txn.change(Action.REMOVE, key, b""), timeout)
-        return before
+        return await self._repeated(lambda txn: txn.change(Action.REMOVE, key, b""), timeout)
 
     async def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
         """Seconds until the key's value expires; ``math.inf`` if it stays, None if there is none."""
-        left: float | None = await self._once(lambda txn: txn.ttl(key), timeout)
-        return left
+        return await self._once(lambda txn: txn.ttl(key), timeout)
 
     async def expire(self, key: Buffer, ttl: float | timedelta, *, timeout: float | None = None) -> bool:
         """Let a value expire ``ttl`` from now. False if the key has none."""
-        found: bool = await self._repeated(lambda txn: txn.set_ttl(key, ttl), timeout)
-        return found
+        return await self._repeated(lambda txn: txn.set_ttl(key, ttl), timeout)
 
     async def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
         """Let a value never expire. False if the key has none."""
-        found: bool = await self._repeated(lambda txn: txn.set_ttl(key, None), timeout)
-        return found
+        return await self._repeated(lambda txn: txn.set_ttl(key, None), timeout)
 
     # ------------------------------------------------------------ many keys
 
     async def get_many(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> list[bytes | None]:
         """The values of many keys at one moment, in the order of ``keys``; None for a key without a value."""
-        values: list[bytes | None] = await self._once(lambda txn: txn.get_many(keys), timeout)
-        return values
+        return await self._once(lambda txn: txn.get_many(keys), timeout)
 
     async def get_dict(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, at one moment, in the order of ``keys``."""
-        pairs: dict[bytes, bytes] = await self._once(lambda txn: txn.get_dict(keys), timeout)
-        return pairs
+        return await self._once(lambda txn: txn.get_dict(keys), timeout)
 
     async def put_many(
         self,
@@ -252,8 +243,7 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
         timeout: float | None = None,
     ) -> int:
         """The number of keys in [start, end) or with a prefix at one moment. Fetches the keys to count them."""
-        rows: int = await self._once(lambda txn: txn.count(start, end, prefix), timeout)
-        return rows
+        return await self._once(lambda txn: txn.count(start, end, prefix), timeout)
 
     async def checksum(
         self,

@@ -62,10 +62,10 @@ class Database(DictReads, DictWrites, Viewing):
         self.get(b"\x00", timeout=timeout)
         return time.perf_counter() - began
 
-    def _once(self, call: single_calls.Call, timeout: float | None) -> Any:
+    def _once(self, call: single_calls.Call[T], timeout: float | None) -> T:
         return self._client._run(single_calls.once(txn_core(self._client._core), call, timeout))
 
-    def _repeated(self, call: single_calls.Call, timeout: float | None, then_locks: bool = True) -> Any:
+    def _repeated(self, call: single_calls.Call[T], timeout: float | None, then_locks: bool = True) -> T:
         return self._client._run(single_calls.repeated(txn_core(self._client._core), call, timeout, then_locks))
 
     # ------------------------------------------------------------ transactions
@@ -108,8 +108,7 @@ class Database(DictReads, DictWrites, Viewing):
 
     def get(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
-        value: bytes | None = self._client._run(single_calls.get(txn_core(self._client._core), key, timeout))
-        return value
+        return self._client._run(single_calls.get(txn_core(self._client._core), key, timeout))
 
     def put(
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
@@ -140,8 +139,7 @@ class Database(DictReads, DictWrites, Viewing):
         timeout: float | None = None,
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        result: SwapResult = self._repeated(lambda txn: txn.compare_and_swap(key, old, new, ttl), timeout)
-        return result
+        return self._repeated(lambda txn: txn.compare_and_swap(key, old, new, ttl), timeout)
 
     def increment(
         self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
@@ -150,64 +148,57 @@ class Database(DictReads, DictWrites, Viewing):
 
         The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
         """
-        return int(self._repeated(lambda txn: txn.count_with(Action.INCREMENT, key, by, ttl), timeout))
+        return self._repeated(lambda txn: txn.count_with(Action.INCREMENT, key, by, ttl), timeout)
 
     def minimum(
         self, key: Buffer, number: int, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(self._repeated(lambda txn: txn.count_with(Action.MINIMUM, key, number, ttl), timeout))
+        return self._repeated(lambda txn: txn.count_with(Action.MINIMUM, key, number, ttl), timeout)
 
     def maximum(
         self, key: Buffer, number: int, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(self._repeated(lambda txn: txn.count_with(Action.MAXIMUM, key, number, ttl), timeout))
+        return self._repeated(lambda txn: txn.count_with(Action.MAXIMUM, key, number, ttl), timeout)
 
     def append(
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return int(self._repeated(lambda txn: txn.change(Action.APPEND, key, value, ttl), timeout))
+        return self._repeated(lambda txn: txn.append(key, value, ttl), timeout)
 
     def get_and_set(
         self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> bytes | None:
         """Write a pair and return the value before, None if there was none."""
-        before: bytes | None = self._repeated(lambda txn: txn.change(Action.REPLACE, key, value, ttl), timeout)
-        return before
+        return self._repeated(lambda txn: txn.change(Action.REPLACE, key, value, ttl), timeout)
 
     def get_and_delete(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
-        before: bytes | None = self._repeated(lambda txn: txn.change(Action.REMOVE, key, b""), timeout)
-        return before
+        return self._repeated(lambda txn: txn.change(Action.REMOVE, key, b""), timeout)
 
     def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
         """Seconds until the key's value expires; ``math.inf`` if it stays, None if there is none."""
-        left: float | None = self._once(lambda txn: txn.ttl(key), timeout)
-        return left
+        return self._once(lambda txn: txn.ttl(key), timeout)
 
     def expire(self, key: Buffer, ttl: float | timedelta, *, timeout: float | None = None) -> bool:
         """Let a value expire ``ttl`` from now. False if the key has none."""
-        found: bool = self._repeated(lambda txn: txn.set_ttl(key, ttl), timeout)
-        return found
+        return self._repeated(lambda txn: txn.set_ttl(key, ttl), timeout)
 
     def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
         """Let a value never expire. False if the key has none."""
-        found: bool = self._repeated(lambda txn: txn.set_ttl(key, None), timeout)
-        return found
+        return self._repeated(lambda txn: txn.set_ttl(key, None), timeout)
 
     # ------------------------------------------------------------ many keys
 
     def get_many(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> list[bytes | None]:
         """The values of many keys at one moment, in the order of ``keys``; None for a key without a value."""
-        values: list[bytes | None] = self._once(lambda txn: txn.get_many(keys), timeout)
-        return values
+        return self._once(lambda txn: txn.get_many(keys), timeout)
 
     def get_dict(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, at one moment, in the order of ``keys``."""
-        pairs: dict[bytes, bytes] = self._once(lambda txn: txn.get_dict(keys), timeout)
-        return pairs
+        return self._once(lambda txn: txn.get_dict(keys), timeout)
 
     def put_many(
         self,
@@ -250,8 +241,7 @@ class Database(DictReads, DictWrites, Viewing):
         timeout: float | None = None,
     ) -> int:
         """The number of keys in [start, end) or with a prefix at one moment. Fetches the keys to count them."""
-        rows: int = self._once(lambda txn: txn.count(start, end, prefix), timeout)
-        return rows
+        return self._once(lambda txn: txn.count(start, end, prefix), timeout)
 
     def checksum(
         self,

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from flaredb.client.aio_scan import Pending
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, T
 
 
 class AsyncRunner:
@@ -14,8 +12,8 @@ class AsyncRunner:
 
     _core: Core
 
-    async def _run(self, plan: Plan) -> Any:
+    async def _run(self, plan: Plan[T]) -> T:
         raise NotImplementedError
 
-    def _begin(self, plan: Plan) -> Pending:
+    def _begin(self, plan: Plan[T]) -> Pending[T]:
         raise NotImplementedError

@@ -30,7 +30,7 @@ class _Reads(AsyncDictReads):
         self._client = client
         self._operations = operations
 
-    async def _read(self, plan: Plan) -> Any:
+    async def _read(self, plan: Plan[T]) -> T:
         return await self._client._run(plan)
 
     def __del__(self) -> None:
@@ -40,30 +40,25 @@ class _Reads(AsyncDictReads):
 
     async def get(self, key: Buffer) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
-        value: bytes | None = await self._read(self._operations.get(key))
-        return value
+        return await self._read(self._operations.get(key))
 
     async def get_many(self, keys: Iterable[Buffer]) -> list[bytes | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
-        values: list[bytes | None] = await self._read(self._operations.get_many(keys))
-        return values
+        return await self._read(self._operations.get_many(keys))
 
     async def get_dict(self, keys: Iterable[Buffer]) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, in the order of ``keys``."""
-        pairs: dict[bytes, bytes] = await self._read(self._operations.get_dict(keys))
-        return pairs
+        return await self._read(self._operations.get_dict(keys))
 
     async def ttl(self, key: Buffer) -> float | None:
         """Seconds that a value has left at the moment read; ``math.inf`` if it stays, None if there is none."""
-        left: float | None = await self._read(self._operations.ttl(key))
-        return left
+        return await self._read(self._operations.ttl(key))
 
     async def count(
         self, start: Buffer | None = None, end: Buffer | None = None, *, prefix: Buffer | None = None
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
-        rows: int = await self._read(self._operations.count(start, end, prefix))
-        return rows
+        return await self._read(self._operations.count(start, end, prefix))
 
     @overload
     def scan(
@@ -167,7 +162,7 @@ class Transaction(_Reads, AsyncDictWrites):
         """Recipes that have joined it. Their ``prepare(txn)`` is called when the commit begins (ADR 59)."""
         self._order = AsyncCallOrder(client, self._operations.core)
 
-    async def _read(self, plan: Plan) -> Any:
+    async def _read(self, plan: Plan[T]) -> T:
         return await self._order.read(plan)
 
     @property
@@ -230,8 +225,7 @@ class Transaction(_Reads, AsyncDictWrites):
         self, key: Buffer, old: Buffer | None, new: Buffer | None, *, ttl: float | timedelta | None = None
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        result: SwapResult = await self._order.change(self._operations.compare_and_swap(key, old, new, ttl))
-        return result
+        return await self._order.change(self._operations.compare_and_swap(key, old, new, ttl))
 
     async def increment(self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None) -> int:
         """Add ``by`` to a counter and return the sum. No value counts as 0.
@@ -239,39 +233,35 @@ class Transaction(_Reads, AsyncDictWrites):
         The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
         ``ttl`` applies if there was no value. One that exists keeps its expiry, also in minimum, maximum and append.
         """
-        return int(await self._order.change(self._operations.count_with(Action.INCREMENT, key, by, ttl)))
+        return await self._order.change(self._operations.count_with(Action.INCREMENT, key, by, ttl))
 
     async def minimum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(await self._order.change(self._operations.count_with(Action.MINIMUM, key, number, ttl)))
+        return await self._order.change(self._operations.count_with(Action.MINIMUM, key, number, ttl))
 
     async def maximum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(await self._order.change(self._operations.count_with(Action.MAXIMUM, key, number, ttl)))
+        return await self._order.change(self._operations.count_with(Action.MAXIMUM, key, number, ttl))
 
     async def append(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return int(await self._order.change(self._operations.change(Action.APPEND, key, value, ttl)))
+        return await self._order.change(self._operations.append(key, value, ttl))
 
     async def get_and_set(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bytes | None:
         """Write a pair and return the value before, None if there was none."""
-        before: bytes | None = await self._order.change(self._operations.change(Action.REPLACE, key, value, ttl))
-        return before
+        return await self._order.change(self._operations.change(Action.REPLACE, key, value, ttl))
 
     async def get_and_delete(self, key: Buffer) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
-        before: bytes | None = await self._order.change(self._operations.change(Action.REMOVE, key, b""))
-        return before
+        return await self._order.change(self._operations.change(Action.REMOVE, key, b""))
 
     async def expire(self, key: Buffer, ttl: float | timedelta) -> bool:
         """Let a value expire ``ttl`` after the commit, which conflicts if it expires before. False if there is none."""
-        found: bool = await self._order.change(self._operations.set_ttl(key, ttl))
-        return found
+        return await self._order.change(self._operations.set_ttl(key, ttl))
 
     async def persist(self, key: Buffer) -> bool:
         """Let a value never expire; otherwise like expire."""
-        found: bool = await self._order.change(self._operations.set_ttl(key, None))
-        return found
+        return await self._order.change(self._operations.set_ttl(key, None))
 
     # ------------------------------------------------------------ locks
 
@@ -282,8 +272,7 @@ class Transaction(_Reads, AsyncDictWrites):
         DeadlockError, and ConflictError if it had read the key by get and another transaction has changed it since. An
         optimistic one reads the key as get does, and its commit fails if another transaction has changed it.
         """
-        value: bytes | None = await self._order.change(self._operations.get_for_update(key))
-        return value
+        return await self._order.change(self._operations.get_for_update(key))
 
     async def lock(self, *keys: Buffer) -> None:
         """Like get_for_update, for any number of keys whose values are not needed."""

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import WrongLoopError
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, T
 from flaredb.client.core.txn.regions import TxnCore
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class AsyncCallOrder:
         self._reads = 0
         self._reads_ended: asyncio.Event | None = None
 
-    async def read(self, plan: Plan) -> Any:
+    async def read(self, plan: Plan[T]) -> T:
         """Run a plan that only reads."""
         if self._is_owner():
             return await self._client._run(plan)
@@ -48,7 +48,7 @@ class AsyncCallOrder:
             if not self._reads and self._reads_ended is not None:
                 self._reads_ended.set()
 
-    async def change(self, plan: Plan) -> Any:
+    async def change(self, plan: Plan[T]) -> T:
         """Run a plan alone."""
         if self._is_owner():
             return await self._client._run(plan)
@@ -88,7 +88,7 @@ class SyncCallOrder:
         self._lock = threading.RLock()
         self._is_running = False
 
-    def change(self, plan: Plan) -> Any:
+    def change(self, plan: Plan[T]) -> T:
         """Run a plan alone. Errors: WrongLoopError inside another call of the transaction; ForkError."""
         self._acquire()
         was_running = self._is_running

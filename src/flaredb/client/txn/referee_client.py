@@ -24,7 +24,7 @@ class RefereeClient:
         self._driver = Driver(core, asyncio.get_running_loop())
         self._referee = Referee(txn_core(core))
 
-    async def run(self, plan: Callable[[Referee], Plan]) -> None:
+    async def run(self, plan: Callable[[Referee], Plan[None]]) -> None:
         """Run one of the referee's plans. Errors: ClientError."""
         self._driver.pd.learn_from(self._pd)
         ended = self._driver.loop.create_future()

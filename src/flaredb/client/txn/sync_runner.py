@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, T
 from flaredb.client.sync_scan import Pending
 
 
@@ -14,8 +12,8 @@ class SyncRunner:
 
     _core: Core
 
-    def _run(self, plan: Plan) -> Any:
+    def _run(self, plan: Plan[T]) -> T:
         raise NotImplementedError
 
-    def _begin(self, plan: Plan) -> Pending:
+    def _begin(self, plan: Plan[T]) -> Pending[T]:
         raise NotImplementedError

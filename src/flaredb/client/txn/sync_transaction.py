@@ -30,7 +30,7 @@ class _Reads(DictReads):
         self._client = client
         self._operations = operations
 
-    def _read(self, plan: Plan) -> Any:
+    def _read(self, plan: Plan[T]) -> T:
         return self._client._run(plan)
 
     def __del__(self) -> None:
@@ -40,28 +40,23 @@ class _Reads(DictReads):
 
     def get(self, key: Buffer) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
-        value: bytes | None = self._read(self._operations.get(key))
-        return value
+        return self._read(self._operations.get(key))
 
     def get_many(self, keys: Iterable[Buffer]) -> list[bytes | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
-        values: list[bytes | None] = self._read(self._operations.get_many(keys))
-        return values
+        return self._read(self._operations.get_many(keys))
 
     def get_dict(self, keys: Iterable[Buffer]) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, in the order of ``keys``."""
-        pairs: dict[bytes, bytes] = self._read(self._operations.get_dict(keys))
-        return pairs
+        return self._read(self._operations.get_dict(keys))
 
     def ttl(self, key: Buffer) -> float | None:
         """Seconds that a value has left at the moment read; ``math.inf`` if it stays, None if there is none."""
-        left: float | None = self._read(self._operations.ttl(key))
-        return left
+        return self._read(self._operations.ttl(key))
 
     def count(self, start: Buffer | None = None, end: Buffer | None = None, *, prefix: Buffer | None = None) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
-        rows: int = self._read(self._operations.count(start, end, prefix))
-        return rows
+        return self._read(self._operations.count(start, end, prefix))
 
     @overload
     def scan(
@@ -163,7 +158,7 @@ class Transaction(_Reads, DictWrites):
         """Recipes that have joined it. Their ``prepare(txn)`` is called when the commit begins (ADR 59)."""
         self._order = SyncCallOrder(client, self._operations.core)
 
-    def _read(self, plan: Plan) -> Any:
+    def _read(self, plan: Plan[T]) -> T:
         return self._order.read(plan)
 
     @property
@@ -226,8 +221,7 @@ class Transaction(_Reads, DictWrites):
         self, key: Buffer, old: Buffer | None, new: Buffer | None, *, ttl: float | timedelta | None = None
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        result: SwapResult = self._order.change(self._operations.compare_and_swap(key, old, new, ttl))
-        return result
+        return self._order.change(self._operations.compare_and_swap(key, old, new, ttl))
 
     def increment(self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None) -> int:
         """Add ``by`` to a counter and return the sum. No value counts as 0.
@@ -235,39 +229,35 @@ class Transaction(_Reads, DictWrites):
         The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
         ``ttl`` applies if there was no value. One that exists keeps its expiry, also in minimum, maximum and append.
         """
-        return int(self._order.change(self._operations.count_with(Action.INCREMENT, key, by, ttl)))
+        return self._order.change(self._operations.count_with(Action.INCREMENT, key, by, ttl))
 
     def minimum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return int(self._order.change(self._operations.count_with(Action.MINIMUM, key, number, ttl)))
+        return self._order.change(self._operations.count_with(Action.MINIMUM, key, number, ttl))
 
     def maximum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return int(self._order.change(self._operations.count_with(Action.MAXIMUM, key, number, ttl)))
+        return self._order.change(self._operations.count_with(Action.MAXIMUM, key, number, ttl))
 
     def append(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return int(self._order.change(self._operations.change(Action.APPEND, key, value, ttl)))
+        return self._order.change(self._operations.append(key, value, ttl))
 
     def get_and_set(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bytes | None:
         """Write a pair and return the value before, None if there was none."""
-        before: bytes | None = self._order.change(self._operations.change(Action.REPLACE, key, value, ttl))
-        return before
+        return self._order.change(self._operations.change(Action.REPLACE, key, value, ttl))
 
     def get_and_delete(self, key: Buffer) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
-        before: bytes | None = self._order.change(self._operations.change(Action.REMOVE, key, b""))
-        return before
+        return self._order.change(self._operations.change(Action.REMOVE, key, b""))
 
     def expire(self, key: Buffer, ttl: float | timedelta) -> bool:
         """Let a value expire ``ttl`` after the commit, which conflicts if it expires before. False if there is none."""
-        found: bool = self._order.change(self._operations.set_ttl(key, ttl))
-        return found
+        return self._order.change(self._operations.set_ttl(key, ttl))
 
     def persist(self, key: Buffer) -> bool:
         """Let a value never expire; otherwise like expire."""
-        found: bool = self._order.change(self._operations.set_ttl(key, None))
-        return found
+        return self._order.change(self._operations.set_ttl(key, None))
 
     # ------------------------------------------------------------ locks
 
@@ -278,8 +268,7 @@ class Transaction(_Reads, DictWrites):
         DeadlockError, and ConflictError if it had read the key by get and another transaction has changed it since. An
         optimistic one reads the key as get does, and its commit fails if another transaction has changed it.
         """
-        value: bytes | None = self._order.change(self._operations.get_for_update(key))
-        return value
+        return self._order.change(self._operations.get_for_update(key))
 
     def lock(self, *keys: Buffer) -> None:
         """Like get_for_update, for any number of keys whose values are not needed."""

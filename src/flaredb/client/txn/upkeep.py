@@ -13,8 +13,7 @@ async def finish_old_locks(db: AsyncBegin, max_ts: int, *, timeout: float = 20.0
     Returns the number of locks removed. ``timeout``: seconds for each 1,024 locks. Errors: ClientError; some
     transactions may then be left.
     """
-    removed: int = await db._run(old_locks.finish_old_locks(txn_core(db._core), max_ts, int(timeout * 1000)))
-    return removed
+    return await db._run(old_locks.finish_old_locks(txn_core(db._core), max_ts, int(timeout * 1000)))
 
 
 async def finish_dependent_locks(db: AsyncBegin, start: bytes, end: bytes, *, timeout: float = 20.0) -> None:

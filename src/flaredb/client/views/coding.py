@@ -132,7 +132,7 @@ class Coding(Generic[K, V]):
         except Exception as error:
             raise _undecoded(name, data, error) from error
 
-    def exchange(self, txn: TxnOperations, name: bytes, data: bytes | None, ttl: Any) -> Plan:
+    def exchange(self, txn: TxnOperations, name: bytes, data: bytes | None, ttl: Any) -> Plan[V | None]:
         """Replace or, for None, remove a value. Result: the value before, decoded ahead of the commit."""
         change = txn.change(Action.REMOVE if data is None else Action.REPLACE, name, data or b"", ttl)
         return self.value(name, (yield from change))

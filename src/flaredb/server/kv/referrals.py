@@ -44,11 +44,11 @@ class Referrals:
 
         self.run(lambda referee: referee.hear(doubt), done)
 
-    def run(self, plan: Callable[[Referee], Plan], done: Callable[[str], None]) -> None:
+    def run(self, plan: Callable[[Referee], Plan[None]], done: Callable[[str], None]) -> None:
         """Run a plan of the referee. ``done`` gets the reason of its failure, or ""."""
         self._background.run("referee", self._run(plan, done))
 
-    async def _run(self, plan: Callable[[Referee], Plan], done: Callable[[str], None]) -> None:
+    async def _run(self, plan: Callable[[Referee], Plan[None]], done: Callable[[str], None]) -> None:
         reason = "the store was interrupted"
         try:
             if self._client is None:

@@ -164,7 +164,7 @@ class ReadJob:
             self.left_bytes -= size_bytes + min(work_bytes, SLICE_BYTES // 2)
             if self.left_bytes <= 0:
                 self._check_size()
-                if view is not None:
+                if view is not None and isinstance(asked, KvScan | ScanLock):
                     view.keep(*encoded_bounds(asked.start_key, asked.end_key, bounds))
                 yield
 

@@ -33,7 +33,7 @@ from flaredb.store.txn.riding import wait_for_ride
 from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_way
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
 from flaredb.txn.answers import PessimisticRollbackAnswer, ResolveLockAnswer
-from flaredb.txn.commands import PessimisticLock, PessimisticRollback, Prewrite, ResolveLock
+from flaredb.txn.commands import PessimisticLock, PessimisticRollback, Prewrite, RangeCommand, ResolveLock
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.parts import InParts
 from flaredb.txn.ranges import next_slice
@@ -237,6 +237,7 @@ def _go_on(store: StoreState, peer: Peer, txns: RegionTxns, walk: Walk) -> None:
     """Find the next keys that a command on the whole region concerns; answer it if there are no more."""
     command = walk.request.command
     assert isinstance(command, TxnWrite)
+    assert isinstance(command.command, RangeCommand)
     part = next_slice(command.command, store.engine, walk.next_start, peer.region.end_key)
     if part.command is not None:
         walk.is_under_way = True

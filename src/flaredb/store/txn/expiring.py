@@ -26,7 +26,7 @@ class Expiring:
 
     def set_present(self, read: TxnRead) -> None:
         """Give a read at MAX_TS, which runs now, the time by which it judges."""
-        read.command.present_ts = self._times.max_ts
+        read.command.present_ts = self._times.max_ts  # type: ignore[union-attr]
         if read.awaits_question and self._pd_time.answered(read.awaits_question):
             read.awaits_question = _ANSWERED
 

@@ -84,11 +84,11 @@ def read_waits(store: StoreState, request: Request, answer: Any) -> bool:
     txns = txns_of(peer)
     if txns.hurry():
         store.touched.add(request.region_id)
-    read = request.command.command  # type: ignore[union-attr]
+    resolved_locks = request.command.command.resolved_locks  # type: ignore[union-attr]
     until_ms = request.deadline_ms - store.config.read_timeout_ms + READ_WAIT_MS
     if until_ms <= store.now_ms or lock.txn_size > SMALL_TXN_KEYS:
         return False
-    if any(start_ts < lock.start_ts for start_ts in read.resolved_locks):
+    if any(start_ts < lock.start_ts for start_ts in resolved_locks):
         return False  # it may be the validation of a serializable commit, which names its own locks
     encoded = encode_key(lock.key)
     present = lock_on(store.engine, encoded)  # a long read has seen the rows of an earlier step

@@ -40,13 +40,12 @@ from flaredb.model.outcomes import Cause
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import (
     Abort,
-    CommitAnswer,
     CommitTsExpired,
     Locked,
     LockInfo,
     LockNotFound,
-    PrewriteAnswer,
-    TxnStatusAnswer,
+    RollbackAnswer,
+    TxnKeyError,
     WriteConflict,
 )
 from flaredb.txn.commands import (
@@ -137,8 +136,8 @@ class _Job:
         return [(key, mutation.value) for key, mutation in self.mutations.items()]
 
 
-def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
-    """Commit. Result: None; ``txn.commit_ts`` is set if it wrote anything.
+def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
+    """Commit. ``txn.commit_ts`` is set if it wrote anything.
 
     It goes on if the caller gives up, because others would have to wait until its locks expire.
     Errors: ConflictError, LockTimeoutError and others: nothing was applied. UndeterminedError: all or nothing was.
@@ -164,7 +163,7 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         raise error
 
 
-def _commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
+def _commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     core.commits += 1
     try:
         if txn.asked:
@@ -174,7 +173,7 @@ def _commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         core.commits -= 1
 
 
-def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
+def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     has_read = bool(txn.start_ts)
     repeats = None if has_read else Repeats(core, deadline_ms)
     while True:
@@ -194,7 +193,7 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
         txn.locks, txn.asked, txn.primary = {}, set(), None
 
 
-def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeats | None) -> Plan:
+def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeats | None) -> Plan[None]:
     """``repeats``: the earlier attempts of a transaction that has read nothing."""
     txn.phase = Phase.COMMITTING
     try:
@@ -229,13 +228,13 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
     txn.commit_ts, txn.phase = job.committed_ts, Phase.COMMITTED
 
 
-def roll_back(core: TxnCore, txn: TxnState) -> Plan:
-    """Give the transaction up. Its locks are removed in the background. Result: None."""
+def roll_back(core: TxnCore, txn: TxnState) -> Plan[None]:
+    """Give the transaction up. Its locks are removed in the background."""
     if txn.phase is Phase.OPEN:
         yield from _end(core, txn, Phase.ROLLED_BACK)
 
 
-def _end(core: TxnCore, txn: TxnState, phase: Phase) -> Plan:
+def _end(core: TxnCore, txn: TxnState, phase: Phase) -> Plan[None]:
     """End a transaction of which no key was prewritten."""
     txn.phase = phase
     if txn.locks or txn.asked:
@@ -245,8 +244,8 @@ def _end(core: TxnCore, txn: TxnState, phase: Phase) -> Plan:
 # ---------------------------------------------------------------- first phase
 
 
-def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
-    """Choose the kind of commit. Result: _Job."""
+def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[_Job]:
+    """Choose the kind of commit."""
     is_fresh = not txn.start_ts
     if is_fresh:
         txn.start_ts = txn.tried_ts or (yield from core.timestamp(deadline_ms))
@@ -295,7 +294,7 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     return job
 
 
-def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
+def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
     """Lock the keys of one region, or commit them if they are all. Errors: ClientError; Moved."""
     txn = job.txn
     mutations = [job.mutations[item[0]] for item in items]
@@ -331,7 +330,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan:
     history = History(core.now_ms())
     while True:
         try:
-            answer: PrewriteAnswer = yield from ask_region(core, items, make, job.deadline_ms, history)
+            answer = yield from ask_region(core, items, make, job.deadline_ms, history)
         except TimeoutError as error:
             if not history.has(*MAYBE_DONE):
                 waits.blame(error)
@@ -386,10 +385,10 @@ def _ttl_ms(size_bytes: int) -> int:
 # ---------------------------------------------------------------- second phase
 
 
-def _second_phase(core: TxnCore, job: _Job) -> Plan:
+def _second_phase(core: TxnCore, job: _Job) -> Plan[None]:
     """Commit the primary, together with the other keys of its region, then the rest in the background."""
     txn = job.txn
-    parts: list[Items] = yield from cut(core, job.items(), job.deadline_ms)
+    parts = yield from cut(core, job.items(), job.deadline_ms)
     first = next(part for part in parts if part[0][0] <= job.primary <= part[-1][0])
     history = History(core.now_ms())
     commit_ts = yield from _commit_timestamp(core, job)
@@ -416,7 +415,7 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan:
         yield Background(_commit_rest(core, txn, commit_ts, rest))
 
 
-def _commit_timestamp(core: TxnCore, job: _Job) -> Plan:
+def _commit_timestamp(core: TxnCore, job: _Job) -> Plan[int]:
     """Result: a new timestamp, at which the reads of a serializable transaction hold. Errors: ConflictError."""
     commit_ts = yield from core.timestamp(job.deadline_ms)
     check_unexpired(job.txn, commit_ts)
@@ -427,7 +426,7 @@ def _commit_timestamp(core: TxnCore, job: _Job) -> Plan:
     return commit_ts
 
 
-def _prolong(core: TxnCore, job: _Job, commit_ts: int) -> Plan:
+def _prolong(core: TxnCore, job: _Job, commit_ts: int) -> Plan[None]:
     """Let the ttls count from ``commit_ts``. Pre: all keys are prewritten, and only the primary's commit decides."""
     txn, began_ms = job.txn, core.now_ms()
     set_expiries(txn, job.mutations, commit_ts)
@@ -438,24 +437,23 @@ def _prolong(core: TxnCore, job: _Job, commit_ts: int) -> Plan:
     job.timely_ts = commit_ts + ((tolerance_ms(txn) + 2 * (core.now_ms() - began_ms)) << LOGICAL_BITS)
 
 
-def _look_for_record(core: TxnCore, job: _Job) -> Plan:
+def _look_for_record(core: TxnCore, job: _Job) -> Plan[None]:
     """Note what the primary has recorded. A missing lock proves nothing: GC may have removed the commit record."""
     question = CheckTxnStatus(job.primary, job.txn.start_ts, 0, 0)
-    answer: TxnStatusAnswer = yield from ask_region(core, [(job.primary,)], lambda: question, job.deadline_ms)
+    answer = yield from ask_region(core, [(job.primary,)], lambda: question, job.deadline_ms)
     job.committed_ts = answer.commit_version
     job.is_refused = answer.error is None and not answer.lock_ttl and not answer.commit_version
 
 
 def _commit_part(
     core: TxnCore, txn: TxnState, commit_ts: int, items: Items, deadline_ms: int, history: History | None = None
-) -> Plan:
-    """Result: None, or the key's error."""
+) -> Plan[TxnKeyError | None]:
     command = Commit([item[0] for item in items], txn.start_ts, commit_ts)
-    answer: CommitAnswer = yield from ask_region(core, items, lambda: command, deadline_ms, history)
+    answer = yield from ask_region(core, items, lambda: command, deadline_ms, history)
     return answer.error
 
 
-def _commit_rest(core: TxnCore, txn: TxnState, commit_ts: int, items: Items) -> Plan:
+def _commit_rest(core: TxnCore, txn: TxnState, commit_ts: int, items: Items) -> Plan[None]:
     """Commit keys of a transaction that is committed. For the background."""
     deadline_ms = core.now_ms() + CLEANUP_MS
     yield from run_by_region(
@@ -463,11 +461,11 @@ def _commit_rest(core: TxnCore, txn: TxnState, commit_ts: int, items: Items) -> 
     )
 
 
-def _roll_back(core: TxnCore, start_ts: int, keys: Iterable[bytes]) -> Plan:
+def _roll_back(core: TxnCore, start_ts: int, keys: Iterable[bytes]) -> Plan[None]:
     """Remove the locks of a failed commit, and prevent late ones. For the background."""
     deadline_ms = core.now_ms() + CLEANUP_MS
 
-    def ask(items: Items) -> Plan:
+    def ask(items: Items) -> Plan[RollbackAnswer]:
         command = BatchRollback([key for (key,) in items], start_ts)
         return ask_region(core, items, lambda: command, deadline_ms)
 

@@ -20,7 +20,7 @@ TOLERANCE_PARTS = 100
 """A commit may use up so many milliseconds of a ttl, or one of so many parts if that is more."""
 
 
-def require_expiry(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
+def require_expiry(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[None]:
     """Ask whether values can expire, since TiKV would take them for values that stay. Errors: NotSupportedError."""
     yield from ask_features(core, key, deadline_ms)
     if not core.features.has(Feature.EXPIRING_VERSIONS):

@@ -31,7 +31,7 @@ POLL_MS = 5
 """How often a snapshot of the past looks whether the barrier's request under way has ended."""
 
 
-def keep_alive(core: TxnCore, txn: TxnState) -> Plan:
+def keep_alive(core: TxnCore, txn: TxnState) -> Plan[None]:
     """Look after ``txn`` in the background until it ends."""
     if txn.id not in core.kept:
         txn.kept_ms = core.now_ms()
@@ -40,7 +40,7 @@ def keep_alive(core: TxnCore, txn: TxnState) -> Plan:
         yield Background(keep_all(core), is_finished=False)
 
 
-def keep_versions(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
+def keep_versions(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     """Have PD keep the versions that a snapshot of the past reads.
 
     Errors: SnapshotTooOldError; RequestRefusedError if PD takes no more barriers; TimeoutError, ConnectionError.
@@ -63,7 +63,7 @@ def keep_versions(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
     txn.keeps_versions = True
 
 
-def keep_all(core: TxnCore) -> Plan:
+def keep_all(core: TxnCore) -> Plan[None]:
     """The plan in the background. It ends when nothing is left to look after, or at once if another one runs."""
     if core.is_keeping:
         return
@@ -77,7 +77,7 @@ def keep_all(core: TxnCore) -> Plan:
         core.is_keeping = False
 
 
-def _tend_transactions(core: TxnCore) -> Plan:
+def _tend_transactions(core: TxnCore) -> Plan[None]:
     now_ms = core.now_ms()
     for txn in list(core.kept.values()):
         if txn.keeps_versions and txn.past_ts < core.barrier.kept_from and txn.phase is Phase.OPEN:
@@ -90,7 +90,7 @@ def _tend_transactions(core: TxnCore) -> Plan:
             yield Background(_beat(core, txn.primary, txn, now_ms))
 
 
-def _beat(core: TxnCore, primary: bytes, txn: TxnState, now_ms: int) -> Plan:
+def _beat(core: TxnCore, primary: bytes, txn: TxnState, now_ms: int) -> Plan[None]:
     """If this heartbeat fails, the next one still comes long before the lock expires."""
     beat = TxnHeartBeat(primary, txn.start_ts, now_ms - txn.began_ms + LOCK_TTL_MS)
     yield from ask_region(core, [(primary,)], lambda: beat, now_ms + RENEWAL_MS)
@@ -112,7 +112,7 @@ def _oldest_needed(core: TxnCore) -> int:
     return max(oldest - 1, kept_from) if oldest else 0
 
 
-def _tend_barrier(core: TxnCore) -> Plan:
+def _tend_barrier(core: TxnCore) -> Plan[None]:
     """Set, move, renew or delete it if that is due."""
     barrier, now_ms = core.barrier, core.now_ms()
     if now_ms >= max(barrier.asking_until_ms, barrier.refused_until_ms):
@@ -121,7 +121,7 @@ def _tend_barrier(core: TxnCore) -> Plan:
             yield Background(_set_in_background(core, ts, now_ms + RENEWAL_MS))
 
 
-def stop_keeping(core: TxnCore, deadline_ms: int) -> Plan:
+def stop_keeping(core: TxnCore, deadline_ms: int) -> Plan[None]:
     """Delete the barrier of a client that closes. Many short-lived clients would otherwise fill PD's table."""
     barrier = core.barrier
     core.kept.clear()
@@ -131,7 +131,7 @@ def stop_keeping(core: TxnCore, deadline_ms: int) -> Plan:
         yield from _set_barrier(core, 0, deadline_ms)
 
 
-def _set_in_background(core: TxnCore, ts: int, deadline_ms: int) -> Plan:
+def _set_in_background(core: TxnCore, ts: int, deadline_ms: int) -> Plan[None]:
     barrier = core.barrier
     try:
         yield from _set_barrier(core, ts, deadline_ms)
@@ -143,7 +143,7 @@ def _set_in_background(core: TxnCore, ts: int, deadline_ms: int) -> Plan:
         barrier.refused_until_ms = 0
 
 
-def _set_barrier(core: TxnCore, ts: int, deadline_ms: int) -> Plan:
+def _set_barrier(core: TxnCore, ts: int, deadline_ms: int) -> Plan[None]:
     """Move the barrier to ``ts``; 0 deletes it. Pre: no other request is under way, which could overtake this one."""
     barrier, began_ms = core.barrier, core.now_ms()
     barrier.name = barrier.name or f"flaredb-client-{core.rng.getrandbits(64):016x}"

@@ -10,14 +10,14 @@ from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.state import HeldLock, TxnState, changed_since_read
-from flaredb.txn.answers import Locked, PessimisticLockAnswer, WriteConflict
+from flaredb.txn.answers import Locked, PessimisticLockAnswer, PessimisticRollbackAnswer, WriteConflict
 from flaredb.txn.commands import MAX_TS, Assertion, Mutation, Op, PessimisticLock, PessimisticRollback
 
 SERVER_WAIT_MS = 1_000
 """How long the server holds a request that waits for a lock; the client repeats it until the deadline."""
 
 
-def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: bool, deadline_ms: int) -> Plan:
+def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: bool, deadline_ms: int) -> Plan[None]:
     """Lock keys and read their newest values into ``txn.locks``. Keys that are locked already are left out.
 
     Errors: KeyExistsError, ConflictError for a key that has changed since a plain read; DeadlockError;
@@ -35,7 +35,7 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
     waits = LockWait()
     txn.asked.update(wanted)
 
-    def lock(items: Items) -> Plan:
+    def lock(items: Items) -> Plan[None]:
         return _lock_part(core, txn, [key for (key,) in items], must_not_exist, waits, deadline_ms)
 
     try:
@@ -65,7 +65,7 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
 
 def _lock_part(
     core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: bool, waits: LockWait, deadline_ms: int
-) -> Plan:
+) -> Plan[None]:
     for_update_ts = txn.for_update_ts
     primary = txn.primary
     assert primary is not None
@@ -96,7 +96,7 @@ def _lock_part(
                 wait_timeout=min(SERVER_WAIT_MS, (deadline_ms - core.now_ms()) * 2 // 3) or -1,
             )
 
-        answer: PessimisticLockAnswer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
+        answer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
         if not answer.errors:
             yield from _note_locks(core, txn, keys, answer, for_update_ts, deadline_ms)
             if not read and txn.read_ranges:
@@ -126,7 +126,7 @@ def _lock_part(
 
 def _note_locks(
     core: TxnCore, txn: TxnState, keys: list[bytes], answer: PessimisticLockAnswer, for_update_ts: int, deadline_ms: int
-) -> Plan:
+) -> Plan[None]:
     """Take the answer that has granted the locks. One that was waited for may be of a later time than was asked."""
     values = [None if is_missing else value for value, is_missing in zip(answer.values, answer.not_founds, strict=True)]
     conflict_ts = 0
@@ -144,7 +144,7 @@ def _note_locks(
         txn.for_update_ts = max(txn.for_update_ts, newest_ts)
 
 
-def _check_scanned(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms: int) -> Plan:
+def _check_scanned(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms: int) -> Plan[None]:
     """A scan that began while these locks were asked for sees the snapshot. Errors: ConflictError if that differs."""
     if txn.view is not None:
         scanned = [key for key in keys if txn.was_read(key)]
@@ -154,7 +154,7 @@ def _check_scanned(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms:
                 raise changed_since_read(key)
 
 
-def release(core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False) -> Plan:
+def release(core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False) -> Plan[None]:
     """Remove pessimistic locks. For the background: it goes on for CLEANUP_MS at most.
 
     ``is_final``: the transaction will not lock these keys again, so that a late request can do no harm.
@@ -162,10 +162,10 @@ def release(core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = Fa
     return _release(core, txn.start_ts, MAX_TS if is_final else txn.for_update_ts, keys)
 
 
-def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]) -> Plan:
+def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]) -> Plan[None]:
     deadline_ms = core.now_ms() + CLEANUP_MS
 
-    def ask(items: Items) -> Plan:
+    def ask(items: Items) -> Plan[PessimisticRollbackAnswer]:
         command = PessimisticRollback(start_ts, for_update_ts, [key for (key,) in items])
         return ask_region(core, items, lambda: command, deadline_ms)
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from flaredb.client.core.deadlines import LARGE_ANSWER_MS, explained
 from flaredb.client.core.errors import ClientError, ConflictError, LockTimeoutError, TimeoutError, shown
-from flaredb.client.core.steps import Background, Plan, Wait
+from flaredb.client.core.steps import Background, Plan, Query, T, Wait
 from flaredb.client.core.txn.key_errors import AGAIN, error_of
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.view import SeenTxns
@@ -20,9 +20,7 @@ from flaredb.txn.answers import (
     LockInfo,
     LockNotFound,
     PrimaryMismatch,
-    SecondaryLocksAnswer,
     TxnNotFound,
-    TxnStatusAnswer,
 )
 from flaredb.txn.commands import (
     MAX_TS,
@@ -69,7 +67,7 @@ class LockWait:
         self._lock: LockInfo | None = None
         """The last lock that was in the way."""
 
-    def wait(self, core: TxnCore, lock: LockInfo, ttl_ms: int, deadline_ms: int) -> Plan:
+    def wait(self, core: TxnCore, lock: LockInfo, ttl_ms: int, deadline_ms: int) -> Plan[None]:
         """Wait before the next attempt, unless the last one took as long: a store has let it wait.
 
         Errors: LockTimeoutError after the deadline.
@@ -102,11 +100,11 @@ class LockWait:
             return error
         return explained(error, f"another transaction held the lock on key {shown(self._lock.key)}", LARGE_ANSWER_MS)
 
-    def blaming(self, read: Plan) -> Plan:
+    def blaming(self, read: Plan[T]) -> Plan[T]:
         """The plan of a read, whose deadline may pass while a store lets it wait for the same lock again."""
         return read if self._lock is None else self._blaming(read)
 
-    def _blaming(self, read: Plan) -> Plan:
+    def _blaming(self, read: Plan[T]) -> Plan[T]:
         try:
             return (yield from read)
         except TimeoutError as error:
@@ -125,7 +123,7 @@ def lock_timeout(lock: LockInfo) -> LockTimeoutError:
 
 def look_past(
     core: TxnCore, locks: Iterable[LockInfo], read_ts: int, seen: SeenTxns, waits: LockWait, deadline_ms: int
-) -> Plan:
+) -> Plan[None]:
     """Deal with locks that a read at ``read_ts`` has met, so that it can be repeated at once with ``seen``.
 
     Errors: LockTimeoutError if one is held until the deadline; other ClientErrors.
@@ -133,7 +131,7 @@ def look_past(
     waits.holder_ts = seen.holder_ts
     for lock in {lock.start_ts: lock for lock in locks}.values():
         was_seen = lock.start_ts in seen.resolved or lock.start_ts in seen.committed
-        status: Status = yield from waits.blaming(status_of(core, lock, read_ts, deadline_ms))
+        status = yield from waits.blaming(status_of(core, lock, read_ts, deadline_ms))
         if status.ttl_ms:
             if status.is_pushed and not was_seen:
                 seen.resolved.add(lock.start_ts)
@@ -149,7 +147,7 @@ def look_past(
     seen.forget_some()
 
 
-def clear_way(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadline_ms: int) -> Plan:
+def clear_way(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadline_ms: int) -> Plan[None]:
     """Remove locks that a write has met if their transactions have ended; otherwise wait a moment.
 
     Errors: LockTimeoutError if one is held until the deadline; other ClientErrors.
@@ -158,7 +156,7 @@ def clear_way(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadlin
     for alike in by_txn(locks):
         lock = alike[0]
         try:
-            status: Status = yield from status_of(core, lock, 0, deadline_ms)
+            status = yield from status_of(core, lock, 0, deadline_ms)
             if not status.ttl_ms:
                 yield from finish(core, alike, status.commit_ts, deadline_ms)
         except TimeoutError as error:
@@ -182,11 +180,8 @@ def by_txn(locks: Iterable[LockInfo]) -> Iterable[list[LockInfo]]:
 # ---------------------------------------------------------------- what became of a transaction
 
 
-def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: int) -> Plan:
-    """Ask the primary what became of the transaction that holds ``lock``; an expired one is rolled back.
-
-    Result: Status.
-    """
+def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: int) -> Plan[Status]:
+    """Ask the primary what became of the transaction that holds ``lock``; an expired one is rolled back."""
     commit_ts = core.outcome_of(lock.start_ts)
     if commit_ts is not None:
         return Status(commit_ts=commit_ts)
@@ -204,7 +199,7 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
             resolving_pessimistic_lock=is_pessimistic,
             verify_is_primary=True,
         )
-        answer: TxnStatusAnswer = yield from _ask_one(core, lock.primary, question, deadline_ms)
+        answer = yield from _ask_one(core, lock.primary, question, deadline_ms)
         if isinstance(answer.error, TxnNotFound):
             # Its prewrite of the primary may be on its way, unless the transaction is too old for that.
             left_ms = _ttl_left_ms(lock, lock.ttl, current_ts)
@@ -237,21 +232,21 @@ def _ttl_left_ms(lock: LockInfo, ttl_ms: int, current_ts: int) -> int:
     return (lock.start_ts >> LOGICAL_BITS) + ttl_ms - (current_ts >> LOGICAL_BITS)
 
 
-def _decide_async(core: TxnCore, primary: LockInfo, deadline_ms: int) -> Plan:
+def _decide_async(core: TxnCore, primary: LockInfo, deadline_ms: int) -> Plan[int | None]:
     """Find out whether all keys of an asynchronous commit are locked, and finish them accordingly.
 
     Result: the commit timestamp, 0 if it was rolled back; None if the primary alone decides after all.
     """
 
-    def ask(items: Items) -> Plan:
+    def ask(items: Items) -> Plan[Sequence[Evidence]]:
         question = CheckSecondaryLocks([key for (key,) in items], primary.start_ts)
-        answer: SecondaryLocksAnswer = yield from ask_region(core, items, lambda: question, deadline_ms)
+        answer = yield from ask_region(core, items, lambda: question, deadline_ms)
         if answer.error is not None:
             raise error_of(answer.error, primary.key)
         return answer.locks if len(answer.locks) == len(items) else [ended(answer.commit_ts)]
 
     items = [(key,) for key in sorted(set(primary.secondaries))]
-    parts: list[list[Evidence]] = (yield from run_by_region(core, items, ask, deadline_ms)) if items else []
+    parts = (yield from run_by_region(core, items, ask, deadline_ms)) if items else []
     fate = judge(primary, (found for part in parts for found in part))
     if fate.state is State.UNDECIDED:
         return None
@@ -271,7 +266,7 @@ def _decide_async(core: TxnCore, primary: LockInfo, deadline_ms: int) -> Plan:
 # ---------------------------------------------------------------- finishing it
 
 
-def finish(core: TxnCore, locks: Sequence[LockInfo], commit_ts: int, deadline_ms: int) -> Plan:
+def finish(core: TxnCore, locks: Sequence[LockInfo], commit_ts: int, deadline_ms: int) -> Plan[None]:
     """Remove locks of a transaction that has ended.
 
     A few locks of a large transaction are removed together with all of its others in their regions. Many are removed by
@@ -281,25 +276,25 @@ def finish(core: TxnCore, locks: Sequence[LockInfo], commit_ts: int, deadline_ms
     lock = locks[0]
     clears_region = len(locks) < LARGE_TXN_KEYS <= lock.txn_size
 
-    def ask(items: Items) -> Plan:
+    def ask(items: Items) -> Plan[None]:
         keys = [key for (key,) in items]
         if lock.op == Op.PESSIMISTIC_LOCK:
-            command: object = PessimisticRollback(lock.start_ts, lock.for_update_ts or MAX_TS, keys)
-        else:
-            command = ResolveLock({lock.start_ts: commit_ts}, [] if clears_region else keys)
+            rollback = PessimisticRollback(lock.start_ts, lock.for_update_ts or MAX_TS, keys)
+            yield from ask_region(core, items, lambda: rollback, deadline_ms)
+            return
+        command = ResolveLock({lock.start_ts: commit_ts}, [] if clears_region else keys)
         answer = yield from ask_region(core, items, lambda: command, deadline_ms)
-        error = getattr(answer, "error", None)
-        if error is not None:
-            raise error_of(error, keys[0])
+        if answer.error is not None:
+            raise error_of(answer.error, keys[0])
 
     items = [(key,) for key in sorted({lock.key for lock in locks})]
     yield from _about_others(run_by_region(core, items, ask, deadline_ms))
 
 
-def resolve(core: TxnCore, keys: Iterable[bytes], start_ts: int, commit_ts: int, deadline_ms: int) -> Plan:
+def resolve(core: TxnCore, keys: Iterable[bytes], start_ts: int, commit_ts: int, deadline_ms: int) -> Plan[None]:
     """Commit keys of a transaction that has ended, or with commit_ts 0 roll them back."""
 
-    def ask(items: Items) -> Plan:
+    def ask(items: Items) -> Plan[None]:
         command = ResolveLock({start_ts: commit_ts}, [key for (key,) in items])
         answer = yield from ask_region(core, items, lambda: command, deadline_ms)
         if answer.error is not None:
@@ -308,11 +303,11 @@ def resolve(core: TxnCore, keys: Iterable[bytes], start_ts: int, commit_ts: int,
     yield from run_by_region(core, [(key,) for key in sorted(set(keys))], ask, deadline_ms)
 
 
-def _ask_one(core: TxnCore, key: bytes, command: object, deadline_ms: int) -> Plan:
+def _ask_one(core: TxnCore, key: bytes, command: Query[T], deadline_ms: int) -> Plan[T]:
     return _about_others(ask_region(core, [(key,)], lambda: command, deadline_ms))
 
 
-def _about_others(plan: Plan) -> Plan:
+def _about_others(plan: Plan[T]) -> Plan[T]:
     """Run a plan, and say in its TimeoutError that it was not about the caller's own keys."""
     try:
         return (yield from plan)

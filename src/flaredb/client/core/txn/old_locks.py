@@ -13,14 +13,14 @@ from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.locks import by_txn, finish, lock_timeout, status_of
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.region import Region
-from flaredb.txn.answers import LockInfo, ScanLockAnswer
+from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import ScanLock
 from flaredb.txn.fate import deciding_keys
 
 PAGE_LOCKS = 1_024
 
 
-def finish_old_locks(core: TxnCore, max_ts: int, region_ms: int) -> Plan:
+def finish_old_locks(core: TxnCore, max_ts: int, region_ms: int) -> Plan[int]:
     """Commit or roll back all transactions with start_ts up to ``max_ts``, even if they are alive.
 
     ``region_ms``: what each page of locks may take. Result: number of locks removed. Errors: ClientError.
@@ -28,10 +28,10 @@ def finish_old_locks(core: TxnCore, max_ts: int, region_ms: int) -> Plan:
     return walk_locks(core, max_ts, region_ms, lambda locks, deadline_ms: finish_all(core, locks, deadline_ms))
 
 
-def finish_dependent_locks(core: TxnCore, start: bytes, end: bytes, region_ms: int) -> Plan:
+def finish_dependent_locks(core: TxnCore, start: bytes, end: bytes, region_ms: int) -> Plan[None]:
     """Commit or roll back every lock whose fate depends on a key in [start, end). Errors: ClientError."""
 
-    def finish_some(locks: list[LockInfo], deadline_ms: int) -> Plan:
+    def finish_some(locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
         meant = [lock for lock in locks if any(start <= key and (not end or key < end) for key in deciding_keys(lock))]
         return finish_all(core, meant, deadline_ms)
 
@@ -39,7 +39,9 @@ def finish_dependent_locks(core: TxnCore, start: bytes, end: bytes, region_ms: i
     yield from walk_locks(core, now_ts, region_ms, finish_some)
 
 
-def walk_locks(core: TxnCore, max_ts: int, region_ms: int, take: Callable[[list[LockInfo], int], Plan | None]) -> Plan:
+def walk_locks(
+    core: TxnCore, max_ts: int, region_ms: int, take: Callable[[list[LockInfo], int], Plan[None] | None]
+) -> Plan[int]:
     """Pass each page of the cluster's locks up to ``max_ts`` and a deadline to ``take``, and run the plan it returns.
 
     Result: number of locks. Errors: ClientError.
@@ -55,7 +57,7 @@ def walk_locks(core: TxnCore, max_ts: int, region_ms: int, take: Callable[[list[
             end = region.end_key
             return ScanLock(max_ts, low, end, PAGE_LOCKS)
 
-        answer: ScanLockAnswer = yield from core.call_with_retry(low, make, deadline_ms)  # type: ignore[arg-type]
+        answer = yield from core.call_with_retry(low, make, deadline_ms)
         if answer.error is not None:
             raise error_of(answer.error, low)
         yield from take(answer.locks, deadline_ms) or ()
@@ -68,7 +70,7 @@ def walk_locks(core: TxnCore, max_ts: int, region_ms: int, take: Callable[[list[
             return count
 
 
-def finish_all(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan:
+def finish_all(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
     """Replace locks by the outcome of their transactions. Those that are undecided are rolled back."""
     for alike in by_txn(locks):
         # Without a TTL the transaction counts as expired.

@@ -18,7 +18,8 @@ from flaredb.client.core.limits import (
     check_timeout,
     many_keys,
 )
-from flaredb.client.core.results import SwapResult
+from flaredb.client.core.modifying import as_number
+from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import commit, reads
@@ -61,11 +62,11 @@ class TxnOperations:
 
     # ------------------------------------------------------------ reads
 
-    def get(self, key: Any) -> Plan:
-        """Result: bytes | None."""
+    def get(self, key: Any) -> Plan[bytes | None]:
+        """Read a value."""
         return self._get(check_key(key, self._options))
 
-    def _get(self, key: bytes) -> Plan:
+    def _get(self, key: bytes) -> Plan[bytes | None]:
         txn = self.txn
         txn.check_open()
         if key in txn.writes:
@@ -104,11 +105,11 @@ class TxnOperations:
             if expires_ms := expiry_read(self.txn, key):
                 self.txn.relies_on.setdefault(key, expires_ms)
 
-    def ttl(self, key: Any) -> Plan:
-        """Result: float | None."""
+    def ttl(self, key: Any) -> Plan[float | None]:
+        """Read how many seconds a value has left."""
         return self._ttl(check_key(key, self._options))
 
-    def _ttl(self, key: bytes) -> Plan:
+    def _ttl(self, key: bytes) -> Plan[float | None]:
         txn = self.txn
         if (yield from self._get(key)) is None:
             return None
@@ -116,23 +117,23 @@ class TxnOperations:
             txn.reads.expiries.setdefault(key, expiry_read(txn, key))
         return seconds_left(txn, key)
 
-    def get_many(self, keys: Iterable[Any]) -> Plan:
-        """Result: list of bytes | None, parallel to ``keys``."""
+    def get_many(self, keys: Iterable[Any]) -> Plan[list[bytes | None]]:
+        """Read values, in the order of ``keys``."""
         return self._get_many(check_keys(keys, self._options))
 
-    def _get_many(self, keys: list[bytes]) -> Plan:
+    def _get_many(self, keys: list[bytes]) -> Plan[list[bytes | None]]:
         found = yield from self._find(keys)
         return [found.get(key) for key in keys]
 
-    def get_dict(self, keys: Iterable[Any]) -> Plan:
-        """Result: dict of the keys that exist, in the order of ``keys``."""
+    def get_dict(self, keys: Iterable[Any]) -> Plan[dict[bytes, bytes]]:
+        """Read the pairs that exist, in the order of ``keys``."""
         return self._get_dict(check_keys(keys, self._options))
 
-    def _get_dict(self, keys: list[bytes]) -> Plan:
+    def _get_dict(self, keys: list[bytes]) -> Plan[dict[bytes, bytes]]:
         found = yield from self._find(keys)
-        return {key: found[key] for key in keys if found.get(key) is not None}
+        return {key: value for key in keys if (value := found.get(key)) is not None}
 
-    def _find(self, keys: list[bytes]) -> Plan:
+    def _find(self, keys: list[bytes]) -> Plan[dict[bytes, bytes | None]]:
         txn = self.txn
         txn.check_open()
         changes = txn.changes()
@@ -163,8 +164,8 @@ class TxnOperations:
         self._note_locked(key for key, _ in cursor.changes)
         return cursor
 
-    def page(self, cursor: TxnCursor) -> Plan:
-        """The cursor's next page. Result: list of Row, [] at the end."""
+    def page(self, cursor: TxnCursor) -> Plan[list[Row]]:
+        """The cursor's next page. Result: [] at the end."""
         self.txn.check_open()
         deadline_ms = self.txn.deadline_ms(self.core.now_ms())
         cursor.view = yield from self._view(deadline_ms)
@@ -178,19 +179,19 @@ class TxnOperations:
             self.txn.reads.note_page(cursor.passed, rows, is_last=cursor.is_over and cursor.limit != 0)
         return rows
 
-    def page_with_expiry(self, cursor: TxnCursor) -> Plan:
-        """Like page, for a snapshot. Result: list of (key, value, Unix time at which it expires or None)."""
+    def page_with_expiry(self, cursor: TxnCursor) -> Plan[list[tuple[bytes, bytes, float | None]]]:
+        """Like page, for a snapshot. Each row also has the Unix time at which it expires, or None."""
         cursor.expiries = {}
         rows = yield from self.page(cursor)
         times = cursor.expiries
         unix_ms = self.core.offset().unix_ms
         return [(key, value, unix_ms(times[key]) / 1000 if key in times else None) for key, value in rows]
 
-    def count(self, start: Any, end: Any, prefix: Any) -> Plan:
-        """Result: int."""
+    def count(self, start: Any, end: Any, prefix: Any) -> Plan[int]:
+        """Count the keys of a range."""
         return self._count(*check_range(start, end, prefix, self._options))
 
-    def _count(self, low: bytes, high: bytes) -> Plan:
+    def _count(self, low: bytes, high: bytes) -> Plan[int]:
         count = 0
         with self._keys_of(low, high) as cursor:
             while rows := (yield from self.page(cursor)):
@@ -210,8 +211,8 @@ class TxnOperations:
                 txn.read_ranges.remove((low, high))
             raise
 
-    def _view(self, deadline_ms: int) -> Plan:
-        """What plain reads see: everything committed when the first of them began. Result: ReadView."""
+    def _view(self, deadline_ms: int) -> Plan[ReadView]:
+        """What plain reads see: everything committed when the first of them began."""
         txn = self.txn
         if self._past_ts is not None and not txn.keeps_versions:
             yield from self._open_past(self._past_ts, deadline_ms)
@@ -223,7 +224,7 @@ class TxnOperations:
             yield from keep_alive(self.core, txn)
         return txn.view
 
-    def _begin(self, deadline_ms: int) -> Plan:
+    def _begin(self, deadline_ms: int) -> Plan[None]:
         if not self.txn.start_ts:
             start_ts = yield from self.core.timestamp(deadline_ms)
             # Another call of this transaction may have been quicker.
@@ -233,31 +234,31 @@ class TxnOperations:
 
     # ------------------------------------------------------------ writes
 
-    def put(self, key: Any, value: Any, ttl: Any = None) -> Plan:
-        """Result: None."""
+    def put(self, key: Any, value: Any, ttl: Any = None) -> Plan[None]:
+        """Write a pair."""
         return self._write(dict([check_pair(key, value, self._options)]), _from_commit(ttl))
 
-    def put_many(self, pairs: Any, ttl: Any = None) -> Plan:
-        """Result: None. If a key is given twice, its last value counts."""
+    def put_many(self, pairs: Any, ttl: Any = None) -> Plan[None]:
+        """If a key is given twice, its last value counts."""
         given, expiry = pairs.items() if isinstance(pairs, Mapping) else pairs, _from_commit(ttl)
         return self._write(self.txn.collect(check_pair(key, value, self._options) for key, value in given), expiry)
 
-    def delete(self, key: Any) -> Plan:
-        """Result: None."""
+    def delete(self, key: Any) -> Plan[None]:
+        """Remove a key."""
         return self._write({check_key(key, self._options): None})
 
-    def delete_many(self, keys: Iterable[Any]) -> Plan:
-        """Result: None."""
+    def delete_many(self, keys: Iterable[Any]) -> Plan[None]:
+        """Remove many keys."""
         return self._write(self.txn.collect((check_key(key, self._options), None) for key in many_keys(keys)))
 
-    def _allow(self, expiry: Expiry | None, key: bytes) -> Plan:
+    def _allow(self, expiry: Expiry | None, key: bytes) -> Plan[None]:
         """Errors: NotSupportedError for an expiry that the cluster would not keep."""
         self.txn.check_open()
         if expiry is not None and not self.core.features.has(Feature.EXPIRING_VERSIONS):
             yield from require_expiry(self.core, key, self.txn.deadline_ms(self.core.now_ms()))
             self.txn.check_open()
 
-    def _write(self, pairs: dict[bytes, Any], expiry: Expiry | None = None) -> Plan:
+    def _write(self, pairs: dict[bytes, Any], expiry: Expiry | None = None) -> Plan[None]:
         txn = self.txn
         txn.check_open()
         if expiry is not None and pairs:
@@ -267,11 +268,11 @@ class TxnOperations:
             yield from lock_keys(self.core, txn, list(pairs), False, txn.deadline_ms(self.core.now_ms()))
         txn.write_all(pairs, expiry)
 
-    def delete_range(self, start: Any, end: Any, prefix: Any, everything: bool) -> Plan:
-        """Result: None."""
+    def delete_range(self, start: Any, end: Any, prefix: Any, everything: bool) -> Plan[None]:
+        """Remove the keys of a range."""
         return self._delete_range(*check_deleted_range(start, end, prefix, everything, self._options))
 
-    def _delete_range(self, low: bytes, high: bytes) -> Plan:
+    def _delete_range(self, low: bytes, high: bytes) -> Plan[None]:
         keys: list[bytes] = []
         size_bytes = 0
         with self._keys_of(low, high) as cursor:
@@ -281,11 +282,11 @@ class TxnOperations:
                 self.txn.check_size(size_bytes, keys[-1])
             yield from self._write(dict.fromkeys(keys))
 
-    def insert(self, key: Any, value: Any, ttl: Any = None) -> Plan:
-        """Result: None. Errors: KeyExistsError."""
+    def insert(self, key: Any, value: Any, ttl: Any = None) -> Plan[None]:
+        """Errors: KeyExistsError."""
         return self._insert(*check_pair(key, value, self._options), _from_commit(ttl))
 
-    def _insert(self, key: bytes, value: bytes, expiry: Expiry | None) -> Plan:
+    def _insert(self, key: bytes, value: bytes, expiry: Expiry | None) -> Plan[None]:
         txn = self.txn
         yield from self._allow(expiry, key)
         txn.size_with({key: value})
@@ -302,19 +303,23 @@ class TxnOperations:
 
     # ------------------------------------------------------------ changes of one value
 
-    def change(self, action: Action, key: Any, operand: Any, ttl: Any = None) -> Plan:
-        """Result: the action's answer, bytes | None. Errors: RequestRefusedError if the value does not allow it."""
+    def change(self, action: Action, key: Any, operand: Any, ttl: Any = None) -> Plan[bytes | None]:
+        """Result: the action's answer. Errors: RequestRefusedError if the value does not allow it."""
         return self._change(action, *check_pair(key, operand, self._options), _from_commit(ttl))
 
-    def count_with(self, action: Action, key: Any, number: int, ttl: Any = None) -> Plan:
-        """Result: bytes, the value afterwards."""
-        return self.change(action, key, check_number(number), ttl)
+    def count_with(self, action: Action, key: Any, number: int, ttl: Any = None) -> Plan[int]:
+        """Change a counter, and return its value afterwards."""
+        return as_number(self.change(action, key, check_number(number), ttl))
 
-    def set_ttl(self, key: Any, ttl: Any) -> Plan:
-        """Let a value expire after ``ttl``; None: never. Result: bool, False if the key has no value."""
+    def append(self, key: Any, value: Any, ttl: Any = None) -> Plan[int]:
+        """Append to a value, and return its new length."""
+        return as_number(self.change(Action.APPEND, key, value, ttl))
+
+    def set_ttl(self, key: Any, ttl: Any) -> Plan[bool]:
+        """Let a value expire after ``ttl``; None: never. Result: False if the key has no value."""
         return self._set_ttl(check_key(key, self._options), _from_commit(ttl))
 
-    def _set_ttl(self, key: bytes, expiry: Expiry | None) -> Plan:
+    def _set_ttl(self, key: bytes, expiry: Expiry | None) -> Plan[bool]:
         yield from self._allow(expiry, key)
         value = yield from self._get_for_update(key)
         if value is not None and (expiry is not None or self._expiry_of(key) is not None):
@@ -331,7 +336,7 @@ class TxnOperations:
         expires_ms = expiry_read(self.txn, key)
         return Expiry(expires_ms, is_from_commit=False) if expires_ms else None
 
-    def _change(self, action: Action, key: bytes, operand: bytes, expiry: Expiry | None) -> Plan:
+    def _change(self, action: Action, key: bytes, operand: bytes, expiry: Expiry | None) -> Plan[bytes | None]:
         yield from self._allow(expiry, key)
         value = yield from self._get_for_update(key)
         result = modify(action, value, operand)
@@ -344,8 +349,10 @@ class TxnOperations:
             self.txn.write(key, result.value, self._expiry_of(key) if is_kept else expiry)
         return result.answer
 
-    def compare_and_swap(self, key: Any, old: Any, new: Any, ttl: Any = None, keeps_expiry: bool = False) -> Plan:
-        """Result: SwapResult. ``keeps_expiry``: ``ttl`` applies only if there was no value."""
+    def compare_and_swap(
+        self, key: Any, old: Any, new: Any, ttl: Any = None, keeps_expiry: bool = False
+    ) -> Plan[SwapResult]:
+        """Write ``new`` if the value is ``old``. ``keeps_expiry``: ``ttl`` applies only if there was no value."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
         _, wanted = check_pair(key, b"" if new is None else new, self._options)
         return self._swap(
@@ -354,7 +361,7 @@ class TxnOperations:
 
     def _swap(
         self, key: bytes, old: bytes | None, new: bytes | None, expiry: Expiry | None, keeps_expiry: bool
-    ) -> Plan:
+    ) -> Plan[SwapResult]:
         yield from self._allow(expiry, key)
         value = yield from self._get_for_update(key)
         if value == old:
@@ -363,19 +370,19 @@ class TxnOperations:
 
     # ------------------------------------------------------------ locks
 
-    def get_for_update(self, key: Any) -> Plan:
-        """Result: bytes | None."""
+    def get_for_update(self, key: Any) -> Plan[bytes | None]:
+        """Lock a key and read its value."""
         return self._get_for_update(check_key(key, self._options))
 
-    def _get_for_update(self, key: bytes) -> Plan:
+    def _get_for_update(self, key: bytes) -> Plan[bytes | None]:
         yield from self._lock([key])
         return (yield from self._get(key))
 
-    def lock(self, keys: Iterable[Any]) -> Plan:
-        """Result: None."""
+    def lock(self, keys: Iterable[Any]) -> Plan[None]:
+        """Lock keys."""
         return self._lock(check_keys(keys, self._options))
 
-    def _lock(self, keys: list[bytes]) -> Plan:
+    def _lock(self, keys: list[bytes]) -> Plan[None]:
         txn = self.txn
         txn.check_open()
         deadline_ms = txn.deadline_ms(self.core.now_ms())
@@ -390,28 +397,28 @@ class TxnOperations:
 
     # ------------------------------------------------------------ beginning and end
 
-    def open_snapshot(self) -> Plan:
+    def open_snapshot(self) -> Plan[None]:
         """Fix the timestamp that all reads see. Otherwise the first read does. Result: None.
 
         Errors: ValueError for a time that has not come yet; SnapshotTooOldError.
         """
         yield from self._view(self.txn.deadline_ms(self.core.now_ms()))
 
-    def _open_past(self, at: Moment | int, deadline_ms: int) -> Plan:
+    def _open_past(self, at: Moment | int, deadline_ms: int) -> Plan[None]:
         txn = self.txn
         yield from self._begin(deadline_ms)
         txn.view = ReadView(past_timestamp(at, txn.start_ts, self.core.offset()))
         yield from keep_versions(self.core, txn, deadline_ms)
 
-    def commit(self) -> Plan:
-        """Result: None. Errors: see commit.commit."""
+    def commit(self) -> Plan[None]:
+        """Errors: see commit.commit."""
         txn = self.txn
         # One that run_transaction repeats has until its end: there is no call behind it that needs time.
         deadline_ms = txn.until_ms if txn.until_ms is not None else txn.deadline_ms(self.core.now_ms())
         yield from commit.commit(self.core, txn, deadline_ms)
 
-    def roll_back(self) -> Plan:
-        """Result: None."""
+    def roll_back(self) -> Plan[None]:
+        """Give all writes and locks up."""
         return commit.roll_back(self.core, self.txn)
 
     def abandon(self) -> None:

@@ -21,17 +21,17 @@ from flaredb.txn.answers import GetAnswer, Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan
 
 
-def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int) -> Plan:
-    """Result: bytes | None."""
+def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
+    """Read a value."""
     seen = view.seen
     waits: LockWait | None = None
 
-    def make(_region: Region) -> Any:
+    def make(_region: Region) -> KvGet:
         return KvGet(key, view.ts, frozenset(seen.resolved), frozenset(seen.committed))
 
     while True:
         read = core.call_with_retry(key, make, deadline_ms)
-        answer: bytes | GetAnswer | None = yield from (read if waits is None else waits.blaming(read))
+        answer = yield from (read if waits is None else waits.blaming(read))
         if type(answer) is not GetAnswer:
             return answer
         if answer.error is None:
@@ -43,19 +43,19 @@ def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int) -> Plan:
         yield from look_past(core, [answer.error.lock], view.ts, view.seen, waits, deadline_ms)
 
 
-def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int) -> Plan:
-    """Result: dict of the keys that exist."""
+def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int) -> Plan[dict[bytes, bytes]]:
+    """Read the pairs that exist."""
     if not keys:
         return {}
 
-    def read(items: Items) -> Plan:
+    def read(items: Items) -> Plan[dict[bytes, bytes]]:
         return _get_part(core, view, [key for (key,) in items], deadline_ms)
 
     found = yield from run_by_region(core, [(key,) for key in sorted(set(keys))], read, deadline_ms)
     return {key: value for pairs in found for key, value in pairs.items()}
 
 
-def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int) -> Plan:
+def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int) -> Plan[dict[bytes, bytes]]:
     if len(keys) == 1:  # a get costs the store half of what a batch of one costs
         value = yield from get(core, view, keys[0], deadline_ms)
         return {} if value is None else {keys[0]: value}
@@ -66,7 +66,7 @@ def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int
         def make(keys: list[bytes] = keys) -> KvBatchGet:
             return KvBatchGet(keys, view.ts, frozenset(view.seen.resolved), frozenset(view.seen.committed))
 
-        answer: PairsAnswer = yield from waits.blaming(ask_region(core, [(key,) for key in keys], make, deadline_ms))
+        answer = yield from waits.blaming(ask_region(core, [(key,) for key in keys], make, deadline_ms))
         pairs, locks = _sorted_out(answer, keys[0])
         found.update(pairs)
         view.expiries.update(answer.expiries)
@@ -150,8 +150,8 @@ def open_cursor(
     return cursor
 
 
-def next_page(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan:
-    """The next rows. Result: list of Row, [] at the end. Errors: ClientError; the caller can then try again."""
+def next_page(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[Row]]:
+    """The next rows. Result: [] at the end. Errors: ClientError; the caller can then try again."""
     while not cursor.is_over:
         low, high = cursor.low, cursor.high
         rows = yield from _next_rows(core, cursor, deadline_ms)
@@ -168,15 +168,17 @@ def next_page(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan:
     return []
 
 
-def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan:
-    """Fetch one page of the snapshot's rows and advance the cursor. Result: list of Row, maybe []."""
+def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[Row]]:
+    """Fetch one page of the snapshot's rows and advance the cursor. Result: maybe []."""
     assert cursor.view is not None
     waits = LockWait()
     while True:
         asked = PageRequest(cursor)
         at = cursor.high if cursor.reverse else cursor.low
         try:
-            answer = yield from waits.blaming(core.call_with_retry(at, asked.make, deadline_ms, below=cursor.reverse))
+            answer: PairsAnswer = yield from waits.blaming(
+                core.call_with_retry(at, asked.make, deadline_ms, below=cursor.reverse)
+            )
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue

@@ -41,7 +41,7 @@ class Referee:
         self._found: tuple[int, set[Witness]] = (0, set())
         """The number of the last search that succeeded, and its result."""
 
-    def hear(self, doubt: InDoubt) -> Plan:
+    def hear(self, doubt: InDoubt) -> Plan[None]:
         """Do what the store needs before it can decide the request."""
         core, locks, asked = self._core, doubt.locks, doubt.request.command
         deadline_ms = core.now_ms() + HEARING_MS
@@ -57,7 +57,7 @@ class Referee:
         if isinstance(asked, TxnDelete) and asked.witnesses is not None:
             asked.witnesses.add((yield from self._search()))
 
-    def _search(self) -> Plan:
+    def _search(self) -> Plan[set[Witness]]:
         """Result: the witnesses that the cluster's locks name. Callers share a search that begins after their calls."""
         core, wanted = self._core, self._searches + 1
         while self._is_searching and self._searches <= wanted:
@@ -81,13 +81,13 @@ class Referee:
         self._found = wanted, found
         return found
 
-    def destroy(self, start: bytes, end: bytes, is_given_up: Callable[[], bool] = lambda: False) -> Plan:
+    def destroy(self, start: bytes, end: bytes, is_given_up: Callable[[], bool] = lambda: False) -> Plan[None]:
         """Delete the users' keys of [start, end) in all regions, wherever their leaders are; empty bounds are open.
 
         Nothing is sent once ``is_given_up``: the caller may have repeated the call, and written to the range since.
         """
         core = self._core
-        plans: list[Plan] = []
+        plans: list[Plan[object]] = []
         while True:
             now_ms = core.now_ms()
             route = core.cache.find(start, now_ms) or (
@@ -103,7 +103,7 @@ class Referee:
                 return
             start = bound
 
-    def _destroy_part(self, start: bytes, end: bytes, is_given_up: Callable[[], bool]) -> Plan:
+    def _destroy_part(self, start: bytes, end: bytes, is_given_up: Callable[[], bool]) -> Plan[None]:
         """Delete a range that was in one region, and may be in several by now."""
         core, bound = self._core, end
 
@@ -115,7 +115,7 @@ class Referee:
             return DeleteRange(start, bound)
 
         # Patient, because an attempt that is given up could still delete what is written after the response.
-        yield from core.call_with_retry(start, make, core.now_ms() + DESTROY_MS, patient=True)  # type: ignore[arg-type]
+        yield from core.call_with_retry(start, make, core.now_ms() + DESTROY_MS, patient=True)
         if bound != end:
             yield from self.destroy(bound, end, is_given_up)
 

@@ -10,7 +10,7 @@ from flaredb.client.core.batches import cut, run_each
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
-from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan
+from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T
 from flaredb.client.core.txn.state import Barrier, Phase, TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
@@ -74,12 +74,12 @@ class TxnCore(Core):
         for txn in list(self.kept.values()):
             txn.is_abandoned |= txn.phase is Phase.COMMITTING
 
-    def timestamp(self, deadline_ms: int) -> Plan:
-        """Get a new timestamp from PD. Result: int. Errors: TimeoutError, ConnectionError."""
+    def timestamp(self, deadline_ms: int) -> Plan[int]:
+        """Get a new timestamp from PD. Errors: TimeoutError, ConnectionError."""
         return self.ask_pd_for(AskTimestamp(deadline_ms), deadline_ms)
 
-    def ask_pd_for(self, step: AskTimestamp | KeepVersions, deadline_ms: int) -> Plan:
-        """Ask PD, and again while it cannot be reached. Result: int. Errors: TimeoutError, ConnectionError."""
+    def ask_pd_for(self, step: AskTimestamp | KeepVersions, deadline_ms: int) -> Plan[int]:
+        """Ask PD, and again while it cannot be reached. Errors: TimeoutError, ConnectionError."""
         history: History | None = None
         while True:
             outcome = yield step
@@ -103,17 +103,19 @@ def _in_plain_keys(route: RegionRoute) -> RegionRoute | None:
     return RegionRoute(replace(region, start_key=start, end_key=end), route.leader)
 
 
-def run_by_region(core: TxnCore, items: Items, run: Callable[[Items], Plan], deadline_ms: int) -> Plan:
+def run_by_region(core: TxnCore, items: Items, run: Callable[[Items], Plan[T]], deadline_ms: int) -> Plan[list[T]]:
     """Run a plan for each region's part of ``items``, in parallel. Pre: items are in ascending order and not empty.
 
-    ``run`` is called again for smaller parts if its plan raises Moved. Result: list of the plans' results.
+    ``run`` is called again for smaller parts if its plan raises Moved. Result: the plans' results.
     Errors: one of those that the plans raised, preferably one with ``undetermined``.
     """
     parts = yield from cut(core, items, deadline_ms)
     return (yield from run_parts(core, parts, run, deadline_ms))
 
 
-def run_parts(core: TxnCore, parts: Sequence[Items], run: Callable[[Items], Plan], deadline_ms: int) -> Plan:
+def run_parts(
+    core: TxnCore, parts: Sequence[Items], run: Callable[[Items], Plan[T]], deadline_ms: int
+) -> Plan[list[T]]:
     """Like run_by_region, for items that are already cut."""
     results, errors = yield from run_each(
         core, parts, lambda part: _run_part(core, part, run, deadline_ms), deadline_ms
@@ -123,7 +125,7 @@ def run_parts(core: TxnCore, parts: Sequence[Items], run: Callable[[Items], Plan
     return results
 
 
-def _run_part(core: TxnCore, items: Items, run: Callable[[Items], Plan], deadline_ms: int) -> Plan:
+def _run_part(core: TxnCore, items: Items, run: Callable[[Items], Plan[T]], deadline_ms: int) -> Plan[list[T]]:
     try:
         return [(yield from run(items))]
     except Moved:
@@ -138,18 +140,18 @@ def _run_part(core: TxnCore, items: Items, run: Callable[[Items], Plan], deadlin
 def ask_region(
     core: TxnCore,
     items: Items,
-    make: Callable[[], object],
+    make: Callable[[], Query[T]],
     deadline_ms: int,
     history: History | None = None,
-) -> Plan:
+) -> Plan[T]:
     """Send a command for ``items`` to their region; all commands of transactions may arrive twice.
 
-    Result: the command's answer. Errors: ClientError; Moved if the items are in several regions now.
+    Errors: ClientError; Moved if the items are in several regions now.
     """
     last = items[-1][0]
     return core.call_with_retry(
         items[0][0],
-        lambda _region: make(),  # type: ignore[arg-type,return-value]
+        lambda _region: make(),
         deadline_ms,
         fits=lambda region: region.contains(last),
         history=history,

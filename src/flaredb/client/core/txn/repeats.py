@@ -44,7 +44,7 @@ class Repeats:
         """True if the next attempt is to begin with ``take_turn``."""
         return self._conflicts >= CONFLICTS_BEFORE_TURN
 
-    def pause(self, error: Exception) -> Plan:
+    def pause(self, error: Exception) -> Plan[None]:
         """Prepare the next attempt. It waits only if there is no reason to expect a better outcome at once.
 
         Errors: ``error`` if the deadline has passed or a repetition cannot help.
@@ -80,7 +80,7 @@ class Repeats:
         self._lost_on = [*self._lost_on, error.key][-TURN_KEYS_MAX:]
         return self._conflicts <= TURN_KEYS_MAX
 
-    def take_turn(self, txn: TxnState) -> Plan:
+    def take_turn(self, txn: TxnState) -> Plan[None]:
         """Lock the keys that earlier attempts have lost on. Pre: ``txn`` has not begun. Errors: those of lock_keys."""
         if not txn.is_pessimistic:  # else the work's own locks would lapse with the first of these
             txn.lock_ttl_ms = self._turn_ms
@@ -92,7 +92,7 @@ class Repeats:
                 lock.has_value = False  # it reads its snapshot, which holds even if the turn ends too early
 
 
-def lock_rest(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Plan:
+def lock_rest(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Plan[None]:
     """Lock the other keys of an optimistic transaction that has taken its turn: it commits as a pessimistic one.
 
     Errors: ConflictError if ``has_read`` and one of them has changed since the snapshot; those of lock_keys.

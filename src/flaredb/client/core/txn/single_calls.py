@@ -8,8 +8,9 @@ from typing import Any
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import check_key, check_pair, check_timeout
+from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge
-from flaredb.client.core.steps import AnyOf, Background, Group, Plan
+from flaredb.client.core.steps import AnyOf, Background, Group, Plan, T
 from flaredb.client.core.txn import commit, reads
 from flaredb.client.core.txn.features import ask_features
 from flaredb.client.core.txn.operations import TxnOperations
@@ -24,17 +25,17 @@ from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op, Prewrit
 PROBE_AGAIN_MS = 10_000
 _CHECKING = Isolation.RC_CHECK_TS
 
-Call = Callable[[TxnOperations], Plan]
+Call = Callable[[TxnOperations], Plan[T]]
 
 
-def get(core: TxnCore, key: Any, timeout: float | None) -> Plan:
-    """Result: bytes | None."""
+def get(core: TxnCore, key: Any, timeout: float | None) -> Plan[bytes | None]:
+    """Read a value."""
     return _get(core, check_key(key, core.options), core.now_ms() + check_timeout(timeout, core.options))
 
 
-def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
+def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
     if core.features.has(Feature.SINGLE_GETS):
-        command: Any = KvGet(key, MAX_TS, isolation=_CHECKING)
+        command = KvGet(key, MAX_TS, isolation=_CHECKING)
         answer = yield from core.call_with_retry(key, lambda _region: command, deadline_ms)
         if type(answer) is not GetAnswer:
             return answer
@@ -47,25 +48,25 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan:
     return (yield from reads.get(core, view, key, deadline_ms))
 
 
-def put(core: TxnCore, key: Any, value: Any, timeout: float | None) -> Plan:
-    """Result: None."""
+def put(core: TxnCore, key: Any, value: Any, timeout: float | None) -> Plan[None]:
+    """Write a pair."""
     mutation = Mutation(Op.PUT, *check_pair(key, value, core.options))
     return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options))
 
 
-def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan:
-    """Result: None."""
+def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan[None]:
+    """Remove a key."""
     mutation = Mutation(Op.DELETE, check_key(key, core.options))
     return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options))
 
 
-def _write(core: TxnCore, mutation: Mutation, deadline_ms: int) -> Plan:
+def _write(core: TxnCore, mutation: Mutation, deadline_ms: int) -> Plan[None]:
     """Commit one key by one request. If that does not succeed at once, the general commit takes over."""
     key, tried_ts = mutation.key, 0
     size_bytes = len(key) + len(mutation.value) + PAIR_OVERHEAD_BYTES
     if core.options.one_phase_commit and size_bytes < min(commit.LARGE_BYTES, core.options.transaction_bytes_max):
         ts = yield from core.timestamp(deadline_ms)
-        command: Any = Prewrite([mutation], key, ts, commit.TTL_MS_MIN, 1, ts + 1, try_one_pc=True)
+        command = Prewrite([mutation], key, ts, commit.TTL_MS_MIN, 1, ts + 1, try_one_pc=True)
         history = History(core.now_ms())
         try:
             answer = yield from core.call_with_retry(key, lambda _region: command, deadline_ms, history=history)
@@ -85,26 +86,26 @@ def _write(core: TxnCore, mutation: Mutation, deadline_ms: int) -> Plan:
     yield from operations.commit()
 
 
-def once(core: TxnCore, call: Call, timeout: float | None) -> Plan:
-    """Run a call that only reads or only writes. Its commit repeats what conflicts. Result: the call's."""
+def once(core: TxnCore, call: Call[T], timeout: float | None) -> Plan[T]:
+    """Run a call that only reads or only writes. Its commit repeats what conflicts."""
     until_ms = core.now_ms() + check_timeout(timeout, core.options)
     operations = TxnOperations(core, False, timeout, until_ms)
     return _attempt(operations, call(operations))
 
 
-def repeated(core: TxnCore, call: Call, timeout: float | None, then_locks: bool = True) -> Plan:
-    """Run a call that writes what depends on its reads, again after each conflict. Result: the call's.
+def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bool = True) -> Plan[T]:
+    """Run a call that writes what depends on its reads, again after each conflict.
 
     ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
     """
     repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
 
-    def attempt(is_pessimistic: bool) -> Plan:
+    def attempt(is_pessimistic: bool) -> Plan[T]:
         operations = TxnOperations(core, is_pessimistic, timeout, repeats.until_ms, is_serializable=True)
         operations.txn.lock_ttl_ms = commit.TTL_MS_MIN  # if the caller dies, others wait for less than their timeout
         return _attempt(operations, call(operations))
 
-    def attempts(plan: Plan) -> Plan:
+    def attempts(plan: Plan[T]) -> Plan[T]:
         while True:
             try:
                 return (yield from plan)
@@ -117,7 +118,7 @@ def repeated(core: TxnCore, call: Call, timeout: float | None, then_locks: bool 
     return attempts(attempt(False))
 
 
-def _attempt(operations: TxnOperations, plan: Plan) -> Plan:
+def _attempt(operations: TxnOperations, plan: Plan[T]) -> Plan[T]:
     try:
         try:
             result = yield from plan
@@ -130,13 +131,14 @@ def _attempt(operations: TxnOperations, plan: Plan) -> Plan:
         operations.abandon()
 
 
-def _to_its_end(plan: Plan) -> Plan:
+def _to_its_end(plan: Plan[T]) -> Plan[T]:
     """Run a plan that goes on if the caller gives up, because others would have to wait until its locks expire."""
     group = Group()
     yield AnyOf(group, (plan,))
-    if isinstance(group.ended[0], Exception):
-        raise group.ended[0]
-    return group.ended[0]
+    outcome: T | Exception = group.ended[0]
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
 
 
 class Scanning:
@@ -151,8 +153,8 @@ class Scanning:
         if hasattr(self, "_operations"):
             self._operations.abandon()
 
-    def page(self) -> Plan:
-        """Result: list of Row, [] at the end."""
+    def page(self) -> Plan[list[Row]]:
+        """Result: [] at the end."""
         if self.cursor.is_over:
             return []
         rows = yield from self._operations.page(self.cursor)

@@ -24,7 +24,7 @@ def needs_validation(txn: TxnState, locked: Container[bytes]) -> bool:
     return txn.reads is not None and not txn.reads.is_within(locked)
 
 
-def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline_ms: int) -> Plan:
+def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline_ms: int) -> Plan[None]:
     """Check that the transaction's reads hold at ``ts``. Errors: ConflictError; other ClientErrors."""
     assert txn.reads is not None
     view = _view_at(txn, ts)
@@ -40,7 +40,7 @@ def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, de
             raise outcome
 
 
-def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan:
+def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     """Check that all reads of a pessimistic transaction without writes held when it took its last lock.
 
     Each lock has read the newest value of its own moment. Earlier ones may have lapsed since, and no prewrite finds
@@ -67,7 +67,7 @@ def _view_at(txn: TxnState, ts: int) -> ReadView:
     return ReadView(ts, SeenTxns(holder_ts=txn.start_ts, resolved={txn.start_ts}))
 
 
-def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline_ms: int) -> Plan:
+def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline_ms: int) -> Plan[None]:
     found = yield from reads.get_many(core, view, keys, deadline_ms)
     for key in keys:
         expires_ms = view.expiries.get(key, 0)
@@ -76,7 +76,7 @@ def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes
             raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
 
 
-def _check_range(core: TxnCore, view: ReadView, all_reads: ReadSet, before: ReadRange, deadline_ms: int) -> Plan:
+def _check_range(core: TxnCore, view: ReadView, all_reads: ReadSet, before: ReadRange, deadline_ms: int) -> Plan[None]:
     rows_max = before.digest.rows + len(before.own_keys) + 1
     low, high = before.passed()
     expected = before.digest.value()  # a page that was fetched ahead may still be added

@@ -118,7 +118,7 @@ class _News:
 
 def new_watch(
     core: TxnCore, start: object, end: object, prefix: object, after: object, with_old: bool, timeout: float | None
-) -> tuple[CommitWatching, Plan]:
+) -> tuple[CommitWatching, Plan[None]]:
     """A watch of a range, and the plan that begins it. Errors: TypeError, ValueError."""
     low, high = check_range(start, end, prefix, core.options)
     if high and low >= high:
@@ -186,7 +186,7 @@ class CommitWatching:
 
     # ------------------------------------------------ plans
 
-    def begin(self, deadline_ms: int) -> Plan:
+    def begin(self, deadline_ms: int) -> Plan[None]:
         """Begin the watch in every region. All commits that begin after this plan has ended are seen.
 
         Errors: ClientError; NotSupportedError if the cluster has no such watches; ValueError for a wrong position.
@@ -216,7 +216,7 @@ class CommitWatching:
             self.close()
             raise
 
-    def fetch(self, due_ms: int | None, whole: bool = False) -> Plan:
+    def fetch(self, due_ms: int | None, whole: bool = False) -> Plan[None]:
         """Wait until an event has come, or with ``whole`` a transaction, or until ``due_ms``. A cluster that cannot be
         reached is waited for. Errors: WatchLostError, after which the watch can go on; ClientError.
         """
@@ -235,7 +235,7 @@ class CommitWatching:
             times = [due_ms, None if self._is_reading else self._round_ms]
             yield AnyOf(self._group, plans, min((each for each in times if each is not None), default=None))
 
-    def _plans(self, now_ms: int) -> list[Plan]:
+    def _plans(self, now_ms: int) -> list[Plan[object]]:
         if self._is_reading:
             return []
         plans = self._inquire(now_ms)
@@ -251,34 +251,34 @@ class CommitWatching:
     def _deadline_ms(self) -> int:
         return self._core.now_ms() + self._core.options.timeout_ms
 
-    def _round(self, deadline_ms: int) -> Plan:
-        """Result: _Round. Errors: ClientError."""
+    def _round(self, deadline_ms: int) -> Plan[_Round]:
+        """Errors: ClientError."""
         ts = yield from self._core.timestamp(deadline_ms)
         return (yield from self._read_all(ts, deadline_ms))
 
-    def _read_all(self, ts: int, deadline_ms: int) -> Plan:
+    def _read_all(self, ts: int, deadline_ms: int) -> Plan[_Round]:
         began_ms = self._core.now_ms()
         asked = [part for part in self._parts if not part.changes]
         found = yield from self._read_parts(asked, ts, deadline_ms)
         return _Round(ts, began_ms, dict(zip(asked, found, strict=True)))
 
-    def _read_parts(self, parts: list[_Part], ts: int, deadline_ms: int) -> Plan:
+    def _read_parts(self, parts: list[_Part], ts: int, deadline_ms: int) -> Plan[list[list[_Part]]]:
         if len(parts) == 1:
             return [(yield from self._read(parts[0], ts, deadline_ms))]
-        found = yield Together([self._read(part, ts, deadline_ms) for part in parts], LOOKUP_REGIONS)
+        found: list[Any] = yield Together([self._read(part, ts, deadline_ms) for part in parts], LOOKUP_REGIONS)
         for outcome in found:
             if isinstance(outcome, Exception):
                 raise outcome
         return found
 
-    def _read(self, part: _Part, ts: int, deadline_ms: int) -> Plan:
+    def _read(self, part: _Part, ts: int, deadline_ms: int) -> Plan[list[_Part]]:
         """Read the changes of a part up to ``ts``. Result: a new part for each of its regions."""
         size_bytes = min(max(ALL_PARTS_BYTES // len(self._parts), PART_BYTES_MIN), PART_BYTES_MAX)
         pushed = {each.start_ts: each.above_ts for each in self._inquiries.values() if each.above_ts}
         command = ReadCommits(ts, part.start, part.end, 0, part.reached, self._with_old, size_bytes, pushed)
         seen: list[Region] = []
         try:
-            found: Commits = yield from self._ask(command, deadline_ms, seen)
+            found = yield from self._ask(command, deadline_ms, seen)
         except Moved:
             pieces = yield from self._cut(part, seen[-1].end_key, deadline_ms)
             return [new for made in (yield from self._read_parts(pieces, ts, deadline_ms)) for new in made]
@@ -290,7 +290,7 @@ class CommitWatching:
             ) from error
         return [_Part(part.start, part.end, found.reached, deque(found.changes), found, seen[-1].id, ts)]
 
-    def _ask(self, command: ReadCommits | AwaitCommits, deadline_ms: int, seen: list[Region]) -> Plan:
+    def _ask(self, command: ReadCommits | AwaitCommits, deadline_ms: int, seen: list[Region]) -> Plan[Commits]:
         def fits(region: Region) -> bool:
             seen.append(region)
             return region.contains_as_end(command.end_key)
@@ -299,7 +299,7 @@ class CommitWatching:
         is_wait = isinstance(command, AwaitCommits)
         return self._core.call_with_retry(command.start_key, lambda _: sent, deadline_ms, patient=is_wait, fits=fits)
 
-    def _cut(self, part: _Part, bound: bytes, deadline_ms: int) -> Plan:
+    def _cut(self, part: _Part, bound: bytes, deadline_ms: int) -> Plan[list[_Part]]:
         """Cut a part at ``bound`` and at the later bounds of regions, as far as they are known after one question."""
         core, pieces = self._core, [_Part(part.start, bound, part.reached)]
         if core.cache.find(bound, core.now_ms()) is None:
@@ -309,8 +309,8 @@ class CommitWatching:
             bound = route.region.end_key
         return [*pieces, _Part(bound, part.end, part.reached)]
 
-    def _await(self, part: _Part, stamp: int) -> Plan:
-        """Result: _News. The next round meets any error again."""
+    def _await(self, part: _Part, stamp: int) -> Plan[_News]:
+        """The next round meets any error again."""
         wait_ms = self._core.options.watch_wait_ms
         command = AwaitCommits(0, part.start, part.end, stamp=stamp, wait_ms=wait_ms)
         try:
@@ -331,9 +331,9 @@ class CommitWatching:
             part.changes or 0 < part.last.next_ts <= now_ts for part in parts
         )
 
-    def _inquire(self, now_ms: int) -> list[Plan]:
+    def _inquire(self, now_ms: int) -> list[Plan[object]]:
         """Plans that ask about the transactions whose locks the regions have reported."""
-        plans = []
+        plans: list[Plan[object]] = []
         locks = [lock for part in self._parts for lock in part.last.locks]
         is_held = bool(locks) and self._is_held()
         pushes = is_held or physical_ms(self._newest_ts) - physical_ms(self._complete[0]) >= PUSH_MS
@@ -345,8 +345,8 @@ class CommitWatching:
                 plans.append(self._settle(inquiry, alike, pushes))
         return plans
 
-    def _settle(self, inquiry: _Inquiry, locks: list[LockInfo], pushes: bool) -> Plan:
-        """Finish the locks of a transaction that has ended, or push a live one. Result: _Settled."""
+    def _settle(self, inquiry: _Inquiry, locks: list[LockInfo], pushes: bool) -> Plan[_Settled]:
+        """Finish the locks of a transaction that has ended, or push a live one."""
         core, deadline_ms = self._core, self._deadline_ms()
         try:
             ts = (yield from core.timestamp(deadline_ms)) if pushes else 0
