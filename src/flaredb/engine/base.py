@@ -20,10 +20,10 @@ Contract, held by every implementation and checked by `tests/engine/contract.py`
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from types import TracebackType
 from typing import ClassVar, Final, Protocol, Self
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.exits import EXIT_ENGINE_FAILED, EXIT_STATE_CORRUPT
 

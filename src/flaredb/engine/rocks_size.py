@@ -9,7 +9,8 @@ distributed keys; callers that need the exact size count the rows of a snapshot.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+
+from flaredb.lazy_dataclasses import dataclass
 
 _FILE_LINE = re.compile(r"^\s*(\d+):\d+\[", re.MULTILINE)
 _POSITION_BYTES = 8

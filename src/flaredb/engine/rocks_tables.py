@@ -8,12 +8,12 @@ also after a restart.
 from __future__ import annotations
 
 from collections.abc import Generator
-from dataclasses import dataclass
 from itertools import accumulate, pairwise
 from typing import Any
 
 from flaredb.engine.base import Reader, TooManyDeleted
 from flaredb.engine.rocks_size import file_numbers
+from flaredb.lazy_dataclasses import dataclass
 
 ALIVE_SHARE_MIN = 2 / 3
 """A file of which less is alive is worth a compaction."""

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass
 from pathlib import Path
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.local.ports import HOST
 from flaredb.security.tls import TlsFiles
 

@@ -11,10 +11,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Annotated, Literal
 
 import msgspec
+
+from flaredb.lazy_dataclasses import dataclass
 
 TOLERANCE_MS = 1_000
 """Clocks that differ by no more than this agree."""

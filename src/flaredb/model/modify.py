@@ -10,9 +10,9 @@ expires when it would have anyway.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from enum import IntEnum
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import ENTRY_SIZE_BYTES_MAX
 
 VALUE_SIZE_BYTES_MAX = ENTRY_SIZE_BYTES_MAX

@@ -7,9 +7,9 @@ an order that had none.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Peer, Region, RegionEpoch
 

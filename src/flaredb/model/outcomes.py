@@ -6,9 +6,9 @@ Refusal and Rejected are decoded from responses, ResponseLost and NotSent come f
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import Peer, Region
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import GIB
 from flaredb.store.config import StoreConfig
 from flaredb.store.settings import FlowControlConfig

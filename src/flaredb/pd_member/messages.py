@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.pd.cluster.messages import Answer, Called
 from flaredb.pd.cluster.messages import Fatal as PdFatal
 from flaredb.pd.cluster.messages import Note as PdNote

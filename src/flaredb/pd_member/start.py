@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass
 from random import Random
 
 from flaredb.engine.base import CF_DEFAULT, CF_META, Engine
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.keys import BOOTSTRAP_MARKER_KEY, STORE_IDENT_KEY

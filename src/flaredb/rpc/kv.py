@@ -12,11 +12,11 @@ import os
 import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Set
-from dataclasses import dataclass
 from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import NO_ROOM_FOR_WATCH, Cause, NotSent, Rejected, ResponseLost
 from flaredb.rpc.background import before_waiting

@@ -10,11 +10,12 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import (
     NO_PROCESS,
     NodeState,

@@ -10,7 +10,6 @@ import ipaddress
 import os
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -20,6 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 
 CA_CERT, CA_KEY = "ca.crt", "ca.key"

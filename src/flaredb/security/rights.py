@@ -13,8 +13,9 @@ A list of names in the settings replaces the default of its right.
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from enum import Flag, auto
+
+from flaredb.lazy_dataclasses import dataclass
 
 
 class Right(Flag):

@@ -9,10 +9,11 @@ from __future__ import annotations
 import logging
 import os
 import ssl
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import lru_cache
 from typing import Any
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 
 ALPN = ["http/1.1", "h2"]

@@ -7,7 +7,8 @@ Connections with high numbers are refused. The rest stays free for the engine, w
 from __future__ import annotations
 
 import resource
-from dataclasses import dataclass
+
+from flaredb.lazy_dataclasses import dataclass
 
 LIMIT_MAX = 1 << 20
 _LOWER_LIMITS = (65_536, 10_240)

@@ -10,9 +10,10 @@ import ipaddress
 import socket
 import ssl
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, cast
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.security.rights import AllowLists, Owner, Right
 from flaredb.security.tls import HANDSHAKE_SECONDS, NO_TLS, Tls
 from flaredb.server.handshakes import Handshakes
@@ -52,7 +53,7 @@ class Security:
     outgoing: Tls = NO_TLS
     """For connecting to other processes."""
 
-    lists: AllowLists = AllowLists()  # noqa: RUF009 - immutable
+    lists: AllowLists = AllowLists()
     plain_networks: Networks = ()
     """Connections from there need no TLS, and have every right."""
 

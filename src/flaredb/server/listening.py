@@ -12,9 +12,9 @@ import logging
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError
 from flaredb.rpc.background import Background

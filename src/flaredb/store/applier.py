@@ -7,10 +7,10 @@ What the operations of a write do is in writes/rows.py.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from flaredb.engine.base import CF_RAFT, Engine, WriteBatch
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import (
     Operation,
     Request,

@@ -8,10 +8,10 @@ returned by the step that receives SyncDone.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from flaredb.engine.base import EngineError
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import RegionHeartbeat, RegionRoute, SplitIds
 from flaredb.model.commands import Request

@@ -6,11 +6,11 @@ Operations are functions that take a StoreState, in files of their own. store.py
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from random import Random
 from typing import Any
 
 from flaredb.engine.base import Engine
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import WRITES, Client, Request, TxnDelete, TxnWrite
 from flaredb.model.errors import RegionError, StaleCommand, UndeterminedResult
 from flaredb.model.features import Features

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, ScanLock
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.txn.commands import CollectGarbage, PessimisticRollback, RangeCommand, ResolveLock
 from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, parse_history_key, without_values
 from flaredb.txn.view import View

@@ -7,10 +7,11 @@ was locked, committed or rolled back, in rows that no read sees and that garbage
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from msgspec.structs import replace
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import Op

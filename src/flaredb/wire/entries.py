@@ -26,12 +26,12 @@ changes its meaning: a new form gets a new number.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any, ClassVar
 
 import msgspec
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import (
     COMPARE_AND_SWAP,
     DATA_CFS,

@@ -9,9 +9,9 @@ envelopes (wire/frames.py). A connection that begins with SnapshotHello carries 
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 from enum import IntEnum
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.wire.frames import FrameError

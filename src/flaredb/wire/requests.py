@@ -9,9 +9,9 @@ Clients expect checks in this order: cluster id, request, region (wire facts 3.5
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any, NamedTuple, final
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import (
     CLIENT_CFS,
     COMPARE_AND_SWAP,

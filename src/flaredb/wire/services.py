@@ -6,12 +6,12 @@ service code. So paths, message types and streaming are defined once, in proto/.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Literal
 
 from google.protobuf.descriptor import FileDescriptor, MethodDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.wire.pb import etcdserverpb_pb2, keyspacepb_pb2, pdpb_pb2, tikvpb_pb2
 
 Arity = Literal["unary_unary", "unary_stream", "stream_unary", "stream_stream"]

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import struct
 import zlib
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.raft import MessageType
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError, decode_envelopes, encode_envelopes

@@ -7,10 +7,10 @@ returns the command, or ``Immediate``, or raises InvalidRequest, whose text goes
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, TypeVar
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import TxnDelete, TxnRead, TxnWrite
 from flaredb.model.errors import InvalidRequest
 from flaredb.model.keys import encode_memcomparable, format_range

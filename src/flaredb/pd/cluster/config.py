@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import itertools
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 from flaredb.model.keys import format_key
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig

@@ -12,9 +12,10 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from dataclasses import dataclass
 from operator import add
 from typing import NamedTuple
+
+from flaredb.lazy_dataclasses import dataclass
 
 MINUTES = 24 * 60
 RANGES_MAX = 512

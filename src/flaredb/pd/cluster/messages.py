@@ -7,10 +7,11 @@ durable.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import Any
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import NO_PROCESS, NodeState, RegionHeartbeat, StoreMeta, StoreProcess, StoreStats
 from flaredb.model.ids import RegionId, StoreId

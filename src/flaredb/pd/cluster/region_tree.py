@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from itertools import pairwise
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import DownPeer, RegionHeartbeat, RegionRoute
 from flaredb.model.ids import PeerId, RegionId
 from flaredb.model.region import Peer, PeerRole, Region

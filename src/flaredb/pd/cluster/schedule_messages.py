@@ -5,10 +5,10 @@ Any call may be answered by a PdError. Sizes are in bytes and times in unix mill
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import StoreMeta, StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder, SplitPolicy

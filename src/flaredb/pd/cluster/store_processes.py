@@ -7,8 +7,9 @@ higher and the former process sends no more heartbeats. A copy has an old genera
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 

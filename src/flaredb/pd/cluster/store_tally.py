@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from random import Random
 from typing import TYPE_CHECKING
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import PeerRole
 

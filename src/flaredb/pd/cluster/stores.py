@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, NO_STORE, NodeState, StoreMeta, StoreProcess, StoreState, StoreStats
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import INVALID_ID, StoreId

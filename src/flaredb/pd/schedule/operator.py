@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Flag, IntEnum, auto
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Peer, RegionEpoch
 from flaredb.pd.cluster.region_tree import RegionRecord

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.bounds import bound_hash
 from flaredb.model.ids import RegionId
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX

@@ -5,9 +5,10 @@ Every change of a member adds 1 to the region's conf_ver (wire facts 4.6). As in
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.orders import (
     ChangeKind,

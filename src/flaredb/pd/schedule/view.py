@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from random import Random
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import StoreState
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import RegionId, StoreId

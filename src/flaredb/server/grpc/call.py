@@ -7,9 +7,9 @@ needs neither a task nor a future.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Literal, Protocol
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Client
 from flaredb.security.rights import Right
 from flaredb.wire.http2 import Status as Status

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from hpack import Decoder, HPACKError
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.frames import (
     ACCEPTED_ENCODINGS,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX, MIB
 

@@ -6,8 +6,9 @@ Use them on the event loop's thread only.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.server.observe.histogram import DURATION_BOUNDS_SECONDS as DURATION_BOUNDS_SECONDS
 from flaredb.server.observe.histogram import Histogram as Histogram
 from flaredb.server.observe.histogram import Timeline

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import socket
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.server.observe.histogram import Histogram
 
 DEAD_PEER_TIMEOUT_MS = 10_000

@@ -6,11 +6,12 @@ import logging
 import secrets
 import time
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import Enum, auto
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import format_key
 from flaredb.model.region import Region

@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.security.dialling import connect

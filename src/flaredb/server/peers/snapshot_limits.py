@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
 
 BURST_SECONDS = 0.1

@@ -8,9 +8,9 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Protocol
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.exits import exit_status_of
 from flaredb.model.ids import StoreId
 from flaredb.server.observe.histogram import Timeline

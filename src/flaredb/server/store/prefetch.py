@@ -15,11 +15,11 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from queue import SimpleQueue
 from threading import Thread
 
 from flaredb.engine.base import Reader
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Request, TxnDelete, TxnWrite
 from flaredb.model.limits import KIB, MIB
 from flaredb.server.observe.counters import Counters

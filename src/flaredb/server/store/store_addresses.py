@@ -5,9 +5,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 
 from flaredb.engine.base import CF_META, Engine
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NodeState, StoreMeta, StoreState
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import ADDRESSES_END, ADDRESSES_START, address_key, decode_address_key

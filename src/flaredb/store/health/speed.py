@@ -7,8 +7,8 @@ election timeout: a store that waits that long for its disk is as useless to cli
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
 from flaredb.wire.envelopes import Beat
 

@@ -20,8 +20,9 @@ when that came.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.store.reads.clock_watch import ClockWatch, Sample
 from flaredb.wire.envelopes import Beat

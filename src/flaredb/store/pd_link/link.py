@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import StoreMeta, StoreStats
 from flaredb.model.pd_errors import PdError, PdRefused, PdStoreDuplicate, PdStoreTombstone
 from flaredb.model.region import Region

@@ -21,9 +21,10 @@ merging.py proposes the steps, and has what happens to replicas of the source th
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from flaredb.engine.base import WriteBatch
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Merge, MergeRole, PeerRole, Region, RegionEpoch
 from flaredb.store.replicas.bootstrap import write_region

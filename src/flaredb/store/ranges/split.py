@@ -17,10 +17,11 @@ take the ids that PD granted, in key order; peers and roles are copied in order 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 from flaredb.engine.base import WriteBatch
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.bounds import bound_hash
 from flaredb.model.cluster import SplitIds
 from flaredb.model.commands import Request, Split

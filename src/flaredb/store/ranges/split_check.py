@@ -13,10 +13,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from heapq import merge
 
 from flaredb.engine.base import Engine, Snapshot, TooManyDeleted
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import RegionId

@@ -14,8 +14,8 @@ between prove nothing.
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import CLOCK_RATE_PERCENT
 
 SAMPLES_MAX = 32

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from operator import itemgetter
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import TXN_LATEST, TXN_LOCK
 from flaredb.txn.rows import gone_since
 

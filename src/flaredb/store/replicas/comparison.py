@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from flaredb.engine.base import CF_META
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ChangeRefused, NotLeader, RegionNotFound
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import install_key

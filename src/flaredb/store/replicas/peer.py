@@ -6,13 +6,13 @@ A replica that has nothing to do is a Hibernated instead of a Peer (hibernated.p
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from random import Random
 from typing import Any, Final
 
 import msgspec
 
 from flaredb.engine.base import Engine
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Request
 from flaredb.model.ids import PeerId
 from flaredb.model.region import Peer as PeerMeta

@@ -7,9 +7,10 @@ start.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from flaredb.engine.base import CF_EXPIRY, Engine
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.region import Region
 from flaredb.store.expiry.rows import has_expiring_rows

@@ -14,9 +14,10 @@ up to date from the log, or make a voter of a replica that has not caught up. Ne
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from flaredb.engine.base import WriteBatch
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import ChangeMembers, Request
 from flaredb.model.errors import ChangeRefused, ServerIsBusy, StaleCommand
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange

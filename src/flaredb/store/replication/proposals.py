@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import PUT, TXN_CFS, Operation, Request
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns

@@ -19,9 +19,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 
 from flaredb.engine.base import CF_META, CF_RAFT, BulkLoad, Engine, TooManyDeleted, WriteBatch
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS, EXPIRY
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import INSTALLS_END, INSTALLS_START, install_key

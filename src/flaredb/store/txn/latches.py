@@ -6,9 +6,10 @@ the order of their arrival, and none can wait for another in a circle.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Operation, Request
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.parts import InParts

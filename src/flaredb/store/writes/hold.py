@@ -11,8 +11,7 @@ before the hold, and none that was sent after it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
 from flaredb.store.hibernation.hibernated import Hibernated

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.operator import Operator
 from flaredb.pd.schedule.view import View

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import difflib
-from dataclasses import dataclass
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.pd.cluster.schedule_messages import SchedulerView
