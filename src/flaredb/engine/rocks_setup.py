@@ -65,6 +65,7 @@ def _database_options(options: Any, tuning: RocksOptions) -> Any:
     options.set_max_total_wal_size(tuning.wal_size_bytes_max)
     options.set_db_write_buffer_size(tuning.write_buffers_size_bytes)
     options.set_max_open_files(tuning.open_files_max)
+    options.set_max_file_opening_threads(1)  # it opens 16 files at the start, and would make 15 threads for each family
     options.set_max_background_jobs(tuning.background_jobs_max)
     options.set_writable_file_max_buffer_size(_FILE_BUFFER_BYTES_MAX)
     options.set_bytes_per_sync(1024 * 1024)  # spread the writeback of table files

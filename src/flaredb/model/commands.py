@@ -16,9 +16,10 @@ row never expires. Only rows of the first family can expire. DROP_EXPIRED delete
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, Protocol
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.watch import Watch
 

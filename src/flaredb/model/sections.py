@@ -11,6 +11,7 @@ from __future__ import annotations
 import difflib
 import json
 from collections.abc import Callable, Mapping, Sequence
+from functools import cache
 from typing import Annotated, Any, TypeVar
 
 import msgspec
@@ -46,7 +47,7 @@ def build(
     Errors: ConfigError for an unknown key (with its full path and the nearest known one) and for a value that does not
     fit (with key, value and what is allowed).
     """
-    fields = {toml_key(info.name): info for info in msgspec.structs.fields(kind)}
+    fields = {toml_key(info.name): info for info in _fields(kind)}
     known_paths = known_paths or _paths(kind)
     values: dict[str, Any] = {}
     for key, value in table.items():
@@ -61,7 +62,7 @@ def build(
 def to_dict(section: Section) -> dict[str, Any]:
     """The section as TOML tables that :func:`build` accepts; durations and sizes are text."""
     tables: dict[str, Any] = {}
-    for info in msgspec.structs.fields(section):
+    for info in _fields(type(section)):
         value = getattr(section, info.name)
         if isinstance(value, Section):
             value = to_dict(value)
@@ -73,6 +74,12 @@ def to_dict(section: Section) -> dict[str, Any]:
             value = list(value)
         tables[toml_key(info.name)] = value
     return tables
+
+
+@cache
+def _fields(kind: type[Section]) -> tuple[msgspec.structs.FieldInfo, ...]:
+    """The library evaluates all annotations at each call."""
+    return msgspec.structs.fields(kind)
 
 
 def toml_key(field_name: str) -> str:
@@ -184,7 +191,7 @@ def _unknown_key(path: str, siblings: list[str], known_paths: Sequence[str]) -> 
 def _paths(kind: type[Section], prefix: str = "") -> list[str]:
     """The full path of every key, sections included."""
     paths: list[str] = []
-    for info in msgspec.structs.fields(kind):
+    for info in _fields(kind):
         paths.append(prefix + toml_key(info.name))
         if isinstance(info.type, type) and issubclass(info.type, Section):
             paths += _paths(info.type, paths[-1] + ".")

@@ -5,7 +5,6 @@ For gRPC channels see ``flaredb.rpc.channels``.
 
 from __future__ import annotations
 
-import http.client
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -14,6 +13,7 @@ from flaredb.security.tls import HANDSHAKE_SECONDS, Tls
 
 if TYPE_CHECKING:
     import asyncio
+    import http.client
 
 
 async def connect(make_protocol: Callable[[], asyncio.BaseProtocol], address: Address, tls: Tls) -> None:
@@ -38,6 +38,8 @@ async def connect(make_protocol: Callable[[], asyncio.BaseProtocol], address: Ad
 
 def http_connection(address: Address, timeout_s: float, tls: Tls) -> http.client.HTTPConnection:
     """A connection that opens with the first request. Errors: ConfigError."""
+    import http.client  # here, because servers start with connect only
+
     context = tls.client_context()
     if context is None:
         return http.client.HTTPConnection(*address, timeout=timeout_s)

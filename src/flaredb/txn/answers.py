@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import final
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.txn.commands import Assertion, Op
 
 

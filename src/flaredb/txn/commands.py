@@ -6,9 +6,11 @@ A timestamp (``ts``) is PD's: physical milliseconds << 18 | logical. MAX_TS is '
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import TYPE_CHECKING, ClassVar
+
+from flaredb.lazy_dataclasses import dataclass
 
 if TYPE_CHECKING:
     from flaredb.txn import answers

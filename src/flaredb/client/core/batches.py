@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Any, Generic
 
 from flaredb.client.core.deadlines import too_many_keys
@@ -11,6 +10,7 @@ from flaredb.client.core.errors import ClientError, PartialWriteError, partial_w
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved, raise_if_maybe_applied
 from flaredb.client.core.steps import Plan, Query, T, Together
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import Region
 
 SCOUT_KEYS = 16

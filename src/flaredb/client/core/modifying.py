@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import partial
 
 from flaredb.client.core.deadlines import conflicts
@@ -10,6 +9,7 @@ from flaredb.client.core.errors import ClientError, RequestRefusedError
 from flaredb.client.core.retry import Core, refused
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.tikv import has_expiry, note_refusal, require_conditional_delete
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import MODIFY, SWAP_EXPIRING, CasResult, Get, GetTtl, Operation, Write
 from flaredb.model.modify import KEEPING_EXPIRY, Action, Modified, modify
 from flaredb.model.region import Region

@@ -6,7 +6,6 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from flaredb.client.txn.referee_client import RefereeClient
 from flaredb.model.errors import FlareDBError, StaleCommand
 from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
@@ -16,6 +15,7 @@ from flaredb.txn.doubts import InDoubt
 if TYPE_CHECKING:
     from flaredb.client.core.steps import Plan
     from flaredb.client.core.txn.referee import Referee
+    from flaredb.client.txn.referee_client import RefereeClient
     from flaredb.rpc.pd import PdClient
 
 log = logging.getLogger(__name__)
@@ -52,6 +52,8 @@ class Referrals:
         reason = "the store was interrupted"
         try:
             if self._client is None:
+                from flaredb.client.txn.referee_client import RefereeClient  # a store starts faster without a client
+
                 self._client = RefereeClient(self._pd, self._tls)
             await self._client.run(plan)
             reason = ""

@@ -27,6 +27,7 @@ from flaredb.store import messages as store
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.pd_members import MemberRecord
 
+FIRST_LOOK_SECONDS = 0.001
 LOOK_SECONDS = 0.02
 """While somebody waits for a leader, between two looks whether it is known."""
 
@@ -123,13 +124,15 @@ class PdLoop:
 
         This member counts as leader once it serves.
         """
+        look_s = FIRST_LOOK_SECONDS
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while True:
                     leader = self.leader() if self.cluster_id else None
                     if leader is not None and (self.serves or not self.leads):
                         return leader
-                    await asyncio.sleep(LOOK_SECONDS)
+                    await asyncio.sleep(look_s)
+                    look_s = min(1.2 * look_s, LOOK_SECONDS)
         return None
 
     # ------------------------------------------------ the loop

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from flaredb.client.core.batches import cut
 from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TimeoutError, UndeterminedError, shown
@@ -35,6 +35,7 @@ from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_r
 from flaredb.client.core.txn.repeats import Repeats, lock_rest
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.client.core.txn.validation import needs_validation, validate, validate_locked_reads
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause
 from flaredb.model.timestamps import LOGICAL_BITS

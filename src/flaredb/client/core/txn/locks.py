@@ -6,7 +6,6 @@ The rule is that of txn/fate.py. Here its evidence is gathered by requests, whic
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
 from flaredb.client.core.deadlines import LARGE_ANSWER_MS, explained
 from flaredb.client.core.errors import ClientError, ConflictError, LockTimeoutError, TimeoutError, shown
@@ -14,6 +13,7 @@ from flaredb.client.core.steps import Background, Plan, Query, T, Wait
 from flaredb.client.core.txn.key_errors import AGAIN, error_of
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.view import SeenTxns
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import (
     Action,

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from hashlib import blake2b
 
 from flaredb.client.core.results import Row
+from flaredb.lazy_dataclasses import dataclass
 
 KEPT_BYTES_MAX = 1_024
 """Of longer values only a digest is kept."""

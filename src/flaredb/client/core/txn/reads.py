@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from flaredb.client.core.errors import ClientError
@@ -16,6 +16,7 @@ from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.view import Changes, ReadView
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import Region
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan

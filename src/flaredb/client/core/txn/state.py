@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 from typing import NamedTuple
 
@@ -12,6 +12,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.read_set import ReadSet
 from flaredb.client.core.txn.view import Changes, ReadView
+from flaredb.lazy_dataclasses import dataclass
 
 PAIR_OVERHEAD_BYTES = 64
 READ_KEYS_MAX = 100_000

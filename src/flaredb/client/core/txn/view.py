@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from flaredb.lazy_dataclasses import dataclass
 
 Changes = dict[bytes, bytes | None]
 """Values that a transaction sees instead of the snapshot's; None: the key has no value."""
