@@ -73,6 +73,7 @@ from flaredb.pd.cluster.timekeeping import TIMESTAMP_LAG_MS, Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.pd.cluster.version_gaps import VersionGaps
 from flaredb.pd.schedule.calls import ScheduleCalls
+from flaredb.pd.schedule.labels import Locations
 from flaredb.pd.schedule.scheduling import Scheduling
 from flaredb.wire.pd_states import ClusterRecord, LayoutRecord, PdIdent
 
@@ -344,8 +345,10 @@ class Handlers:
 
     def _place_initial_regions(self) -> None:
         stores = [record.meta for record in self.stores if record.is_up]
-        places = layout.spread(stores, self.settings.replication.location_labels)
-        regions = layout.initial_regions(self._layout.split_keys, places, self.max_replicas, self.ids.take)
+        labels = self.settings.replication.location_labels
+        places = layout.spread(stores, labels)
+        locations = Locations(stores, labels, self.settings.schedule.leader_zones)
+        regions = layout.initial_regions(self._layout.split_keys, places, self.max_replicas, self.ids.take, locations)
         self.settings.kept_bounds.keep_initial(self._layout.split_keys)
         self._start_cluster(regions)
 

@@ -11,7 +11,7 @@ from flaredb.model.ids import INVALID_ID, PeerId, RegionId, StoreId
 from flaredb.model.layout import validate_layout
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.pd.cluster.messages import Bootstrap, PdError, PdErrorKind
-from flaredb.pd.schedule.labels import label
+from flaredb.pd.schedule.labels import Locations, label
 
 
 def spread(stores: Iterable[StoreMeta], labels: Sequence[str]) -> list[StoreId]:
@@ -26,9 +26,13 @@ def spread(stores: Iterable[StoreMeta], labels: Sequence[str]) -> list[StoreId]:
 
 
 def initial_regions(
-    split_keys: Sequence[bytes], store_ids: Sequence[StoreId], max_replicas: int, take_id: Callable[[], int]
+    split_keys: Sequence[bytes],
+    store_ids: Sequence[StoreId],
+    max_replicas: int,
+    take_id: Callable[[], int],
+    locations: Locations | None = None,
 ) -> list[Region]:
-    """Create the regions between the split keys and spread their peers evenly over the stores.
+    """Create the regions between the split keys and spread their peers as evenly as ``locations`` allow.
 
     The first peer of a region campaigns first, so consecutive regions start with different stores.
 
@@ -39,7 +43,12 @@ def initial_regions(
     regions = []
     for index in range(len(borders) - 1):
         region_id = RegionId(take_id())
-        stores = [store_ids[(index + replica) % len(store_ids)] for replica in range(max_replicas)]
+        turn = [store_ids[(index + offset) % len(store_ids)] for offset in range(len(store_ids))]
+        stores = turn[:max_replicas]
+        if locations is not None:
+            if not locations.is_ideal(stores):
+                stores = locations.choose(stores, turn)
+            stores.sort(key=lambda store_id: (locations.is_remote(store_id), turn.index(store_id)))
         peers = tuple(Peer(PeerId(take_id()), store_id) for store_id in stores)
         regions.append(Region(region_id, borders[index], borders[index + 1], INITIAL_EPOCH, peers))
     validate_layout(regions, store_ids)

@@ -13,9 +13,10 @@ from msgspec.structs import replace
 
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import PeerId, StoreId
+from flaredb.model.labels import HOST_LABEL
 from flaredb.model.units import format_duration
 from flaredb.pd.cluster.kept_bounds import KeptBounds
-from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig, parsed, shown
+from flaredb.pd.cluster.settings import DEFAULT_LABELS, ReplicationConfig, ScheduleConfig, parsed, shown
 from flaredb.pd.cluster.state import CLUSTER_KEY, SCHEDULE_KEY, PdState
 from flaredb.wire.pd_states import ClusterRecord, ScheduleRecord
 
@@ -23,6 +24,8 @@ KEPT_LEARNERS_MAX = 10_000
 
 _UNSAVED = ScheduleConfig(store_limit=15.0, max_merge_region_size=0, split_merge_interval_ms=60 * 60_000)
 """What a saved record means by the settings that it does not name. New clusters have other defaults, and save them."""
+
+_UNSAVED_REPLICATION = ReplicationConfig(location_labels=(HOST_LABEL,))
 
 
 class LiveSettings:
@@ -36,11 +39,15 @@ class LiveSettings:
         self._state = state
         record = state.read(SCHEDULE_KEY, ScheduleRecord) or ScheduleRecord()
         self.schedule = _UNSAVED if record.is_complete else schedule
-        self.replication = ReplicationConfig() if record.is_complete else replication
-        if not record.is_complete and state.read(CLUSTER_KEY, ClusterRecord) is not None:
+        self.replication = _UNSAVED_REPLICATION if record.is_complete else replication
+        cluster = state.read(CLUSTER_KEY, ClusterRecord)
+        if not record.is_complete and cluster is not None:
             # The cluster is older than these rows, so the bounds that people have set in it are not known.
             self.schedule = replace(_UNSAVED, store_limit=schedule.store_limit)
-            self._set(parsed(name, value) for name, value in _chosen(schedule, replication, ScheduleConfig()).items())
+            # A PD that was rebuilt from the cluster's id knows no version. It must not undo a spread over zones.
+            if cluster.cluster_version:
+                self.replication = replace(replication, location_labels=_UNSAVED_REPLICATION.location_labels)
+            self._set(parsed(name, value) for name, value in _in_file(schedule, replication).items())
         for name, value in record.settings.items():
             with suppress(ConfigError):  # written by another version of this program
                 self._set([parsed(name, value)])
@@ -58,7 +65,7 @@ class LiveSettings:
     def overridden(self, schedule: ScheduleConfig, replication: ReplicationConfig) -> list[str]:
         """Names of the settings in a member's configuration file that are not in force."""
         in_force = shown(self.schedule) | shown(self.replication)
-        chosen = _chosen(schedule, replication, ScheduleConfig())
+        chosen = _in_file(schedule, replication)
         return [name for name, value in chosen.items() if in_force[name] != value]
 
     def change(self, changes: Iterable[tuple[str, Any]], down_time_ms_min: int = 0) -> None:
@@ -154,7 +161,7 @@ class LiveSettings:
 
     def _save(self) -> None:
         record = ScheduleRecord(
-            _chosen(self.schedule, self.replication, _UNSAVED),
+            _chosen(self.schedule, self.replication, shown(_UNSAVED) | shown(_UNSAVED_REPLICATION)),
             None if self.schedulers is None else dict(self.schedulers),
             dict(self._limits),
             dict(self._weights),
@@ -165,11 +172,18 @@ class LiveSettings:
         self._state.put(SCHEDULE_KEY, record)
 
 
-def _chosen(schedule: ScheduleConfig, replication: ReplicationConfig, usual: ScheduleConfig) -> dict[str, Any]:
-    """The settings that differ from the usual ones, as :func:`parsed` takes them."""
-    defaults = shown(usual) | shown(ReplicationConfig())
+def _chosen(schedule: ScheduleConfig, replication: ReplicationConfig, defaults: dict[str, Any]) -> dict[str, Any]:
+    """The settings that differ from the defaults, as :func:`parsed` takes them."""
     given = shown(schedule) | shown(replication)
     return {name: value for name, value in given.items() if value != defaults[name]}
+
+
+def _in_file(schedule: ScheduleConfig, replication: ReplicationConfig) -> dict[str, Any]:
+    """The settings that a configuration file has chosen. Its labels count even if they equal the default."""
+    defaults = shown(ScheduleConfig()) | shown(ReplicationConfig())
+    if replication.location_labels is not DEFAULT_LABELS:
+        defaults["location-labels"] = None
+    return _chosen(schedule, replication, defaults)
 
 
 def _either(add: float | None, remove: float | None, limits: tuple[float, float]) -> tuple[float, float]:

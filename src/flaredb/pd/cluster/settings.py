@@ -10,6 +10,7 @@ import msgspec
 
 from flaredb.model import sections
 from flaredb.model.errors import ConfigError
+from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.sections import Section, Share
 
 UNLIMITED_PER_MINUTE = 100_000_000.0
@@ -21,6 +22,7 @@ DURATION_MS_MAX = 10_000 * 86_400_000
 """10,000 days."""
 
 LABELS_CHARACTERS_MAX = 1_024
+DEFAULT_LABELS = (ZONE_LABEL, HOST_LABEL)
 
 Count = Annotated[int, msgspec.Meta(ge=0, le=COUNT_MAX)]
 DurationMs = Annotated[int, msgspec.Meta(ge=1, le=DURATION_MS_MAX)]
@@ -41,9 +43,9 @@ class ReplicationConfig(Section, frozen=True, kw_only=True):
     max_replicas: Annotated[int, msgspec.Meta(ge=1, le=REPLICAS_MAX)] = 3
     """Replicas of each region."""
 
-    location_labels: tuple[str, ...] = ("host",)
+    location_labels: tuple[str, ...] = DEFAULT_LABELS
     """Store labels from the widest location to the narrowest, such as zone, host; replicas are spread by them. Stores
-    without these labels count as being in the same place. PD: none."""
+    without these labels count as being in the same place. PD: none. Clusters made before 0.4: host."""
 
     def validate(self) -> None:
         """Raise ConfigError for labels that are too long or named twice."""
@@ -60,8 +62,12 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """Time without a heartbeat after which a store is down and its replicas are replaced. At least as long as three
     heartbeats of the stores take, which is 30s unless they are configured otherwise."""
 
+    leader_zones: tuple[str, ...] = ()
+    """Zones that are preferred for the leaders of regions and of PD, such as that of the application. Each region keeps
+    a replica in one of them. Leaders are elsewhere only while no store there can lead. Not in PD."""
+
     leader_schedule_limit: Count = 4
-    """Maximum number of concurrent leader transfers for balance; 0: none."""
+    """Maximum number of concurrent leader transfers that PD begins by itself; 0: none."""
 
     region_schedule_limit: Count = 2_048
     """Maximum number of concurrent replica moves for balance; 0: none."""

@@ -58,6 +58,9 @@ class BuildContext:
     joint: bool
     """True if joint configurations may be used."""
 
+    is_remote: Callable[[StoreId], bool] = lambda _store_id: False
+    """True if the store is outside the zones that are preferred for leaders."""
+
 
 @dataclass(frozen=True, slots=True)
 class Plan:
@@ -150,14 +153,19 @@ class _Draft:
             return leader
         if any(peer.store_id == self._leader.store_id for peer in self._stay):
             return self._leader.store_id
+        context, region = self._context, self._record.region
+        able = [store for store, role in wanted.items() if role == PeerRole.VOTER and context.is_live(store)]
         bridge = self._bridge()
         if bridge is not None:
-            return bridge.store_id
-        context = self._context
-        able = [store for store, role in wanted.items() if role == PeerRole.VOTER and context.is_live(store)]
+            # A new replica leads only if its store is of a better kind: that takes a second transfer.
+            new = [store for store in able if region.peer_on(store) is None]
+            return min((bridge.store_id, *new), key=self._drawbacks)
         if not able:
             raise BuildError("no living replica could lead in its leader's place")
-        return min(able, key=lambda store: (bool(context.leader_refusal(store)), context.leader_load(store), store))
+        return min(able, key=lambda store: (self._drawbacks(store), context.leader_load(store), store))
+
+    def _drawbacks(self, store_id: StoreId) -> tuple[bool, bool]:
+        return bool(self._context.leader_refusal(store_id)), self._context.is_remote(store_id)
 
     def _bridge(self) -> Peer | None:
         """A voter that stays and can lead until the members have changed; preferably the final leader."""
@@ -168,7 +176,7 @@ class _Draft:
             able,
             key=lambda peer: (
                 peer.store_id != wanted_store,
-                bool(context.leader_refusal(peer.store_id)),
+                self._drawbacks(peer.store_id),
                 context.leader_load(peer.store_id),
                 peer.store_id,
             ),

@@ -9,6 +9,7 @@ from typing import Any
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import StoreId
+from flaredb.model.labels import ZONE_LABEL
 from flaredb.model.region import RegionEpoch
 from flaredb.pd.cluster.messages import Note, PdError, PdErrorKind
 from flaredb.pd.cluster.schedule_messages import (
@@ -40,9 +41,10 @@ from flaredb.pd.cluster.schedule_messages import (
     StoreStatus,
     Why,
 )
-from flaredb.pd.cluster.settings import UNLIMITED_PER_MINUTE, shown
+from flaredb.pd.cluster.settings import UNLIMITED_PER_MINUTE, parsed, shown
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule import admin
+from flaredb.pd.schedule.labels import label
 from flaredb.pd.schedule.operator import Influence
 from flaredb.pd.schedule.placement import leader_score, region_score
 from flaredb.pd.schedule.scatter import DESC as SCATTER_DESC
@@ -258,6 +260,7 @@ class ScheduleCalls:
         settings = self._view.settings
         before = shown(settings.schedule) | shown(settings.replication)
         try:
+            self._check_leader_zones(request)
             settings.change(request.changes, self._view.stores.down_time_ms_min())
         except ConfigError as error:
             raise PdError(PdErrorKind.INVALID_VALUE, str(error)) from error
@@ -267,6 +270,15 @@ class ScheduleCalls:
         self._scheduling.on_settings()
         for name, _ in sorted(changed):
             self._note("setting changed", setting=name)
+
+    def _check_leader_zones(self, request: SetScheduleConfig) -> None:
+        """Errors: ConfigError for a new leader zone that no store is in. It is most likely misspelt."""
+        zones = {label(store.meta, ZONE_LABEL) for store in self._view.stores if store.is_up} - {""}
+        for _, field, value in (parsed(*change) for change in request.changes):
+            for zone in value if field == "leader_zones" else ():
+                if zone.lower() not in zones and zone not in self._view.config.leader_zones:
+                    known = f"the zones are {', '.join(sorted(zones))}" if zones else "no store has a zone"
+                    raise ConfigError(f"leader-zones names {zone}, but no store has the label zone={zone}: {known}")
 
     def _why(self, request: Why) -> str:
         why = self._scheduling.why

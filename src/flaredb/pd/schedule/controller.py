@@ -56,6 +56,7 @@ class OperatorController:
         self._counts = dict.fromkeys(Kind, 0)
         self._adding: Counter[tuple[StoreId, Direction]] = Counter()
         """Running operators by the stores that they give a replica, or take one from."""
+        self._leading: Counter[StoreId] = Counter()
         self._timers: list[tuple[int, int, RegionId]] = []
         self._serial = 0
         self._now_ms = 0
@@ -109,6 +110,10 @@ class OperatorController:
     def adding_to(self, store_id: StoreId) -> int:
         """Number of running operators that give the store a replica."""
         return self._adding[store_id, Direction.ADD]
+
+    def leading_to(self, store_id: StoreId) -> int:
+        """Number of running operators that end with a leader on the store."""
+        return self._leading[store_id]
 
     def influences(self) -> dict[StoreId, Influence]:
         """What the remaining steps of all running operators will add to each store."""
@@ -166,6 +171,7 @@ class OperatorController:
             self._merge_targets[operator.merges_into] = operator.region_id
         self._counts[operator.kind.counts_as()] += 1
         self._adding.update(_moves(operator))
+        self._leading.update(_last_leader(operator))
         self._take_tokens(operator)
         self._wake_at(operator, self._now_ms)
         self._count(operator, "create")
@@ -295,6 +301,7 @@ class OperatorController:
             del self._merge_targets[operator.merges_into]
         self._counts[operator.kind.counts_as()] -= 1
         self._adding.subtract(_moves(operator))
+        self._leading.subtract(_last_leader(operator))
         operator.status, operator.reason = status, reason
         operator.ended_at_ms = max(self._wall_ms, 1)
         self._ended.append(operator)
@@ -315,6 +322,10 @@ class OperatorController:
         if reason:
             fields.append(("reason", reason))
         self.notes.append(Note(event, tuple(fields)))
+
+
+def _last_leader(operator: Operator) -> list[StoreId]:
+    return [step.at.store_id for step in operator.steps if isinstance(step, TransferLeader)][-1:]
 
 
 def _moves(operator: Operator) -> Iterator[tuple[StoreId, Direction]]:

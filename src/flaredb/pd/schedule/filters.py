@@ -12,9 +12,9 @@ from flaredb.model.cluster import StoreState
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.stores import StoreRecord
-from flaredb.pd.schedule.labels import distinct_score
+from flaredb.pd.schedule.labels import label
 from flaredb.pd.schedule.store_limits import Direction, cost
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.view import View, voter_stores
 
 Filter = Callable[[View, StoreRecord], str]
 
@@ -124,8 +124,12 @@ def rejects_leaders(view: View, store: StoreRecord) -> str:
     """Its label reject-leader or the evict-leader-scheduler keeps leaders away."""
     if store.meta.id in view.evicted():
         return "evict-leader-scheduler keeps leaders off it"
-    labels = {key.lower(): value.lower() for key, value in store.meta.labels}
-    return "its label reject-leader keeps leaders off it" if labels.get(REJECT_LEADER_LABEL) == "true" else ""
+    return "its label reject-leader keeps leaders off it" if has_reject_label(store) else ""
+
+
+def has_reject_label(store: StoreRecord) -> bool:
+    """True for the label reject-leader=true."""
+    return label(store.meta, REJECT_LEADER_LABEL) == "true"
 
 
 def is_special(_view: View, store: StoreRecord) -> str:
@@ -195,18 +199,14 @@ def lasting_refusal(view: View, record: RegionRecord, store: StoreRecord, replac
     if record.region.peer_on(store.meta.id) is not None:
         return "it holds a replica already"
     reason = refusal(LASTING, view, store)
-    if not reason and replaced is not None and view.replication.location_labels:
+    if not reason and replaced is not None:
         reason = _isolation_refusal(view, record, store, replaced)
     return reason
 
 
 def _isolation_refusal(view: View, record: RegionRecord, store: StoreRecord, replaced: StoreId) -> str:
-    source = view.store(replaced)
-    if source is None:
-        return ""
-    others = [view.store(peer.store_id) for peer in record.region.peers if peer.store_id != replaced]
-    known = [other.meta for other in others if other is not None]
-    labels = view.replication.location_labels
-    if distinct_score(labels, known, store.meta) >= distinct_score(labels, known, source.meta):
-        return ""
-    return f"the replicas would be less far apart by {', '.join(labels)}"
+    others, locations = voter_stores(record, replaced), view.locations()
+    loss = locations.score(replaced, others) - locations.score(store.meta.id, others)
+    if loss == 1:
+        return "no replica would be left in the leader-zones"
+    return f"the replicas would be less far apart by {', '.join(view.replication.location_labels)}" if loss > 0 else ""

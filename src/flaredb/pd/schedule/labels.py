@@ -1,10 +1,13 @@
-"""Measures how far apart stores are, by their location labels."""
+"""Where stores are, by their labels: how far apart, and whether in a zone that is preferred for leaders."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from itertools import combinations
 
 from flaredb.model.cluster import StoreMeta
+from flaredb.model.ids import StoreId
+from flaredb.model.labels import ZONE_LABEL, label_value
 
 _BASE = 100
 """Weight of a label relative to the next narrower one. It exceeds the number of a region's replicas, so a difference in
@@ -13,24 +16,56 @@ a wider label always outweighs those in narrower ones."""
 
 def label(store: StoreMeta, name: str) -> str:
     """The value of a label, "" if the store does not have it. Case is ignored."""
-    return next((value.lower() for key, value in store.labels if key.lower() == name.lower()), "")
+    return label_value(store.labels, name)
 
 
-def first_difference(labels: Sequence[str], left: StoreMeta, right: StoreMeta) -> int | None:
-    """Index of the widest label in which two stores differ; None if there is none. A missing label counts as equal."""
-    for index, name in enumerate(labels):
-        left_value, right_value = label(left, name), label(right, name)
-        if left_value and right_value and left_value != right_value:
-            return index
-    return None
+class Locations:
+    """Scores placements of a region's voters: first by how far apart they are, then by a voter in the leader-zones."""
 
+    def __init__(self, stores: Collection[StoreMeta], labels: Sequence[str], leader_zones: Iterable[str]) -> None:
+        telling = [name for name in labels if len({label(store, name) for store in stores} - {""}) > 1]
+        self._places = {store.id: tuple(label(store, name) for name in telling) for store in stores}
+        zones = {zone.lower() for zone in leader_zones}
+        near = {store.id for store in stores if label(store, ZONE_LABEL) in zones}
+        self._remote = self._places.keys() - near if near else set()
+        self._widest = 2 * _BASE ** (len(telling) - 1) if telling else 0
 
-def distinct_score(labels: Sequence[str], others: Iterable[StoreMeta], store: StoreMeta) -> int:
-    """How well ``store`` is separated from the others; a higher score is better."""
-    score = 0
-    for other in others:
-        if other.id != store.id:
-            index = first_difference(labels, store, other)
-            if index is not None:
-                score += _BASE ** (len(labels) - index - 1)
-    return score
+    def is_remote(self, store_id: StoreId) -> bool:
+        """True if there are stores in the leader-zones, and this is none of them."""
+        return store_id in self._remote
+
+    def score(self, store_id: StoreId, others: Collection[StoreId]) -> int:
+        """What a voter on the store adds to those on ``others``; a higher score is better."""
+        leads = store_id not in self._remote and self._remote.issuperset(others)
+        return sum(self._distance(store_id, other) for other in others) + (leads and bool(self._remote))
+
+    def total(self, voters: Collection[StoreId]) -> int:
+        """The score of a whole placement. A move changes it by as much as it changes the ``score`` of that voter."""
+        leads = bool(self._remote) and not self._remote.issuperset(voters)
+        return sum(self._distance(*pair) for pair in combinations(voters, 2)) + leads
+
+    def is_ideal(self, voters: Collection[StoreId]) -> bool:
+        """True where it is plain, without a look at other stores, that no placement is better."""
+        return self.total(voters) == self._widest * len(voters) * (len(voters) - 1) // 2 + bool(self._remote)
+
+    def choose(
+        self, voters: Sequence[StoreId], candidates: Sequence[StoreId], fixed: Collection[StoreId] = ()
+    ) -> list[StoreId]:
+        """Replace each voter in turn, unless it is ``fixed``, with the best candidate; of equals with the first.
+
+        Post: the placement is no worse, if the voters are among the candidates.
+        """
+        chosen = list(voters)
+        for index, voter in enumerate(voters):
+            if voter not in fixed:
+                others = chosen[:index] + chosen[index + 1 :]
+                scores = {store_id: self.score(store_id, others) for store_id in candidates if store_id not in others}
+                chosen[index] = max(scores, key=scores.__getitem__, default=voter)
+        return chosen
+
+    def _distance(self, left: StoreId, right: StoreId) -> int:
+        """Even, and by the widest label in which two stores differ. A missing label counts as equal."""
+        for index, values in enumerate(zip(self._places.get(left, ()), self._places.get(right, ()), strict=False)):
+            if all(values) and values[0] != values[1]:
+                return int(self._widest // _BASE**index)
+        return 0

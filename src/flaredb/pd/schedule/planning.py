@@ -47,7 +47,14 @@ def _leader_load(view: View, store_id: StoreId) -> float:
     """A store that catches up is the last choice."""
     if leader_target_refusal(view, store_id, (is_catching_up,)):
         return float("inf")
-    return len(view.tally(store_id).leaders) / view.settings.weights(store_id)[0]
+    coming = view.controller.leading_to(store_id)
+    return (len(view.tally(store_id).leaders) + coming + 1) / view.settings.weights(store_id)[0]
+
+
+def leader_rank(view: View, store_id: StoreId) -> tuple[bool, bool, float]:
+    """The store with the lowest rank is the best one for a leader that has to move."""
+    refuses = bool(leader_target_refusal(view, store_id))
+    return refuses, view.locations().is_remote(store_id), _leader_load(view, store_id)
 
 
 def build_context(view: View) -> BuildContext:
@@ -58,4 +65,5 @@ def build_context(view: View) -> BuildContext:
         leader_load=lambda store_id: _leader_load(view, store_id),
         take_id=view.take_id,
         joint=view.config.enable_joint_consensus,
+        is_remote=view.locations().is_remote,
     )

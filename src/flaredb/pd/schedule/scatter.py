@@ -14,7 +14,6 @@ from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError, counts_for_quorum
 from flaredb.pd.schedule.filters import lasting_refusal, leader_target_refusal, passing_refusal
-from flaredb.pd.schedule.labels import distinct_score
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.steps import PeerAt
@@ -117,10 +116,9 @@ class Scatterer:
         return operator, stores, leader
 
     def _pick_stores(self, record: RegionRecord, name: str) -> list[StoreId]:
-        """Choose a store for each replica: well separated, then little used by the group, then already in use."""
+        """Choose a store for each replica: well placed, then little used by the group, then already in use."""
         view = self._view
         group = self._groups.get(name, _Group())
-        labels = view.replication.location_labels
         current = [peer.store_id for peer in record.region.peers]
         candidates = [store_id for store_id in current if view.store(store_id) is not None]
         for store in view.stores:
@@ -131,22 +129,12 @@ class Scatterer:
             for peer in record.region.peers
             if not counts_for_quorum(record, PeerAt(peer.id, peer.store_id), view.is_live)
         ]
-        chosen = [store_id for store_id in current if store_id in stuck]
-        while len(chosen) < len(current):
-            metas = [store.meta for store in map(view.store, chosen) if store is not None]
-            rest = [store_id for store_id in candidates if store_id not in chosen]
-            chosen.append(
-                min(
-                    rest,
-                    key=lambda store_id: (
-                        -distinct_score(labels, metas, view.stores.get(store_id).meta),
-                        group.peers.get(store_id, 0),
-                        store_id not in current,
-                        store_id,
-                    ),
-                )
-            )
-        return chosen
+
+        def preference(store_id: StoreId) -> tuple[float, bool, StoreId]:
+            used = (group.peers.get(store_id, 0) + 1) / view.settings.weights(store_id)[1]
+            return used, store_id not in current, store_id
+
+        return view.locations().choose(current, sorted(candidates, key=preference), stuck)
 
     def _pick_leader(self, record: RegionRecord, name: str, stores: list[StoreId]) -> StoreId:
         group = self._groups.get(name, _Group())
@@ -160,7 +148,12 @@ class Scatterer:
         now = record.leader.store_id
         return min(
             able or [now if now in stores else stores[0]],
-            key=lambda store_id: (group.leaders.get(store_id, 0), store_id != now, store_id),
+            key=lambda store_id: (
+                self._view.locations().is_remote(store_id),
+                (group.leaders.get(store_id, 0) + 1) / self._view.settings.weights(store_id)[0],
+                store_id != now,
+                store_id,
+            ),
         )
 
     def _count(self, name: str, stores: list[StoreId], leader: StoreId) -> None:

@@ -18,6 +18,7 @@ from flaredb.pd.cluster.schedule_messages import SendOrder
 from flaredb.pd.cluster.stores import Stores
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.filters import is_slow
+from flaredb.pd.schedule.leader_placer import LeaderPlacer
 from flaredb.pd.schedule.patrol import Patrol
 from flaredb.pd.schedule.scatter import Scatterer
 from flaredb.pd.schedule.schedulers.registry import Schedulers
@@ -48,11 +49,12 @@ class Scheduling:
         self.view = View(stores, regions, settings, self.controller, limits, rng, take_id, self._evicted)
         self.schedulers = Schedulers(self.view)
         self.patrol = Patrol(self.view)
+        self.leader_placer = LeaderPlacer(self.view)
         self.keeper = StoreKeeper(self.view)
         self.startup_wait = StartupWait(self.view, config.startup_wait_ms, config.startup_wait_ratio)
         self.scatterer = Scatterer(self.view)
         self.splitter = Splitter(self.view, self._scatter_new)
-        self.why = Explainer(self.view, self.startup_wait, self.keeper, self.schedulers)
+        self.why = Explainer(self.view, self.startup_wait, self.keeper, self.schedulers, self.leader_placer)
         self._wall_ms = 0
 
     def _evicted(self) -> frozenset[StoreId]:
@@ -72,7 +74,7 @@ class Scheduling:
         if not self.startup_wait.is_over():
             due.append(view.now_ms + STARTUP_WAIT_INTERVAL_MS)
         elif not view.config.halt_scheduling:
-            due += [self.patrol.next_due_ms, self.schedulers.next_due_ms]
+            due += [self.patrol.next_due_ms, self.leader_placer.next_due_ms, self.schedulers.next_due_ms]
         return min(moment for moment in due if moment is not None)
 
     def start_step(self, now_ms: int, wall_ms: int) -> None:
@@ -98,6 +100,7 @@ class Scheduling:
 
     def on_settings(self) -> None:
         """Handle a change of settings, stores or schedulers: run everything soon."""
+        self.view.start_step(self.view.now_ms)
         self.patrol.wake()
         self.schedulers.wake()
         self.keeper.next_due_ms = self.view.now_ms
@@ -110,6 +113,8 @@ class Scheduling:
         if not len(view.regions):
             return
         self.controller.tick()
+        if self.keeper.next_due_ms <= view.now_ms:
+            self.leader_placer.check_stores()
         if self.keeper.next_due_ms <= view.now_ms and self.keeper.run(knows_regions=self.startup_wait.is_over()):
             self._give_up_lost_targets()
             self.patrol.wake()
@@ -120,6 +125,7 @@ class Scheduling:
         if self.startup_wait.is_over() and not view.config.halt_scheduling:
             if self.patrol.next_due_ms <= view.now_ms:
                 self.patrol.run()
+            self.leader_placer.run()
             due_ms = self.schedulers.next_due_ms
             if due_ms is not None and due_ms <= view.now_ms:
                 self.schedulers.run(self._wall_ms)
@@ -140,6 +146,7 @@ class Scheduling:
             if record is not None:
                 self.patrol.suspect(record)
         if ended:
+            self.leader_placer.wake()
             self.schedulers.wake()
 
     def _give_up_lost_targets(self) -> None:

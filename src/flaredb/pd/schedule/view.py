@@ -19,7 +19,7 @@ from flaredb.pd.cluster.store_tally import StoreTally
 from flaredb.pd.cluster.stores import StoreRecord, Stores
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.hot_regions import HotRegions
-from flaredb.pd.schedule.labels import label
+from flaredb.pd.schedule.labels import Locations
 from flaredb.pd.schedule.operator import Influence
 from flaredb.pd.schedule.recent_splits import RecentSplits
 from flaredb.pd.schedule.store_limits import StoreLimits
@@ -45,12 +45,12 @@ class View:
     splits: RecentSplits = field(default_factory=RecentSplits)
     now_ms: int = 0
     _split_sizes: tuple[int, int] | None = None
-    _places: dict[StoreId, tuple[str, ...]] | None = None
+    _locations: Locations | None = None
 
     def start_step(self, now_ms: int) -> None:
         """Set the time, and forget what was worked out about the stores."""
         self.now_ms = now_ms
-        self._split_sizes = self._places = None
+        self._split_sizes = self._locations = None
 
     @property
     def config(self) -> ScheduleConfig:
@@ -92,13 +92,12 @@ class View:
             )
         return self._split_sizes
 
-    def places(self) -> dict[StoreId, tuple[str, ...]]:
-        """The values of the location labels of each store; empty if all stores are in one place."""
-        if self._places is None:
-            names = self.replication.location_labels
-            places = {store.meta.id: tuple(label(store.meta, name) for name in names) for store in self.stores}
-            self._places = places if len(set(places.values())) > 1 else {}
-        return self._places
+    def locations(self) -> Locations:
+        """Where the stores are."""
+        if self._locations is None:
+            stores = [store.meta for store in self.stores if store.meta.state != StoreState.TOMBSTONE]
+            self._locations = Locations(stores, self.replication.location_labels, self.config.leader_zones)
+        return self._locations
 
     def is_live(self, store_id: StoreId) -> bool:
         """True if the store's last heartbeat is recent, so that its replicas count for a quorum."""
@@ -126,3 +125,8 @@ class View:
 def roles(record: RegionRecord) -> dict[StoreId, PeerRole]:
     """The present role of the replica on each store; callers change this copy into the wanted state."""
     return {peer.store_id: peer.role for peer in record.region.peers}
+
+
+def voter_stores(record: RegionRecord, without: StoreId | None = None) -> list[StoreId]:
+    """The stores of the region's voters. Only these decide which failures it survives."""
+    return [peer.store_id for peer in record.region.peers if peer.role != PeerRole.LEARNER and peer.store_id != without]

@@ -12,6 +12,7 @@ from flaredb.pd.cluster.schedule_messages import OperatorStatus
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.checkers import check_region
 from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_TARGET, REGION_TARGET, refusal
+from flaredb.pd.schedule.leader_placer import LeaderPlacer
 from flaredb.pd.schedule.operator import Kind, Operator
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
@@ -25,7 +26,10 @@ from flaredb.pd.schedule.view import View
 class Explainer:
     """Answers the call ``Why``. It changes nothing: it only plans what would be done."""
 
-    def __init__(self, view: View, startup_wait: StartupWait, keeper: StoreKeeper, schedulers: Schedulers) -> None:
+    def __init__(
+        self, view: View, startup_wait: StartupWait, keeper: StoreKeeper, schedulers: Schedulers, placer: LeaderPlacer
+    ) -> None:
+        self._placer = placer
         self._view = view
         self._startup_wait = startup_wait
         self._keeper = keeper
@@ -73,6 +77,8 @@ class Explainer:
             for step in operator.steps[operator.current :]
         )
         reason = refusal(LEADER_TARGET if coming else BALANCE_TARGET, view, store)
+        if not reason and view.locations().is_remote(store_id):
+            reason = "it is outside the leader-zones"
         if reason:
             return f"{has}. It gets no further leaders: {reason}."
         if coming:
@@ -117,7 +123,8 @@ class Explainer:
             {peer.store_id for peer in record.pending_peers} | {down.peer.store_id for down in record.down_peers}
         )
         if not weak:
-            return text
+            misplaced = self._placer.why(record)
+            return f"{name} has replicas on stores {stores}, {lead}. {misplaced}" if misplaced else text
         silent = [store_id for store_id in weak if not self._view.is_live(store_id)]
         which = ", ".join(str(store_id) for store_id in weak)
         patience_s = self._view.config.max_store_down_time_ms // 1000

@@ -7,7 +7,7 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import Plan, counts_for_quorum
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.operator import Kind, Priority
-from flaredb.pd.schedule.planning import operator_of
+from flaredb.pd.schedule.planning import leader_rank, operator_of
 from flaredb.pd.schedule.steps import IN_JOINT, LeaveJoint, PeerAt, Step, TransferLeader
 from flaredb.pd.schedule.view import View
 
@@ -33,9 +33,10 @@ def check(view: View, record: RegionRecord) -> Finding | None:
 
 
 def _transferee(view: View, record: RegionRecord) -> PeerAt | None:
-    for role in (PeerRole.VOTER, PeerRole.INCOMING_VOTER):
-        for peer in record.region.peers:
-            at = PeerAt(peer.id, peer.store_id)
-            if peer.role == role and counts_for_quorum(record, at, view.is_live):
-                return at
-    return None
+    able = [
+        PeerAt(peer.id, peer.store_id)
+        for role in (PeerRole.VOTER, PeerRole.INCOMING_VOTER)
+        for peer in record.region.peers
+        if peer.role == role and counts_for_quorum(record, PeerAt(peer.id, peer.store_id), view.is_live)
+    ]
+    return min(able, key=lambda at: leader_rank(view, at.store_id)[:2], default=None)

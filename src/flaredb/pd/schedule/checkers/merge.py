@@ -9,7 +9,7 @@ from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Priority
-from flaredb.pd.schedule.view import View, roles
+from flaredb.pd.schedule.view import View, roles, voter_stores
 
 SIZE_FACTOR = 4
 """Both regions together may be this many times as large as a region that is merged, and no larger than the pieces into
@@ -26,7 +26,7 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     if not targets or not _is_quiet(view, record):
         return None
     for target in sorted(targets, key=lambda each: (roles(each) != roles(record), each.approximate_size_bytes)):
-        if _is_quiet(view, target):
+        if _is_quiet(view, target) and _is_placed_as_well(view, record, target):
             try:
                 operator = merge_operator(view, record, target, Priority.BALANCE)
             except BuildError:
@@ -70,6 +70,15 @@ def _is_quiet(view: View, record: RegionRecord) -> bool:
         and len(record.region.peers) == view.replication.max_replicas
         and view.splits.age_ms(record.region.id, view.now_ms) >= view.config.split_merge_interval_ms
     )
+
+
+def _is_placed_as_well(view: View, record: RegionRecord, target: RegionRecord) -> bool:
+    """The region's keys end up on the target's stores and under its leader, which must be no step back."""
+    assert record.leader is not None, "it is healthy"
+    assert target.leader is not None, "it is healthy"
+    locations = view.locations()
+    leaves_zone = locations.is_remote(target.leader.store_id) and not locations.is_remote(record.leader.store_id)
+    return not leaves_zone and locations.total(voter_stores(target)) >= locations.total(voter_stores(record))
 
 
 def _neighbours(view: View, record: RegionRecord) -> list[RegionRecord]:

@@ -13,7 +13,7 @@ from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.placement import better_place, peer_to_remove, store_to_add
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.store_limits import Direction
-from flaredb.pd.schedule.view import View, roles
+from flaredb.pd.schedule.view import View, roles, voter_stores
 
 
 def check(view: View, record: RegionRecord) -> Finding | None:
@@ -37,7 +37,7 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     voters = [peer for peer in wanted if peer.role == PeerRole.VOTER]
     if config.enable_remove_extra_replica and len(voters) > view.replication.max_replicas:
         return _remove_extra(view, record, voters)
-    if config.enable_location_replacement and view.replication.location_labels and not record.pending_peers:
+    if config.enable_location_replacement and not record.pending_peers:
         return _improve(view, record)
     return None
 
@@ -109,9 +109,13 @@ def _improve(view: View, record: RegionRecord) -> Finding | None:
         return None
     wanted = roles(record)
     wanted[place[1]] = wanted.pop(place[0])
-    return _found(
-        view, record, "move-to-better-location", wanted, f"its replica on store {place[0]} is close to others"
-    )
+    reason = f"its replica on store {place[0]} is close to others"
+    if all(map(view.locations().is_remote, voter_stores(record))) and not view.locations().is_remote(place[1]):
+        reason = "it has no replica in the leader-zones"
+    limit = _remove_limit(view, record, place[0])
+    if limit:
+        return Finding(None, f"{reason}, but {limit}")
+    return _found(view, record, "move-to-better-location", wanted, reason)
 
 
 def _remove_limit(view: View, record: RegionRecord, store_id: StoreId) -> str:

@@ -33,7 +33,7 @@ Hot = tuple[Load, RegionRecord]
 
 
 class BalanceHotRegion:
-    """Makes one change at a time. balance-leader leaves hot regions to this scheduler."""
+    """Makes one change at a time, by weights and leader-zones as balance-leader, which leaves hot regions to it."""
 
     name = "balance-hot-region-scheduler"
 
@@ -65,18 +65,30 @@ def _transfer(view: View, keys_per_s: float, record: RegionRecord, loads: dict[S
     source = view.store(record.leader.store_id)
     if source is None or refusal(LEADER_SOURCE, view, source):
         return None
-    target = best_leader_target(record, loads, lambda store: not leader_target_refusal(view, store, BALANCE_TARGET))
-    if target is None or loads[source.meta.id] - loads[target] < GAIN_MIN * keys_per_s:
+    is_remote, weights = view.locations().is_remote, view.settings.weights
+
+    def takes(store_id: StoreId) -> bool:
+        is_alike = is_remote(store_id) == is_remote(source.meta.id)
+        return is_alike and not leader_target_refusal(view, store_id, BALANCE_TARGET)
+
+    def load_after(store_id: StoreId) -> float:
+        return (loads[store_id] + keys_per_s) / weights(store_id)[0]
+
+    target = best_leader_target(record, load_after, takes)
+    left = (loads[source.meta.id] - (GAIN_MIN - 1) * keys_per_s) / weights(source.meta.id)[0]
+    if target is None or left < load_after(target):
         return None
     return transfer_operator(view, record, target, DESC, Priority.BALANCE)
 
 
 def _is_too_hot(view: View, load: Load, record: RegionRecord, total: float) -> bool:
     """True if the region has more to do than other stores, and splitting it can help them to a share."""
-    stores = sum(not refusal(LEADER_TARGET, view, store) for store in view.stores)
+    able = [store.meta.id for store in view.stores if not refusal(LEADER_TARGET, view, store)]
+    near = [store_id for store_id in able if not view.locations().is_remote(store_id)]
+    weights = [view.settings.weights(store_id)[0] for store_id in near or able]
     return (
-        stores > 1
+        len(weights) > 1
         and load.reports >= SPLIT_REPORTS
-        and load.keys_per_s >= max(SPLIT_KEYS_PER_S, SPLIT_SHARE * total / stores)
+        and load.keys_per_s >= max(SPLIT_KEYS_PER_S, SPLIT_SHARE * total * max(weights) / sum(weights))
         and record.approximate_keys >= SPLIT_KEYS_MIN
     )

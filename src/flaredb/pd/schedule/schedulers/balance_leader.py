@@ -18,10 +18,15 @@ from flaredb.pd.schedule.schedulers.base import (
 from flaredb.pd.schedule.view import View
 
 DESC = "balance-leader"
+_ROUNDING = 1e-9
+"""Equal scores must not pass for different ones, or a leader would move back and forth."""
 
 
 class BalanceLeader:
-    """Transfers a leader only if the old store still has at least as many as the new one afterwards, so moves end."""
+    """Transfers a leader only if the new store has a lower score afterwards than the old one had, so moves end.
+
+    The stores in the leader-zones are balanced among themselves, and so are the others.
+    """
 
     name = "balance-leader-scheduler"
 
@@ -29,38 +34,37 @@ class BalanceLeader:
         """Return at most one transfer: away from a store with many leaders, or else to one with few."""
         if view.controller.count(Kind.LEADER) >= view.config.leader_schedule_limit:
             return Outcome([], f"leader-schedule-limit ({view.config.leader_schedule_limit}) is reached")
-        sources = [store.meta.id for store in view.stores if not refusal(LEADER_SOURCE, view, store)]
-        targets = [store.meta.id for store in view.stores if not refusal(BALANCE_TARGET, view, store)]
-        run = _Run(view, leader_scores(view, sources), frozenset(targets))
-        lowest = min((run.scores[store_id] for store_id in targets), default=0.0)
-        highest = max(run.scores.values(), default=0.0)
-        sources = [store_id for store_id in sources if run.is_above(store_id, lowest)]
-        targets = [store_id for store_id in targets if run.is_below(store_id, highest)]
-        for store_id in sorted(sources, key=lambda store_id: (-run.scores[store_id], store_id)):
-            operator = run.move_one(view.tally(store_id).leaders, None)
-            if operator is not None:
-                return Outcome([operator])
-        for store_id in sorted(targets, key=lambda store_id: (run.scores[store_id], store_id)):
-            operator = run.move_one(view.tally(store_id).followers, store_id)
+        for is_remote in (False, True):
+            stores = [store for store in view.stores if view.locations().is_remote(store.meta.id) == is_remote]
+            sources = [store.meta.id for store in stores if not refusal(LEADER_SOURCE, view, store)]
+            targets = [store.meta.id for store in stores if not refusal(BALANCE_TARGET, view, store)]
+            operator = _Run(view, leader_scores(view, sources), targets).find() if targets else None
             if operator is not None:
                 return Outcome([operator])
         return Outcome([], "leaders are even, as far as the replicas allow")
 
 
 class _Run:
-    def __init__(self, view: View, scores: dict[StoreId, float], targets: frozenset[StoreId]) -> None:
-        self._takes = targets.__contains__
+    def __init__(self, view: View, scores: dict[StoreId, float], targets: list[StoreId]) -> None:
         self._view = view
-        self.scores = scores
-        self._margin = max(1.0, TOLERANCE * sum(scores.values()) / max(1, len(scores)))
+        weights = {store_id: view.settings.weights(store_id)[0] for store_id in scores}
+        fair_score = sum(scores[store_id] * weight for store_id, weight in weights.items()) / sum(weights.values())
+        margins = {store_id: max(1 / weight, TOLERANCE * fair_score) for store_id, weight in weights.items()}
+        self._giving = {at: score + 1 / weights[at] - margins[at] for at, score in scores.items()}
+        """The score of each store as a source, less what is tolerated beyond one leader."""
+        self._taking = {at: (scores[at] + margins[at]) * (1 + _ROUNDING) for at in targets}
+        """The score of each target with one more leader, or with as many as are tolerated."""
 
-    def is_above(self, store_id: StoreId, score: float) -> bool:
-        """True if the store, after giving a leader away, still has more than that score."""
-        return self.scores[store_id] - self._margin / self._view.settings.weights(store_id)[0] > score
-
-    def is_below(self, store_id: StoreId, score: float) -> bool:
-        """True if the store, after getting a leader, still has less than that score."""
-        return self.scores[store_id] + self._margin / self._view.settings.weights(store_id)[0] < score
+    def find(self) -> Operator | None:
+        giving, taking = self._giving, self._taking
+        lowest, highest = min(taking.values()), max(giving.values())
+        for store_id in sorted((at for at in giving if giving[at] > lowest), key=lambda at: (-giving[at], at)):
+            if operator := self.move_one(self._view.tally(store_id).leaders, None):
+                return operator
+        for store_id in sorted((at for at in taking if taking[at] < highest), key=lambda at: (taking[at], at)):
+            if operator := self.move_one(self._view.tally(store_id).followers, store_id):
+                return operator
+        return None
 
     def move_one(self, regions: RegionSet, wanted: StoreId | None) -> Operator | None:
         """Transfer the leader of one of ``regions``, to ``wanted`` or else to the best follower."""
@@ -72,7 +76,7 @@ class _Run:
                 return None
             if view.is_busy(record.region.id) or record.region.id in view.hot or not record.is_healthy():
                 continue
-            target = wanted or best_leader_target(record, self.scores, self._takes)
+            target = wanted or best_leader_target(record, self._taking.get, self._taking.__contains__)
             if target is None or not self._is_better(record, target):
                 continue
             operator = transfer_operator(view, record, target, DESC, Priority.BALANCE)
@@ -82,8 +86,4 @@ class _Run:
 
     def _is_better(self, record: RegionRecord, target: StoreId) -> bool:
         assert record.leader is not None
-        weights = self._view.settings.weights
-        source = record.leader.store_id
-        after_source = self.scores.get(source, 0.0) - self._margin / weights(source)[0]
-        after_target = self.scores.get(target, 0.0) + self._margin / weights(target)[0]
-        return after_source >= after_target
+        return self._giving.get(record.leader.store_id, 0.0) > self._taking[target]

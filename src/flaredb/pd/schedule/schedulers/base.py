@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import field
-from typing import Protocol
+from typing import Any, Protocol
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
@@ -52,9 +52,9 @@ def transfer_operator(
 
 
 def best_leader_target(
-    record: RegionRecord, scores: dict[StoreId, float], takes: Callable[[StoreId], bool]
+    record: RegionRecord, rank: Callable[[StoreId], Any], takes: Callable[[StoreId], bool]
 ) -> StoreId | None:
-    """The follower with the lowest score on a store that ``takes`` leaders."""
+    """The follower with the lowest ``rank`` on a store that ``takes`` leaders."""
     assert record.leader is not None
     able = [
         peer.store_id
@@ -65,7 +65,7 @@ def best_leader_target(
         and not record.is_pending(peer.id)
         and takes(peer.store_id)
     ]
-    return min(able, key=lambda store_id: (scores.get(store_id, 0.0), store_id), default=None)
+    return min(able, key=lambda store_id: (rank(store_id), store_id), default=None)
 
 
 def leader_scores(view: View, store_ids: Iterable[StoreId]) -> dict[StoreId, float]:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from flaredb.model.ids import StoreId
-from flaredb.pd.schedule.filters import is_catching_up, leader_target_refusal
+from flaredb.pd.schedule.filters import leader_target_refusal
 from flaredb.pd.schedule.operator import Kind, Priority
-from flaredb.pd.schedule.schedulers.base import TRIES, Outcome, best_leader_target, leader_scores, transfer_operator
+from flaredb.pd.schedule.planning import leader_rank
+from flaredb.pd.schedule.schedulers.base import TRIES, Outcome, best_leader_target, transfer_operator
 from flaredb.pd.schedule.view import View
 
 DESC = "evict-leader"
@@ -39,9 +40,9 @@ class EvictLeader:
                 record = view.regions.by_id(region_id)
                 if record is None or not record.is_reported:
                     continue
-                scores = leader_scores(view, [peer.store_id for peer in record.region.peers])
-                scores |= {at: float("inf") for at in scores if leader_target_refusal(view, at, (is_catching_up,))}
-                target = best_leader_target(record, scores, lambda at: not leader_target_refusal(view, at))
+                target = best_leader_target(
+                    record, lambda at: leader_rank(view, at), lambda at: not leader_target_refusal(view, at)
+                )
                 if target is None:
                     stuck = f"no other store can lead region {region_id}"
                     continue
