@@ -63,8 +63,8 @@ def test_data_stays_whatever_the_path_and_wherever_it_is_moved(tmp_path, monkeyp
         with opened(tmp_path / "link") as same:
             assert same.increment(b"k") == 2
         assert len(servers_of(tmp_path / name)) == 1
-        (tmp_path / name).rename(tmp_path / "moved")
         assert db.increment(b"k") == 3
+    (tmp_path / name).rename(tmp_path / "moved")
     assert no_servers(tmp_path / "moved")
     with pytest.raises(ClosedError):
         db.get(b"k")

@@ -46,7 +46,7 @@ def _serve(path: str) -> int:
     import asyncio
 
     from flaredb.client.directory import layout
-    from flaredb.client.directory.locks import SERVERS, Locks
+    from flaredb.client.directory.locks import SERVERS
     from flaredb.client.directory.use import Directory
     from flaredb.local.growing import commands_of
     from flaredb.local.store_processes import keep_running
@@ -58,7 +58,7 @@ def _serve(path: str) -> int:
         raise ConfigError(f"{path} starts its servers by itself when it is opened; flaredb grow makes it a cluster")
     end_with_parent()
     os.chdir(directory.path)
-    with Locks(layout.RUN).trying(SERVERS) as is_mine:
+    with directory.locks.trying(SERVERS) as is_mine:
         if not is_mine:
             raise ConfigError(f"{path} is served already, by another process")
         echo(f"url   {directory.url}\nlogs  {directory.path}/*.log")

@@ -16,6 +16,7 @@ from typing import Any, NoReturn
 import click
 
 from flaredb import __version__
+from flaredb.cli.exits import EXIT_DONE, EXIT_NO, EXIT_USAGE
 from flaredb.cli.grammar import Session, common_options, takes_common_option
 from flaredb.cli.guard import guarded
 from flaredb.cli.lazy import LazyCommands, Places
@@ -108,5 +109,8 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     if arguments is None:
         begin_process()
     code = guarded(lambda: cli.main(args=arguments, prog_name="flaredb", standalone_mode=False))
+    if code not in (EXIT_DONE, EXIT_NO, EXIT_USAGE) and (directories := sys.modules.get("flaredb.cli.directories")):
+        for advice in directories.advice:
+            echo(f"flaredb: {advice}", err=True)
     end_process()
     sys.exit(code)

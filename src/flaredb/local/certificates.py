@@ -56,10 +56,13 @@ class LocalCertificates:
             certificates.create_client(self.directory, CLIENT_NAME, overwrite=True)
 
     def renew(self) -> None:
-        """Make new certificates, of a new CA: the former ones are accepted no more. Errors: ConfigError."""
-        for path in (self.client.cert, self.client.ca):
-            Path(path).unlink(missing_ok=True)
-        self.make()
+        """Make certificates of a new CA, valid at any time, in place of the former ones. Errors: ConfigError."""
+        from flaredb.security import certificates
+
+        Path(self.client.ca).unlink(missing_ok=True)
+        certificates.create_ca(self.directory, certificates.ALWAYS)
+        certificates.create_node(self.directory, [HOST], days=certificates.ALWAYS, overwrite=True)
+        certificates.create_client(self.directory, CLIENT_NAME, days=certificates.ALWAYS, overwrite=True)
 
     def settings(self, ca_key: str) -> dict[str, str]:
         """The section [security] of a server, which calls the CA's certificate ``ca_key``."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from flaredb.client.directory import layout
-from flaredb.client.directory.locks import SERVERS, USERS, Locks
+from flaredb.client.directory.locks import USERS
 from flaredb.client.directory.use import STOP_S, Directory, wait
 from flaredb.local import plan
 from flaredb.local.certificates import CLIENT_NAME, LocalCertificates
@@ -51,23 +51,19 @@ def grow(path: str, hosts: Sequence[str]) -> None:
     """
     nodes = _nodes_on(hosts) if hosts else _nodes_here()
     directory = Directory(path, create=False)
-    locks = Locks(directory.path / layout.RUN)
-    try:
-        _want_replicas(directory, locks)
-        with locks.trying(USERS) as is_unused:
-            if not (is_unused and wait_until(lambda: locks.is_free(SERVERS), STOP_S)):
-                raise _in_use(directory.path)
-            _write_nodes(directory.path, nodes, is_one_machine=not hosts)
-    finally:
-        locks.close()
+    _want_replicas(directory)
+    with directory.locks.trying(USERS) as is_unused:
+        if not (is_unused and wait_until(lambda: not directory.locks.has_servers(), STOP_S)):
+            raise _in_use(directory.path)
+        _write_nodes(directory.path, nodes, is_one_machine=not hosts)
 
 
-def _want_replicas(directory: Directory, locks: Locks) -> None:
+def _want_replicas(directory: Directory) -> None:
     """PD keeps this setting with its data, and ignores that of its file."""
     try:
         if directory.cluster:
             raise ConfigError(f"{directory.path} has grown already: flaredb node starts it")
-        if locks.has_users():
+        if directory.locks.has_users():
             raise _in_use(directory.path)
         wait(directory.starting())
         Pd(directory.url).post("/config", {"max-replicas": len(NODES)})

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
+import contextlib
 from pathlib import Path
 
 from flaredb.client.directory import layout
-from flaredb.client.directory.locks import Locks
 from flaredb.local.certificates import LocalCertificates
+from flaredb.local.directory_lifetime import Lifetime
 from flaredb.local.ports import HOST
+from flaredb.server.observe.logs import setup_logging
 from flaredb.server.pd.node import PdNode
-from flaredb.server.process import run_server
+from flaredb.server.process import run_until_told
 from flaredb.server.settings.fitting import load_fitted_settings
 from flaredb.server.settings.memory import BUDGET_BYTES_MIN
 from flaredb.server.settings.settings import PdSettings, StoreSettings, load_pd_settings
@@ -22,44 +23,33 @@ LOOK_S = 0.002
 CERTIFICATES = LocalCertificates(Path(layout.CERTS))
 
 
-class LoneNode:
-    """Both servers as one ``server.process.Node``."""
-
-    exit_status = 0
-
-    def __init__(self, settings: PdSettings, locks: Locks) -> None:
-        self._locks = locks
-        self._pd = PdNode(settings)
-        self._store: StoreNode | None = None
-
-    async def start(self) -> None:
-        """Start both, and publish the address once every region has a leader."""
-        await self._pd.start()
-        self._store = StoreNode(_store_settings(self._pd.address))
-        await self._store.start()
-        while not all(self._store.ready().values()):
-            await asyncio.sleep(LOOK_S)
-        if not layout.read_marker(Path()).has_served:
-            layout.write_marker(Path())
-        self._locks.publish(self._pd.address)
-
-    async def hand_over(self) -> None:
-        """There is nobody to hand over to."""
-
-    async def stop(self) -> None:
-        """Stop both."""
-        self._locks.withdraw()
-        if self._store is not None:
-            await self._store.stop()
-        await self._pd.stop()
-
-
-def serve(locks: Locks) -> int:
-    """Serve the working directory until a signal comes. Returns the exit status. Errors: FlareDBError, OSError."""
+def serve(lifetime: Lifetime) -> int:
+    """Serve the working directory until ``lifetime`` ends. Returns the exit status. Errors: FlareDBError, OSError."""
     # With the same certificates, a client could take a copy of its database that has got its former port for its own.
     CERTIFICATES.renew()
     settings = _pd_settings()
-    return run_server(partial(LoneNode, settings, locks), settings)
+    setup_logging(settings.log.level, layout.LOG, settings.log.format, redaction=settings.security.redaction)
+    return run_until_told(_serve(settings, lifetime))
+
+
+async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
+    """Start both, publish the address once every region has a leader, and stop both."""
+    loop, stop = asyncio.get_running_loop(), asyncio.Event()
+    async with contextlib.AsyncExitStack() as started:
+        pd = PdNode(settings)
+        started.push_async_callback(pd.stop)
+        await pd.start()
+        store = StoreNode(_store_settings(pd.address))
+        started.push_async_callback(store.stop)
+        await store.start()
+        while not all(store.ready().values()):
+            await asyncio.sleep(LOOK_S)
+        if not layout.read_marker(Path()).has_served:
+            layout.write_marker(Path())
+        store.after_each_sync(lifetime.check_store)
+        lifetime.serve(pd.address, lambda: loop.call_soon_threadsafe(stop.set))
+        await stop.wait()
+    return 0
 
 
 def _pd_settings() -> PdSettings:

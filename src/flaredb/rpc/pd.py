@@ -46,7 +46,7 @@ from flaredb.rpc.errors import RpcError
 from flaredb.rpc.outage import Outage
 from flaredb.rpc.pd_channels import PdChannels
 from flaredb.rpc.pd_errors import error_of_header, error_of_status
-from flaredb.rpc.pd_leader import MovingEndpoints, PdLeader
+from flaredb.rpc.pd_leader import AdvisedEndpoints, MovingEndpoints, PdLeader
 from flaredb.rpc.pd_search import Membership
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.convert import region_to_pb, store_from_pb, store_to_pb
@@ -132,7 +132,8 @@ class PdClient:
         self._cluster_id = cluster_id
         self.tls = tls
         self.channels = PdChannels(tls, self.times.call_timeout_ms / 1000)
-        self.endpoints = endpoints if isinstance(endpoints, MovingEndpoints) else tuple(map(address_of_url, endpoints))
+        is_of_directory = isinstance(endpoints, MovingEndpoints | AdvisedEndpoints)
+        self.endpoints = endpoints if is_of_directory else tuple(map(address_of_url, endpoints))
         self.tracker = PdLeader(self.endpoints, self._get_members, self._on_found, self.times.refresh_ms / 1000)
         self._heard_s: dict[str, float] = {}
         """Time of the last answer of each member."""

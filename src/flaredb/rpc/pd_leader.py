@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from flaredb.model.pd_errors import PdUnavailable
+from flaredb.model.pd_errors import PdAbsent, PdUnavailable
 from flaredb.rpc.background import Background
 from flaredb.rpc.pd_search import LeaderSearch, Membership
 
@@ -22,6 +22,17 @@ class MovingEndpoints(tuple[str, ...]):
         """``locate`` raises PdError if PD is nowhere."""
         endpoints = super().__new__(cls, (name,))
         endpoints.locate = locate
+        return endpoints
+
+
+class AdvisedEndpoints(tuple[str, ...]):
+    """Endpoints with advice, which the error gives if nothing listens at any of them."""
+
+    advice: str
+
+    def __new__(cls, addresses: Sequence[str], advice: str) -> AdvisedEndpoints:
+        endpoints = super().__new__(cls, addresses)
+        endpoints.advice = advice
         return endpoints
 
 
@@ -95,6 +106,8 @@ class PdLeader:
                 ordered = [await self._endpoints.locate()]
             self._address, said = await LeaderSearch(self._ask, self.members).run(ordered)
         except Exception as error:
+            if isinstance(error, PdAbsent) and isinstance(self._endpoints, AdvisedEndpoints):
+                error.args = (f"{error}; {self._endpoints.advice}",)
             self._end(error)
             return
         self._failed = ""

@@ -31,6 +31,10 @@ CA_DAYS, NODE_DAYS, CLIENT_DAYS = 3_650, 1_825, 1_825
 BACKDATED = timedelta(hours=1)
 """Certificates are valid from this long before they are made, for machines whose clocks are behind."""
 
+ALWAYS = -1
+"""In place of a number of days: valid whatever a clock says."""
+
+_EARLIEST, _LATEST = datetime(1970, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 _NAME_LENGTH_MAX = 64
 """X.509 allows no longer common name."""
 
@@ -90,7 +94,7 @@ def create_ca(directory: Path, days: int = CA_DAYS, *, overwrite: bool = False) 
     usage = _key_usage(is_ca=True)
     key_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     certificate = (
-        _builder(name, name, key.public_key(), datetime.now(UTC) + timedelta(days=days))
+        _builder(name, name, key.public_key(), days)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(key_id, critical=False)
@@ -181,10 +185,11 @@ def _issue(
         raise ConfigError(f"{cert_path} exists: give another directory, or --overwrite to replace it")
     authority = _load_authority(ca_directory or directory)
     key = ec.generate_private_key(ec.SECP256R1())
-    ends = min(datetime.now(UTC) + timedelta(days=days), authority.certificate.not_valid_after_utc)
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     builder = (
-        _builder(subject, authority.certificate.subject, key.public_key(), ends)
+        _builder(
+            subject, authority.certificate.subject, key.public_key(), days, authority.certificate.not_valid_after_utc
+        )
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(is_ca=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
@@ -202,10 +207,12 @@ def _issue(
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, ends: datetime
+    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, days: int, latest: datetime = _LATEST
 ) -> x509.CertificateBuilder:
     builder = x509.CertificateBuilder(issuer, subject, key, x509.random_serial_number())
-    return builder.not_valid_before(datetime.now(UTC) - BACKDATED).not_valid_after(ends)
+    now = datetime.now(UTC)
+    begins, ends = (_EARLIEST, _LATEST) if days == ALWAYS else (now - BACKDATED, now + timedelta(days=days))
+    return builder.not_valid_before(begins).not_valid_after(min(ends, latest))
 
 
 def _key_usage(*, is_ca: bool) -> x509.KeyUsage:

@@ -82,6 +82,8 @@ class Syncer:
         self.is_inline = inline
         self.on_blocked: Callable[[float], None] = _ignore
         """Called in the thread, again and again, with the seconds for which a sync has blocked the event loop."""
+        self.on_synced: Callable[[], None] = lambda: None
+        """Called after each sync and before it counts, in the thread that made it."""
         self._inline_sequence = 0
         """The sync that runs on the event loop now; 0: none."""
         self._distrusted_until_s = 0.0
@@ -165,6 +167,7 @@ class Syncer:
         self._durations.begin(started)
         self._engine.sync()
         ended = time.perf_counter()
+        self.on_synced()
         self._durations.end(ended)
         self._recent.append(ended - started)
         if ended - started >= STALL_SECONDS and (self._inline_sequence or self._distrusted_until_s):

@@ -52,7 +52,7 @@ class ConnectionError(TimeoutError, builtins.ConnectionError):
 
 
 class ClusterChangedError(ConnectionError):
-    """Another cluster runs at this client's addresses now, such as one rebuilt from a backup.
+    """Another cluster runs at this client's addresses now, or its directory was moved, deleted or replaced.
 
     Open a new client, and read again what you have cached or watched.
     """

@@ -6,9 +6,27 @@ from typing import Self
 
 from flaredb.client.aio_client import Client
 from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.steps import Plan, T
 from flaredb.client.database.aio_database import Database
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.directory.use import Directory, wait_async
+from flaredb.client.pending import AsyncPending
+
+
+class _Client(Client):
+    """Makes no call once its directory was set aside."""
+
+    def __init__(self, directory: Directory, options: ClientOptions) -> None:
+        super().__init__(options=directory.client_options(options))
+        self._check_in_place = directory.check_in_place
+
+    async def _run(self, plan: Plan[T]) -> T:
+        self._check_in_place()
+        return await super()._run(plan)
+
+    def _begin(self, plan: Plan[T]) -> AsyncPending[T]:
+        self._check_in_place()
+        return super()._begin(plan)
 
 
 class DirectoryDatabase(Database):
@@ -17,12 +35,13 @@ class DirectoryDatabase(Database):
     def __init__(self, path: str, isolation: Isolation, options: ClientOptions) -> None:
         """Errors: ConfigError."""
         self._directory = Directory(path)
-        super().__init__(Client(options=self._directory.client_options(options)), isolation)
+        super().__init__(_Client(self._directory, options), isolation)
 
     async def __aenter__(self) -> Self:
         try:
             await wait_async(self._directory.starting())
         except BaseException:
+            self._directory.abandon()
             await self.close()
             raise
         return self

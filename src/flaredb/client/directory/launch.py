@@ -1,90 +1,154 @@
-"""Starts the program that serves a directory (local/directory_servers.py)."""
+"""Starts the program that serves a directory (local/directory_servers.py), with as little as possible of this one.
+
+It is spawned through ``posix``, because gevent, eventlet and tests replace ``subprocess``.
+"""
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
 import os
-import subprocess
+import posix
+import signal
 import sys
+from functools import partial
 from pathlib import Path
 
+from flaredb.client.directory.descriptors import Descriptor
 from flaredb.client.directory.layout import LOG
+from flaredb.client.directory.locks import SERVERS, Locks
 from flaredb.model.errors import ConfigError
 
 PYTHON_VARIABLE = "FLAREDB_PYTHON"
-LOG_BYTES_MAX = 1 << 20
-"""A longer log is set aside at the next start, in place of the one before."""
-
 LOG_LINES_SHOWN = 5
 
+BUSY = "busy"
+"""What the program says if it ends for a reason that another attempt need not have."""
+
+ASKING_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
+IGNORED_SIGNALS = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
+"""What service managers send to all processes of a service. The former ask the servers to end."""
+
 # The fork makes the servers nobody's child: they outlive their starter, which never has to wait for them.
+# What a start-up hook has printed ends at the null byte. FLAREDB_PYTHON may have FlareDB 0.3, which locks by itself.
 _PROGRAM = """\
 import os, sys
+try: print(end="\\0", flush=True)
+except OSError: pass
+sys.stdout = sys.stderr
 if os.fork(): os._exit(0)
-if sys.argv[2:] and sys.argv[2] not in sys.path: sys.path.insert(0, sys.argv[2])
-sys.path += [path for path in sys.argv[3:] if path not in sys.path]
-from flaredb.local.directory_servers import main
-main()"""
+os.chdir(sys.argv[1])
+sys.path += sys.argv[2:]
+import flaredb
+sys.path[len(sys.path) - len(sys.argv[2:]):] = sys.argv[3:]
+from flaredb.local import directory_servers
+if not hasattr(directory_servers, "LOCK_FD"): import fcntl; fcntl.flock(0, fcntl.LOCK_UN)
+directory_servers.main()"""
 
-BUSY = "busy"
-"""What the program says if another one has the directory."""
+_FOR_ANY_PYTHON = ("PYTHONHOME", "PYTHONPLATLIBDIR")
+_FOR_NAMED_PYTHON = (*_FOR_ANY_PYTHON, "PYTHONPATH", "PYTHONUSERBASE", "PYTHONNOUSERSITE")
+"""The only settings of Python that are passed on. They say where its modules are."""
+
+_groups: set[int] = set()
+"""The process groups of launches that may still have a child of this process."""
 
 
 class Launch:
     """One start of the program. It says on its standard output why it cannot serve."""
 
-    def __init__(self, directory: Path) -> None:
-        """Errors: OSError; ConfigError if there is no Python to run it."""
+    def __init__(self, directory: Path, locks: Locks) -> None:
+        """Start it, unless another process is quicker. Errors: OSError; ConfigError if there is no Python to run it."""
         self._log = directory / LOG
-        command = _command(directory)
-        if self._log.exists() and self._log.stat().st_size > LOG_BYTES_MAX:
-            self._log.replace(f"{self._log}.1")
-        with open(os.open(self._log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as log:
-            self._log_began = log.tell()
-            self._process = subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=log,
-                cwd=directory,
-                start_new_session=True,
-            )
-        assert self._process.stdout is not None
-        self._output = self._process.stdout
-        os.set_blocking(self._output.fileno(), False)
+        self._said = b""
+        command, environment = _command(directory)
+        self._output, output = map(Descriptor, posix.pipe())
+        posix.set_blocking(self._output.fileno(), False)
+        with (
+            output,
+            Descriptor.open(self._log, os.O_WRONLY | os.O_CREAT | os.O_APPEND) as log,
+            locks.open(SERVERS) as lock,
+        ):
+            self._log_began = log.stat.st_size
+            # As standard input the lock passes through any wrapper. Signals wait until the program has its handlers.
+            streams = [(os.POSIX_SPAWN_DUP2, file.fileno(), fd) for fd, file in enumerate((lock, output, log))]
+            spawn = partial(posix.posix_spawnp, command[0], command, environment, file_actions=streams)
+            spawn = partial(spawn, setsigmask=ASKING_SIGNALS + IGNORED_SIGNALS, setsigdef=[signal.SIGCHLD])
+            try:
+                results = locks.take(lock.fileno(), fcntl.LOCK_EX, partial(spawn, setsid=True))
+            except NotImplementedError:  # this Python was built for an old C library
+                results = locks.take(lock.fileno(), fcntl.LOCK_EX, partial(spawn, setpgroup=0))
+        self.group: int = results[-1] if results else 0
+        if self.group:
+            _groups.add(self.group)
 
     def failure(self) -> str | None:
         """Why the program has ended; None while it runs."""
+        if not self.group:
+            return BUSY
         try:
-            said = os.read(self._output.fileno(), 65_536)
+            while more := posix.read(self._output.fileno(), 65_536):
+                self._said += more
         except BlockingIOError:
             return None
-        return said.decode(errors="replace").strip() or self._last_lines()
+        return self._said.partition(b"\0")[2].decode(errors="replace").strip() or self._last_lines()
 
     def _last_lines(self) -> str:
-        with self._log.open("rb") as log:
-            log.seek(self._log_began)
+        lines = []
+        with contextlib.suppress(OSError), self._log.open("rb") as log:
+            log.seek(self._log_began if self._log_began <= self._log.stat().st_size else 0)
             lines = log.read().decode(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
         return "\n  ".join([f"their process has ended; see {self._log}", *lines])
 
     def close(self) -> None:
         """Let go of the program, which runs on."""
         self._output.close()
-        self._process.wait()
+        reap()
 
 
-def _command(directory: Path) -> list[str]:
-    """The program with this process's own FlareDB and modules, unless the environment names another Python."""
-    start = ["-P", "-c", _PROGRAM, str(directory)]  # the path is for ps: the program serves its working directory
+def reap() -> set[int]:
+    """Collect the launched processes that have ended. Returns the groups in which a child is left.
+
+    The servers become a child again if this is process 1 of a container.
+    """
+    for group in list(_groups):
+        try:
+            while posix.waitpid(-group, os.WNOHANG)[0]:
+                pass
+        except ChildProcessError:
+            _groups.discard(group)
+    return _groups
+
+
+def _command(directory: Path) -> tuple[list[str], dict[str, str]]:
+    """The program and its environment: this process's Python and modules, unless the environment names another."""
+    start = ["-P", "-c", _PROGRAM, str(directory)]
+    if sys.dont_write_bytecode:
+        start.insert(0, "-B")
+    if sys.pycache_prefix:
+        start.insert(0, f"-Xpycache_prefix={os.path.abspath(sys.pycache_prefix)}")
     if named := os.environ.get(PYTHON_VARIABLE):
-        return [named, *start]
+        return [named, *start], _environment(_FOR_NAMED_PYTHON)
     # Where Python is frozen or embedded, sys.executable is the application, which must not be run a second time.
     version = f"python{sys.version_info.major}.{sys.version_info.minor}"
     candidates = () if getattr(sys, "frozen", False) else (sys.executable or "", f"{sys.prefix}/bin/{version}")
     for python in candidates:
         if os.path.basename(python).lower().startswith("python") and os.access(python, os.X_OK):
-            modules = [path for path in sys.path if isinstance(path, str) and os.path.isabs(path)]
-            return [python, *start, str(Path(__file__).parents[3]), *modules]
+            # -S: no start-up hook runs. The first path serves only to find this very FlareDB.
+            return [python, "-S", *start, str(Path(__file__).parents[3]), *_modules()], _environment(_FOR_ANY_PYTHON)
     raise ConfigError(
         f"this program has no Python that could run the servers of {directory}: set {PYTHON_VARIABLE} to one that has "
         "FlareDB installed"
     )
+
+
+def _modules() -> list[str]:
+    """Where the servers look after the standard library. The program's own modules come last, and so hide nothing."""
+    named = [os.path.abspath(path) for path in os.environ.get("PYTHONPATH", "").split(os.pathsep) if path]
+    paths = [path for path in sys.path if isinstance(path, str) and os.path.isabs(path)]
+    paths.sort(key=lambda path: not (path in named or path.endswith("-packages")))
+    return [*paths, str(Path(__file__).parents[3])]
+
+
+def _environment(wanted: tuple[str, ...]) -> dict[str, str]:
+    kept = () if sys.flags.ignore_environment else wanted
+    return {name: value for name, value in os.environ.items() if name in kept or not name.startswith("PYTHON")}

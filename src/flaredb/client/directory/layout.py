@@ -9,6 +9,8 @@ run/            locks (locks.py), and the address at which they serve
 
 from __future__ import annotations
 
+import contextlib
+import errno
 import json
 import os
 import stat
@@ -21,6 +23,9 @@ MARKER = "flaredb.json"
 PD, STORE, CERTS, RUN, LOG = "pd", "store", "certs", "run", "servers.log"
 CLIENT_FILES = {"ca": "ca.crt", "cert": "client.operator.crt", "key": "client.operator.key"}
 """The files in CERTS for clients, by option."""
+
+IDENTITY = f"{STORE}/IDENTITY"
+"""The engine writes this file once. Another file in its place means that the data was replaced."""
 
 FORMAT = 1
 """Of the directory as a whole. PD's and the store's data have their own (server/data_format.py)."""
@@ -63,6 +68,7 @@ def claim(given: str, *, create: bool) -> Path:
         read_marker(directory)
         _make_private(directory)
         if is_new:
+            _sync_parents(directory)
             os.close(os.open(directory / MARKER, os.O_RDONLY | os.O_CREAT, 0o600))
         (directory / RUN).mkdir(mode=0o700, exist_ok=True)
     except (OSError, ValueError) as error:
@@ -75,12 +81,44 @@ def claim(given: str, *, create: bool) -> Path:
 def unusable(path: str | Path, error: Exception) -> ConfigError:
     """The error for a directory that the system does not let us use."""
     reason = error.strerror if isinstance(error, OSError) and error.strerror else error
+    if file := getattr(error, "filename", None):
+        reason = f"{file}: {reason}"
+    if isinstance(error, PermissionError):
+        reason = f"{reason}; make it writable, as by chmod -R u+w, or open a copy"
+    elif getattr(error, "errno", 0) == errno.EROFS:
+        reason = f"{reason}; mount it for writing, or open a copy on another disk"
     return ConfigError(f"{path} cannot hold a database, which needs a directory that it can write to: {reason}")
+
+
+def _sync_parents(directory: Path) -> None:
+    """A power cut must not take the name of a new directory, or of one that was just made above it."""
+    device = directory.stat().st_dev
+    for parent in directory.parents:
+        if parent.stat().st_dev != device:
+            return
+        with contextlib.suppress(PermissionError):  # whoever may not read it has not made it
+            _sync(parent)
+
+
+def _sync(directory: Path) -> None:
+    handle = os.open(directory, os.O_RDONLY)
+    try:
+        os.fsync(handle)
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # some file systems sync only files
+            raise
+    finally:
+        os.close(handle)
 
 
 def _foreign(directory: Path, names: set[str]) -> str:
     if "cluster.json" in names:
         return f"{directory} has the data of a demo: run flaredb demo --data-dir on it, and open the address it prints"
+    if {PD, STORE} <= names <= {PD, STORE, CERTS, RUN, LOG, f"{LOG}.1"}:
+        return (
+            f"{directory} looks like a database whose {MARKER} was removed: if it is one, put that file back, or "
+            f'write {{"flaredb-directory": {FORMAT}}} into it'
+        )
     if names & {"CURRENT", "store-1"}:
         return f"{directory} has the data of a store or of PD: start that server on it, and open its cluster's URL"
     return f"{directory} is not empty and is no database: it has {min(names)!r}; choose a new or empty directory"
@@ -128,13 +166,18 @@ def write_marker(directory: Path, cluster: tuple[str, ...] = (), nodes: tuple[st
         file.flush()
         os.fsync(file.fileno())
     unfinished.replace(directory / MARKER)
-    handle = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
+    _sync(directory)
 
 
 def client_files(directory: Path) -> dict[str, str]:
     """The options ca, cert and key of the directory's clients."""
     return {option: str(directory / CERTS / name) for option, name in CLIENT_FILES.items()}
+
+
+def version_of(path: str | Path) -> tuple[int, int, int] | None:
+    """What changes when a file is replaced or written; None if it is missing. Errors: OSError."""
+    try:
+        found = os.stat(path)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    return found.st_dev, found.st_ino, found.st_mtime_ns

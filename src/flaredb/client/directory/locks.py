@@ -1,94 +1,147 @@
 """The locks by which the programs that use a directory, and its servers, know of each other.
 
-All are flock(2) locks: the kernel releases them however a process ends, a forked child shares those of its parent, and
-a copy of the directory has none.
+All are flock(2) locks: the kernel releases them however a process ends, and a copy of the directory has none.
+FlareDB 0.3 uses the same files in the same way.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import os
+import posix
 from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from flaredb.client.directory.descriptors import Descriptor, uninterrupted
+from flaredb.client.directory.layout import RUN, STORE
+from flaredb.model.errors import ConfigError
 
 USERS = "users.lock"
 """Shared by all that have the database open. The servers wait for it exclusively, and hold it while they stop."""
 
 SERVERS = "servers.lock"
-"""Held by the process of the servers, from its beginning to its end."""
-
-START = "start.lock"
-"""Held by the user that starts the servers, so that the others need not."""
+"""Taken by the user that starts the servers, and inherited by their process, which holds it to its end."""
 
 ADDRESS = "address"
 """PD's address. It counts only while the servers hold its lock."""
 
+NETWORK = "network"
+"""The address again, and the network in which it is valid."""
+
+_NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.EBADF)
+
 
 class Locks:
-    """The directory run/. It is held open, so it stays the same one if the database is moved or replaced."""
+    """The files in run/ of a database."""
 
-    def __init__(self, path: str | os.PathLike[str]) -> None:
-        self.fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self.run = directory / RUN
+        self._published: Descriptor | None = None
 
-    def close(self) -> None:
-        """Close the directory. Locks that are held stay."""
-        os.close(self.fd)
-
-    def open(self, name: str) -> int:
+    def open(self, name: str, *, is_shared: bool = False) -> Descriptor:
         """Open a lock's file, which is made if it is missing. Errors: OSError."""
-        return os.open(name, os.O_RDONLY | os.O_CREAT, 0o600, dir_fd=self.fd)
+        with contextlib.suppress(FileExistsError):
+            os.mkdir(self.run, 0o700)
+        # NFS grants an exclusive lock only on a file that is open for writing.
+        return Descriptor.open(self.run / name, os.O_RDWR | os.O_CREAT, is_shared=is_shared)
 
     @contextlib.contextmanager
-    def trying(self, name: str, kind: int = fcntl.LOCK_EX) -> Iterator[bool]:
-        """Hold a lock for the block if it is free. Yields whether it was."""
-        fd = self.open(name)
-        try:
-            yield take(fd, kind)
-        finally:
-            _release(fd)
+    def trying(self, name: str) -> Iterator[bool]:
+        """Hold a lock exclusively for the block if it is free. Yields whether it was."""
+        with self.open(name) as file:
+            yield bool(self.take(file.fileno(), fcntl.LOCK_EX))
 
-    def is_free(self, name: str, kind: int = fcntl.LOCK_SH) -> bool:
-        """True if the lock could be taken now."""
-        with self.trying(name, kind) as is_mine:
-            return is_mine
+    def take(self, fd: int, kind: int, *then: partial[Any]) -> list[Any]:
+        """Take a lock without waiting, and make the calls ``then`` before anything can interrupt.
+
+        Returns the results of all; none if others hold the lock. Errors: OSError; ConfigError if there are no locks.
+        """
+        try:
+            return uninterrupted(partial(fcntl.flock, fd, kind | fcntl.LOCK_NB), *then)
+        except OSError as error:
+            if error.filename is not None:  # of one of the other calls
+                raise
+            if isinstance(error, BlockingIOError):
+                return []
+            if error.errno not in _NO_LOCKS:
+                raise
+            raise without_locks(self._directory, str(error.strerror)) from error
+
+    def _is_free(self, path: Path, kind: int = fcntl.LOCK_SH) -> bool:
+        try:
+            file = Descriptor.open(path, os.O_RDWR if kind == fcntl.LOCK_EX else os.O_RDONLY)
+        except FileNotFoundError:
+            return True
+        with file:
+            fd = file.fileno()
+            return bool(self.take(fd, kind, partial(fcntl.flock, fd, fcntl.LOCK_UN)))
 
     def has_users(self) -> bool:
         """True if any process has the database open."""
-        return not self.is_free(USERS, fcntl.LOCK_EX) and self.is_free(USERS)
+        return not self._is_free(self.run / USERS, fcntl.LOCK_EX) and self._is_free(self.run / USERS)
+
+    def has_servers(self) -> bool:
+        """True from their launch to their end. They also lock the directory store/, which outlasts run/."""
+        if not self._is_free(self.run / SERVERS):
+            return True
+        with contextlib.suppress(ConfigError):  # some file systems lock only files
+            return not self._is_free(self._directory / STORE)
+        return False
 
     def address(self) -> str:
         """host:port of PD; "" unless the servers are serving."""
         try:
-            fd = os.open(ADDRESS, os.O_RDONLY, dir_fd=self.fd)
+            file = Descriptor.open(self.run / ADDRESS, os.O_RDONLY)
         except FileNotFoundError:
             return ""
+        with file:
+            fd = file.fileno()
+            return "" if self.take(fd, fcntl.LOCK_SH) else posix.pread(fd, 256, 0).decode().strip()
+
+    def check_network(self, address: str) -> None:
+        """Errors: ConfigError if the servers listen on the 127.0.0.1 of another machine or container."""
         try:
-            return "" if take(fd, fcntl.LOCK_SH) else os.read(fd, 256).decode().strip()
-        finally:
-            _release(fd)
+            published, theirs, host = (self.run / NETWORK).read_text(encoding="utf-8").split("\n")
+        except (OSError, ValueError):
+            return
+        if published == address and theirs and _network() not in ("", theirs):
+            raise ConfigError(
+                f"{self._directory} is open on another machine, or in a container with another network ({host}): "
+                "close it there first, or make it a cluster by flaredb grow"
+            )
 
     def publish(self, address: str) -> None:
         """Make ``address`` valid until ``withdraw``, or the end of this process."""
-        fd = os.open(f"{ADDRESS}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600, dir_fd=self.fd)
-        fcntl.flock(fd, fcntl.LOCK_EX)
-        os.write(fd, f"{address}\n".encode())
-        os.replace(f"{ADDRESS}.new", ADDRESS, src_dir_fd=self.fd, dst_dir_fd=self.fd)
+        (self.run / NETWORK).write_text(f"{address}\n{_network()}\n{os.uname().nodename}", encoding="utf-8")
+        unfinished = self.run / f"{ADDRESS}.new"
+        unfinished.write_text(f"{address}\n", encoding="utf-8")
+        self._published = Descriptor.open(unfinished, os.O_RDWR)
+        fcntl.flock(self._published, fcntl.LOCK_EX)
+        unfinished.replace(self.run / ADDRESS)
 
     def withdraw(self) -> None:
         """Undo ``publish``."""
-        with contextlib.suppress(OSError):
-            os.unlink(ADDRESS, dir_fd=self.fd)
+        if self._published is not None:
+            self._published.close()
 
 
-def take(fd: int, kind: int) -> bool:
-    """Take a lock without waiting; False if others hold it."""
+def without_locks(directory: Path, reason: str) -> ConfigError:
+    """The error for a file system on which two machines or programs would not know of each other."""
+    return ConfigError(
+        f"the file system of {directory} has no file locks that all its users share ({reason}): put the database on "
+        "a local disk, or mount NFS with locks"
+    )
+
+
+def _network() -> str:
+    """Tells this network namespace from all others, on any machine; "" where the system does not say."""
     try:
-        fcntl.flock(fd, kind | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
-
-
-def _release(fd: int) -> None:
-    fcntl.flock(fd, fcntl.LOCK_UN)  # closing is not enough if another thread has forked meanwhile
-    os.close(fd)
+        boot = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="utf-8").strip()
+        return f"{boot} {os.readlink('/proc/self/ns/net')}"
+    except OSError:
+        return ""

@@ -3,10 +3,28 @@
 from __future__ import annotations
 
 from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.steps import Plan, T
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.use import Directory, wait
+from flaredb.client.pending import SyncPending
 from flaredb.client.sync_client import Client
+
+
+class _Client(Client):
+    """Makes no call once its directory was set aside."""
+
+    def __init__(self, directory: Directory, options: ClientOptions) -> None:
+        super().__init__(options=directory.client_options(options))
+        self._check_in_place = directory.check_in_place
+
+    def _run(self, plan: Plan[T]) -> T:
+        self._check_in_place()
+        return super()._run(plan)
+
+    def _begin(self, plan: Plan[T]) -> SyncPending[T]:
+        self._check_in_place()
+        return super()._begin(plan)
 
 
 class DirectoryDatabase(Database):
@@ -15,10 +33,11 @@ class DirectoryDatabase(Database):
     def __init__(self, path: str, isolation: Isolation, options: ClientOptions) -> None:
         """Errors: ConfigError; ConnectionError if the servers cannot be started."""
         self._directory = Directory(path)
-        super().__init__(Client(options=self._directory.client_options(options)), isolation)
+        super().__init__(_Client(self._directory, options), isolation)
         try:
             wait(self._directory.starting())
         except BaseException:
+            self._directory.abandon()
             self.close()
             raise
 

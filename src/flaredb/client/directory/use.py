@@ -1,6 +1,7 @@
 """One use of a database directory: keeps its servers running, and starts them when they are not.
 
 What has to wait is a generator that yields between its attempts, so that threads and event loops share the code.
+Each attempt begins by looking at the files, so it does not matter what has happened to them since the last one.
 """
 
 from __future__ import annotations
@@ -9,32 +10,34 @@ import contextlib
 import fcntl
 import os
 import time
-import weakref
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from dataclasses import replace
 from urllib.parse import quote
 
-from flaredb.client.core.errors import ConnectionError
+from flaredb.client.clock import now_s
+from flaredb.client.core.errors import ClusterChangedError, ConnectionError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.directory import layout
-from flaredb.client.directory.launch import BUSY, Launch
-from flaredb.client.directory.locks import SERVERS, START, USERS, Locks, take
+from flaredb.client.directory.descriptors import Descriptor
+from flaredb.client.directory.launch import BUSY, Launch, reap
+from flaredb.client.directory.locks import USERS, Locks
 from flaredb.model.errors import ConfigError, FlareDBError
-from flaredb.model.pd_errors import PdAbsent
-from flaredb.rpc.pd_leader import MovingEndpoints
+from flaredb.model.pd_errors import PdAbsent, PdClusterMismatch
 
 Waiting = Generator[None, None, None]
 
-POLL_S = 0.005
+POLL_S_MIN, POLL_S_MAX = 0.005, 0.05
 START_S = 120.0
 """After a crash, the store first reads its write-ahead log."""
 
-STARTER_S = 2.0
-"""For so long another user is left to start the servers. It may have been suspended."""
+NOTICE_S = 10.0
+"""Within this time, servers notice that their certificates are gone. Those of FlareDB 0.3 never do."""
 
 STOP_S = 30.0
 RETRY_S_MIN, RETRY_S_MAX = 1.0, 30.0
 """Pause before servers that could not be started are tried again."""
+
+_CLOSE_ALL = "close it in all programs, and open it again"
 
 
 class Directory:
@@ -44,18 +47,24 @@ class Directory:
         """Check the directory, or make it. Nothing is started yet. Errors: ConfigError."""
         self.path = layout.claim(path, create=create)
         self.certificates = layout.client_files(self.path)
+        self.locks = Locks(self.path)
         try:
             self.cluster = layout.read_marker(self.path).cluster
             """The addresses of PD if the database has grown into a cluster; this process starts nothing then."""
-            self._locks = Locks(self.path / layout.RUN)
-            self._fds = [self._locks.fd]
-            self._release = weakref.finalize(self, _close_all, self._fds)
-            self._release.atexit = False  # other handlers may still use the database
-            self._share = self._locks.open(USERS)
+            self._share = None if self.cluster else self.locks.open(USERS, is_shared=True)
+            named = os.path.expanduser(path)
+            named = named if os.path.isabs(named) else os.path.join(os.getcwd(), named)
         except OSError as error:
             raise layout.unusable(self.path, error) from error
-        self._fds.append(self._share)
+        self._identity_path = str(self.path / layout.IDENTITY)
+        self._link_path = os.path.join(named, layout.IDENTITY) if os.path.normpath(named) != str(self.path) else ""
+        """The same file by the name that the program gave, if that has a symbolic link in it."""
+        self._identity: Descriptor | None = None
+        """Open since the servers first served, so that no other file can get its inode."""
+        self._version: object = None
+        self._is_replaced = False
         self._address = ""
+        self._group = 0
         self._is_closed = False
         self._failure = ""
         self._retry_at_s = 0.0
@@ -63,9 +72,16 @@ class Directory:
 
     def client_options(self, options: ClientOptions) -> ClientOptions:
         """``options`` for a client that follows the servers over restarts, and starts them if they have ended."""
+        from flaredb.rpc.pd_leader import AdvisedEndpoints, MovingEndpoints  # a launch need not wait for asyncio
+
         files = self.certificates
-        endpoints = self.cluster or MovingEndpoints(str(self.path), self._locate)
+        endpoints = AdvisedEndpoints(self.cluster, self.advice) or MovingEndpoints(str(self.path), self._locate)
         return replace(options, endpoints=endpoints, ca=files["ca"], cert=files["cert"], key=files["key"])
+
+    @property
+    def advice(self) -> str:
+        """What to do if the cluster into which it has grown does not answer."""
+        return f"{self.path} has grown into a cluster, whose nodes are started by: flaredb node {self.path}"
 
     @property
     def url(self) -> str:
@@ -73,104 +89,163 @@ class Directory:
         named = "&".join(f"{name}={quote(path)}" for name, path in self.certificates.items())
         return f"flaredb://{','.join(self.cluster) or self._address}/?{named}"
 
+    def check_in_place(self) -> None:
+        """Errors: ClusterChangedError, from now on, unless the path still leads to the data that was opened."""
+        if self._version is None or self._is_closed:
+            return
+        try:
+            if layout.version_of(self._identity_path) != self._version or (
+                self._link_path and layout.version_of(self._link_path) not in (self._version, None)
+            ):
+                self._is_replaced = True
+        except OSError as error:  # nothing is known, as after the program has changed its user
+            if error.errno is None:  # from a signal handler
+                raise
+        if self._is_replaced:
+            self._let_go()
+            raise ClusterChangedError(
+                f"the database {self.path} was moved or deleted, or another was put in its place, while it was open: "
+                "open it again"
+            )
+
     def starting(self) -> Waiting:
         """Wait until the servers serve, and start them if nobody does. Errors: ConnectionError, ConfigError."""
-        end_s = time.monotonic() + START_S
+        end_s = now_s() + START_S
         try:
+            self._check_open()
             with contextlib.closing(self._starting()) as attempts:
                 for _ in attempts:
-                    if time.monotonic() > end_s:
-                        raise self._cannot_start(f"they are not ready after {START_S:g} s; see {layout.LOG} there")
+                    if now_s() > end_s:
+                        raise self._cannot_start(
+                            f"they are not ready after {START_S:g} s; see {layout.LOG} there. If files in "
+                            f"{layout.RUN}/ were removed, {_CLOSE_ALL}"
+                        )
                     yield
                     self._check_open()
         except OSError as error:
-            if isinstance(error, FlareDBError):
+            if isinstance(error, FlareDBError) or error.errno is None:  # the latter is from a signal handler
                 raise
+            self._check_open()
+            if error.filename and os.fspath(error.filename).startswith(f"{self.path}/"):
+                raise layout.unusable(self.path, error) from error
             raise self._cannot_start(str(error)) from error
+        finally:
+            if self._is_closed:  # by another thread or a signal handler, which may have missed a new descriptor
+                self._let_go()
 
     def _starting(self) -> Waiting:
-        self._check_open()
-        if self.cluster:
-            return
-        while not take(self._share, fcntl.LOCK_SH):  # the former servers are stopping
-            yield
-        patient_until_s = time.monotonic() + STARTER_S
-        while not self._is_serving():
-            self._check_unchanged()
-            with self._locks.trying(START) as is_mine:
-                if (is_mine or time.monotonic() > patient_until_s) and self._locks.is_free(SERVERS):
+        while not self.cluster:
+            if self._take_share():  # else the former servers are stopping
+                if address := self.locks.address():
+                    if address == self._address or (yield from self._adopting(address)):
+                        return
+                elif not self.locks.has_servers():
                     yield from self._launching()
                     continue
             yield
 
+    def _take_share(self) -> bool:
+        if not self._has_share():
+            former, self._share = self._share, self.locks.open(USERS, is_shared=True)
+            if former is not None:
+                former.close()
+        assert self._share is not None
+        return bool(self.locks.take(self._share.fileno(), fcntl.LOCK_SH))
+
+    def _has_share(self) -> bool:
+        return self._share is not None and self._share.is_at(self.locks.run / USERS)
+
+    def _adopting(self, address: str) -> Generator[None, None, bool]:
+        """Begin to use the servers at a new address. False if they stop instead."""
+        self.locks.check_network(address)
+        end_s = now_s() + NOTICE_S
+        while not all(map(os.path.exists, self.certificates.values())):
+            if now_s() > end_s:
+                raise ConfigError(f"the certificates of {self.path} were removed while it was open: {_CLOSE_ALL}")
+            yield
+            if self.locks.address() != address:
+                return False
+        if self._version is None:
+            self._identity = Descriptor.open(self._identity_path, os.O_RDONLY, is_shared=True)
+            self._version = layout.version_of(self._identity_path)
+        self._address = address
+        return True
+
     def _launching(self) -> Waiting:
-        with contextlib.closing(Launch(self.path)) as launch:
-            while not self._is_serving():
+        if layout.read_marker(self.path).cluster:
+            raise ConfigError(f"the database {self.path} has grown into a cluster: open it again")
+        with contextlib.closing(Launch(self.path, self.locks)) as launch:
+            self._group = launch.group or self._group
+            while not self.locks.address():
                 yield
                 failure = launch.failure()
-                if failure == BUSY:
+                if failure == BUSY or not self._has_share():
                     return
                 if failure is not None:
                     raise self._cannot_start(failure)
 
-    def _is_serving(self) -> bool:
-        address = self._locks.address()
-        self._address = address or self._address
-        return bool(address)
-
     def _check_open(self) -> None:
         if self._is_closed:
             raise self._cannot_start("the database was closed")
-
-    def _check_unchanged(self) -> None:
-        """Errors: ConfigError unless the path still leads to the database that was opened."""
-        run = self.path / layout.RUN
-        if not (run.exists() and os.path.samestat(run.stat(), os.fstat(self._locks.fd))):
-            raise ConfigError(f"the database {self.path} was moved or deleted while it was open: open it again")
-        if layout.read_marker(self.path).cluster:
-            raise ConfigError(f"the database {self.path} has grown into a cluster: open it again")
+        self.check_in_place()
 
     def _cannot_start(self, reason: str) -> ConnectionError:
         return ConnectionError(f"the servers of {self.path} cannot be started: {reason}")
 
     async def _locate(self) -> str:
-        """PD's address, for each search of the client. Errors: PdAbsent."""
-        if time.monotonic() < self._retry_at_s and (self._is_closed or not self._is_serving()):
+        """PD's address, for each search of the client. Errors: PdAbsent, PdClusterMismatch."""
+        if now_s() < self._retry_at_s and not self.locks.address():
             raise PdAbsent(self._failure)
         try:
             await wait_async(self.starting())
+        except ClusterChangedError as error:
+            raise PdClusterMismatch(str(error), found=str(error)) from error
         except FlareDBError as error:
-            self._failure, self._retry_at_s = str(error), time.monotonic() + self._retry_s
+            self._failure, self._retry_at_s = str(error), now_s() + self._retry_s
             self._retry_s = min(2 * self._retry_s, RETRY_S_MAX)
             raise PdAbsent(self._failure) from error
         self._retry_s = RETRY_S_MIN
         return self._address
 
+    def abandon(self) -> None:
+        """End this use at once. Servers that nobody else needs end by themselves."""
+        self._is_closed = True
+        self._let_go()
+
     def closing(self) -> Waiting:
         """End this use. If it was the last one, wait until the servers have ended and the files are at rest."""
-        if self._is_closed:
+        was_closed = self._is_closed
+        self.abandon()
+        if was_closed or self.cluster:
             return
-        self._is_closed = True
-        os.close(self._fds.pop())  # not LOCK_UN, which would take the share from forked processes too
-        end_s = time.monotonic() + STOP_S
-        with contextlib.suppress(OSError):  # the directory is gone
-            while not (self.cluster or self._locks.is_free(SERVERS) or self._locks.has_users()):
-                if time.monotonic() > end_s:
-                    break
+        end_s = now_s() + STOP_S
+        try:
+            while (self._group in reap() or self.locks.has_servers()) and not self.locks.has_users():
+                if now_s() > end_s:
+                    return
                 yield
-        self._release()
+        except (PermissionError, NotADirectoryError, ConfigError):
+            return  # the locks cannot be seen any more
+
+    def _let_go(self) -> None:
+        """Closing, unlike unlocking, leaves the share to forked processes."""
+        for file in (self._share, self._identity):
+            if file is not None:
+                file.close()
 
 
-def _close_all(fds: list[int]) -> None:
-    for fd in fds:
-        os.close(fd)
+def _pauses() -> Iterator[float]:
+    """They grow with the wait, so that many programs leave the processor to the servers for which they wait."""
+    began_s = now_s()
+    while True:
+        yield min(max((now_s() - began_s) / 100, POLL_S_MIN), POLL_S_MAX)
 
 
 def wait(waiting: Waiting) -> None:
     """Wait in this thread."""
     with contextlib.closing(waiting):
-        for _ in waiting:
-            time.sleep(POLL_S)  # noqa: TID251  # other processes give no sign
+        for _, pause_s in zip(waiting, _pauses(), strict=False):
+            time.sleep(pause_s)  # noqa: TID251  # other processes give no sign
 
 
 async def wait_async(waiting: Waiting) -> None:
@@ -178,5 +253,5 @@ async def wait_async(waiting: Waiting) -> None:
     import asyncio
 
     with contextlib.closing(waiting):
-        for _ in waiting:
-            await asyncio.sleep(POLL_S)
+        for _, pause_s in zip(waiting, _pauses(), strict=False):
+            await asyncio.sleep(pause_s)

@@ -243,6 +243,10 @@ class StoreNode:
             sync="inline" if self._syncer.is_inline else "thread",
         )
 
+    def after_each_sync(self, check: Callable[[], None]) -> None:
+        """Call ``check`` between each sync and the acknowledgement of its writes. Pre: started."""
+        self._syncer.on_synced = check
+
     async def _connect_to_store(self, store_id: StoreId) -> StoreAdmin:
         return StoreAdmin((await self._pd_client.get_store(store_id)).address, self._security.outgoing)
 
