@@ -30,6 +30,7 @@ TWINS = {
 REPLACED = (
     (r"\basync def ", "def "),
     (r"\basync for ", "for "),
+    (r"\baio_opening\b", "sync_opening"),
     (r"\bawait whole\(([^()]*\([^()]*\))\)", r"\1"),  # threads are not cancelled
     (r"\bawait ", ""),
     (r"\bAsync(Typed\w+)", r"\1"),

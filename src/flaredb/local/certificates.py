@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import shlex
+import ssl
 from pathlib import Path
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.local.ports import HOST
+from flaredb.security.rights import Owner
 from flaredb.security.tls import TlsFiles
 
 CLIENT_NAME = "operator"
@@ -63,6 +65,11 @@ class LocalCertificates:
         certificates.create_ca(self.directory, certificates.ALWAYS)
         certificates.create_node(self.directory, [HOST], days=certificates.ALWAYS, overwrite=True)
         certificates.create_client(self.directory, CLIENT_NAME, days=certificates.ALWAYS, overwrite=True)
+
+    def owners(self) -> dict[bytes, Owner]:
+        """Whom the certificates of ``make`` name, by their binary form. Errors: OSError."""
+        owners = {self.node: Owner(HOST, (HOST, "localhost", "::1"), may_serve=True), self.client: Owner(CLIENT_NAME)}
+        return {ssl.PEM_cert_to_DER_cert(Path(files.cert).read_text("ascii")): each for files, each in owners.items()}
 
     def settings(self, ca_key: str) -> dict[str, str]:
         """The section [security] of a server, which calls the CA's certificate ``ca_key``."""

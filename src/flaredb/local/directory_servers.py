@@ -20,6 +20,7 @@ from flaredb.client.directory import layout
 from flaredb.client.directory.launch import BUSY
 from flaredb.client.directory.locks import SERVERS, Locks, without_locks
 from flaredb.local.directory_lifetime import STOP_S, Lifetime, end
+from flaredb.local.renewal import renewing_certificates
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import ConfigError, FlareDBError
 
@@ -53,7 +54,8 @@ def main() -> NoReturn:
         for part in PARTS:
             _lock_data(locks, part)
         gc.disable()
-        from flaredb.local.lone_node import serve
+        with renewing_certificates():
+            from flaredb.local.lone_node import serve
 
         gc.freeze()
         gc.enable()

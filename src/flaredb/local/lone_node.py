@@ -10,6 +10,7 @@ from flaredb.client.directory import layout
 from flaredb.local.certificates import LocalCertificates
 from flaredb.local.directory_lifetime import Lifetime
 from flaredb.local.ports import HOST
+from flaredb.server.door import know_owner
 from flaredb.server.observe.logs import setup_logging
 from flaredb.server.pd.node import PdNode
 from flaredb.server.process import run_until_told
@@ -24,9 +25,12 @@ CERTIFICATES = LocalCertificates(Path(layout.CERTS))
 
 
 def serve(lifetime: Lifetime) -> int:
-    """Serve the working directory until ``lifetime`` ends. Returns the exit status. Errors: FlareDBError, OSError."""
-    # With the same certificates, a client could take a copy of its database that has got its former port for its own.
-    CERTIFICATES.renew()
+    """Serve the working directory until ``lifetime`` ends. Returns the exit status.
+
+    Pre: the certificates were renewed. Errors: FlareDBError, OSError.
+    """
+    for certificate, owner in CERTIFICATES.owners().items():
+        know_owner(certificate, owner)
     settings = _pd_settings()
     setup_logging(settings.log.level, layout.LOG, settings.log.format, redaction=settings.security.redaction)
     return run_until_told(_serve(settings, lifetime))

@@ -176,10 +176,21 @@ def _explain(error: ssl.SSLError) -> str:
     return f"{_ALERTS.get(error.reason or '', 'the handshake failed')} ({detail})"
 
 
+_known_owners: dict[bytes, Owner] = {}
+
+
+def know_owner(certificate: bytes, owner: Owner) -> None:
+    """Say whom a certificate names that this process has had made, so that it need not be read."""
+    _known_owners[certificate] = owner
+
+
 def _owner(connection: Any) -> Owner:
+    certificate = connection.getpeercert(True)
+    if certificate in _known_owners:
+        return _known_owners[certificate]
     from flaredb.security.certificates import facts_of_der  # loads slowly, and plain processes do not need it
 
-    facts = facts_of_der(connection.getpeercert(True))
+    facts = facts_of_der(certificate)
     return Owner(facts.name, facts.alternative_names, facts.may_serve)
 
 

@@ -6,15 +6,14 @@ import os
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Unpack, overload
 
-from flaredb.client.aio_client import Client
 from flaredb.client.core.limits import ClientOptions, check_timeout
-from flaredb.client.database.aio_database import Database
 from flaredb.client.database.isolation import Isolation, is_serializable
 from flaredb.client.directory.naming import path_of
 from flaredb.model.errors import ConfigError
 
 if TYPE_CHECKING:
     from flaredb.client.aio_typed import TypedDatabase
+    from flaredb.client.database.aio_database import Database
     from flaredb.codecs import Codec, Name
 
 K = TypeVar("K")
@@ -66,21 +65,26 @@ def open(
 
     Errors: ConfigError, ValueError; ConnectionError if the servers of a directory cannot be started.
     """
+    # The imports are here so that the servers of a directory can be launched before the client is loaded.
     if codec is not None:
-        from flaredb.client.aio_typed import TypedDatabase  # most programs store bytes
-        from flaredb.codecs import codec_of
+        from flaredb.codecs import codec_of  # most programs store bytes
 
         known = codec_of(codec)
         db = open(location, isolation=isolation, timeout=timeout, options=options, ca=ca, cert=cert, key=key)
+        from flaredb.client.aio_typed import TypedDatabase
+
         return TypedDatabase(db, known)
     path = path_of(location, options)
     if path is None:
+        from flaredb.client.aio_client import Client
+        from flaredb.client.database.aio_database import Database
+
         assert not isinstance(location, os.PathLike)
         return Database(Client(location, timeout=timeout, options=options, ca=ca, cert=cert, key=key), isolation)
-    from flaredb.client.directory.aio_database import DirectoryDatabase
+    from flaredb.client.directory.aio_opening import open_directory
 
     is_serializable(isolation)  # wrong arguments make no directory
     options = options or ClientOptions()
     if ca or cert or key:
         raise ConfigError(f"the directory {path} has certificates of its own: leave out ca, cert and key")
-    return DirectoryDatabase(path, isolation, replace(options, timeout_ms=check_timeout(timeout, options)))
+    return open_directory(path, isolation, replace(options, timeout_ms=check_timeout(timeout, options)))

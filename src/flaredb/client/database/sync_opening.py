@@ -8,12 +8,11 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Unpack, over
 
 from flaredb.client.core.limits import ClientOptions, check_timeout
 from flaredb.client.database.isolation import Isolation, is_serializable
-from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.naming import path_of
-from flaredb.client.sync_client import Client
 from flaredb.model.errors import ConfigError
 
 if TYPE_CHECKING:
+    from flaredb.client.database.sync_database import Database
     from flaredb.client.sync_typed import TypedDatabase
     from flaredb.codecs import Codec, Name
 
@@ -66,21 +65,26 @@ def open(
 
     Errors: ConfigError, ValueError; ConnectionError if the servers of a directory cannot be started.
     """
+    # The imports are here so that the servers of a directory can be launched before the client is loaded.
     if codec is not None:
-        from flaredb.client.sync_typed import TypedDatabase  # most programs store bytes
-        from flaredb.codecs import codec_of
+        from flaredb.codecs import codec_of  # most programs store bytes
 
         known = codec_of(codec)
         db = open(location, isolation=isolation, timeout=timeout, options=options, ca=ca, cert=cert, key=key)
+        from flaredb.client.sync_typed import TypedDatabase
+
         return TypedDatabase(db, known)
     path = path_of(location, options)
     if path is None:
+        from flaredb.client.database.sync_database import Database
+        from flaredb.client.sync_client import Client
+
         assert not isinstance(location, os.PathLike)
         return Database(Client(location, timeout=timeout, options=options, ca=ca, cert=cert, key=key), isolation)
-    from flaredb.client.directory.sync_database import DirectoryDatabase
+    from flaredb.client.directory.sync_opening import open_directory
 
     is_serializable(isolation)  # wrong arguments make no directory
     options = options or ClientOptions()
     if ca or cert or key:
         raise ConfigError(f"the directory {path} has certificates of its own: leave out ca, cert and key")
-    return DirectoryDatabase(path, isolation, replace(options, timeout_ms=check_timeout(timeout, options)))
+    return open_directory(path, isolation, replace(options, timeout_ms=check_timeout(timeout, options)))

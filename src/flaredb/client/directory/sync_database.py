@@ -28,18 +28,11 @@ class _Client(Client):
 
 
 class DirectoryDatabase(Database):
-    """Its servers serve when it is made."""
+    """Made by ``open_directory``."""
 
-    def __init__(self, path: str, isolation: Isolation, options: ClientOptions) -> None:
-        """Errors: ConfigError; ConnectionError if the servers cannot be started."""
-        self._directory = Directory(path)
+    def __init__(self, directory: Directory, isolation: Isolation, options: ClientOptions) -> None:
+        self._directory = directory
         super().__init__(_Client(self._directory, options), isolation)
-        try:
-            wait(self._directory.starting())
-        except BaseException:
-            self._directory.abandon()
-            self.close()
-            raise
 
     def close(self) -> None:
         """Close as every database does. If no other process has it open, wait until its servers have ended."""

@@ -1,0 +1,31 @@
+"""Opens a directory. Its servers are launched before the client is imported, so that both load side by side."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING
+
+from flaredb.client.directory.use import Directory, wait
+
+if TYPE_CHECKING:
+    from flaredb.client.core.limits import ClientOptions
+    from flaredb.client.database.isolation import Isolation
+    from flaredb.client.database.sync_database import Database
+
+
+def open_directory(path: str, isolation: Isolation, options: ClientOptions) -> Database:
+    """The database, once its servers serve. Errors: ConfigError; ConnectionError if they cannot be started."""
+    directory, db = Directory(path), None
+    try:
+        with contextlib.closing(directory.starting()) as starting:
+            next(starting, None)
+            from flaredb.client.directory.sync_database import DirectoryDatabase
+
+            db = DirectoryDatabase(directory, isolation, options)
+            wait(starting)
+    except BaseException:
+        directory.abandon()
+        if db is not None:
+            db.close()
+        raise
+    return db
