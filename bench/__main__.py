@@ -20,6 +20,7 @@ MEASUREMENTS = {
     "snapshot_stream": "sending a snapshot, against a plain copy",
     "neighbour": "one client's gets and puts while others do their worst",
     "sick": "time without service while a store or PD is killed, frozen or has a sick disk",
+    "slow_disk": "how long writes take while some disks are slower than the others",
     "backup": "a backup under load, against a scan",
     "tls": "what TLS costs",
     "directory": "a database in a directory: its start, idle cost and single calls",

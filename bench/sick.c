@@ -11,10 +11,10 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum { WELL, HANGING_SYNC, SLOW_SYNC, BLOCKED_WRITES, SILENT };
+enum { WELL, HANGING_SYNC, SLOW_SYNC, BLOCKED_WRITES, SILENT, DELAYED_SYNC };
 enum { FILE_BYTES = 8192, SLOW_SYNC_S = 2 };
 
-/* The fault, then the inodes of the silent sockets, ended by 0. */
+/* The fault, then the inodes of the silent sockets, ended by 0, or the delay of a sync in microseconds. */
 static uint64_t well[2];
 static volatile uint64_t *shared = well;
 
@@ -25,6 +25,7 @@ __attribute__((constructor)) static void map_file(void) {
 
 static void before_sync(void) {
     if (*shared == SLOW_SYNC) sleep(SLOW_SYNC_S);
+    if (*shared == DELAYED_SYNC) usleep(shared[1]);
     while (*shared == HANGING_SYNC || *shared == BLOCKED_WRITES) sleep(1);
 }
 

@@ -45,6 +45,12 @@ def inflict(child: Child, fault: str) -> None:
         switch.write(array("Q", [PRELOADED.index(fault) + 1, *_tcp_sockets(child)]).tobytes())
 
 
+def delay_syncs(child: Child, delay_ms: float) -> None:
+    """Let each sync take this much longer from now on. Pre: the process was prepared for "slow-sync"."""
+    with open(child.environment["SICK_FILE"], "r+b") as switch:
+        switch.write(array("Q", [len(PRELOADED) + 1, round(delay_ms * 1000)]).tobytes())
+
+
 def _tcp_sockets(child: Child) -> set[int]:
     """The inodes of the process's TCP sockets."""
     process = Path(f"/proc/{child.pid}")

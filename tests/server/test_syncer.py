@@ -302,3 +302,21 @@ async def test_clients_can_be_cut_off_while_a_sync_blocks_the_event_loop(threade
             pass
         await eventually(lambda: not server.protocols)
     await server.stop(0)
+
+
+@pytest.mark.parametrize("slow_s", [[0.03], [0.004], [0.05, 0.05, 0.0001]])
+async def test_the_thread_syncs_while_a_disk_that_was_fast_is_slow(threaded, slow_s):
+    threaded.syncer.is_inline = True
+
+    async def last_is_on_the_loop(durations_s):
+        for took_s in (durations_s * 10)[:10]:
+            threaded.engine.sync_seconds, sequence = took_s, len(threaded.done) + 1
+            threaded.engine.let_one_end()
+            threaded.sync(sequence)
+            is_on_the_loop = sequence in threaded.done
+            await eventually(lambda wanted=sequence: wanted in threaded.done)
+        return is_on_the_loop
+
+    assert await last_is_on_the_loop([0.0001, 0.005, 0.005])
+    assert not await last_is_on_the_loop(slow_s)
+    assert await last_is_on_the_loop([0.0001, 0.005, 0.005])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from flaredb.raft import RaftLog
 from flaredb.sim.options import Sickness
 from flaredb.sim.sickness import SickRun
 from flaredb.sim.world import Violation
@@ -11,13 +12,18 @@ from flaredb.store import admission
 from flaredb.store.health import slow_disks, speed
 
 BUGS = {
-    "a stalled leader stays": (Sickness.HANGING_DISK, (slow_disks, "_successors", lambda *_: []), "for 5000 ms"),
+    "a stalled leader stays": (Sickness.HANGING_DISK, (slow_disks, "_successors", lambda *_: []), "still leads"),
     "a slow leader stays": (Sickness.SLOW_DISK, (speed, "SLOW_AFTER", 1_000), "is sick"),
     "a former leader keeps writes": (Sickness.DEAF, (admission, "proposal_timeout_ms", lambda *_: 10_000), "no answer"),
     "responses wait for syncs": (
         Sickness.ALL_DISKS_SLOW,
         (slow_disks, "_respond_during_sync", lambda *_: None),
         "a leader changes",
+    ),
+    "a leader waits for its own disk": (
+        Sickness.SLOWER_MINORITY,
+        (RaftLog, "_applicable_to", lambda log: min(log.committed, log.persisted)),
+        "beside slower disks",
     ),
     "others seem fast": (Sickness.ALL_DISKS_SLOW, (speed.StoreSpeed, "tell", lambda *_: None), "a leader changes"),
 }

@@ -7,8 +7,8 @@ If no other request is pending, a sync on the event loop delays nobody, so it is
 too. That decision uses the duration of recent syncs, because on a busy machine every disk looks slow at start. After
 much data any disk is slow: the thread does those syncs.
 
-A fast disk may begin to stall. After a long sync the thread does all of them for a while. If one hangs on the event
-loop, only the thread can still act: it reports that to ``on_blocked``.
+A fast disk may become slow or stall. The thread does all syncs while the recent ones are slow, and for a while after a
+long one. If one hangs on the event loop, only the thread can still act: it reports that to ``on_blocked``.
 
 The engine marks only some of its syncs (engine/rocks_mark.py). So when writes pause, one more sync marks the last ones.
 """
@@ -34,6 +34,11 @@ INLINE_SYNC_SECONDS_MAX = 0.0005
 ALONE_SYNC_SECONDS_MAX = 0.001
 """Longest typical sync that is done on the event loop when nothing else is pending. Switching to the thread and back
 takes a tenth of it."""
+
+SLOW_FASTEST_SECONDS = 0.002
+SLOW_MEDIAN_SECONDS = 0.01
+"""A disk has become slow if the fastest of its recent syncs took longer than the first, or most of them longer than the
+second. The thread's times include its wait for the interpreter lock, which can take 5 ms."""
 
 SMALL_BYTES = 64 * KIB
 """Most data that is synced on the event loop. 5 MB take 10 ms and more."""
@@ -120,7 +125,7 @@ class Syncer:
         self._done, self._failed = done, failed
         if self._pause is None:
             self._await_pause()
-        may_wait = self.is_inline or (is_alone and self._is_fast())
+        may_wait = (self.is_inline and not self._is_slow()) or (is_alone and self._is_fast())
         if may_wait and size_bytes <= SMALL_BYTES and not self.is_busy and not self._distrusted_until_s:
             try:
                 self._sync_inline(sequence)
@@ -178,6 +183,12 @@ class Syncer:
     def _is_fast(self) -> bool:
         recent = sorted(self._recent)
         return len(recent) == _RECENT_SYNCS and recent[_RECENT_SYNCS // 2] <= ALONE_SYNC_SECONDS_MAX
+
+    def _is_slow(self) -> bool:
+        recent = sorted(self._recent)
+        return len(recent) == _RECENT_SYNCS and (
+            recent[0] > SLOW_FASTEST_SECONDS or recent[_RECENT_SYNCS // 2] > SLOW_MEDIAN_SECONDS
+        )
 
     def _begin(self, done: Done) -> None:
         self.is_busy = True

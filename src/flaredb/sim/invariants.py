@@ -194,10 +194,13 @@ class Invariants:
     def _check_applied(self, node: StoreNode, peer: Peer, seen: int) -> None:
         """State machine safety [R]: all replicas apply the same entry at an index.
 
-        And a replica applies only entries that are committed, and durable on its own disk.
+        And a replica applies only entries that are committed, and durable on its own disk or on those of two others.
         """
         region_id, log = peer.region.id, peer.node.raft.raft_log
         durable = max(log.persisted, peer.storage.apply_state.truncated_index)
+        if peer.applied_index > durable:
+            acked = sorted(index for (its_region, _), index in self._acked.items() if its_region == region_id)
+            durable = acked[-2] if len(acked) >= 2 else durable
         if peer.applied_index > min(log.committed, durable):
             raise Violation(
                 f"{node.name} region {region_id}: applied {peer.applied_index}, but committed {log.committed} and "

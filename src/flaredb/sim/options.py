@@ -41,6 +41,8 @@ class Sickness(IntEnum):
     """It receives nothing from its peers, or they nothing from it."""
 
     ALL_DISKS_SLOW = 6
+    SLOWER_MINORITY = 7
+    """Syncs of a minority take much longer than those of the others, but are no stalls."""
 
 
 @dataclass(slots=True)
@@ -441,6 +443,7 @@ def _store(rng: Random, seed: int) -> StoreConfig:
         max_unsynced_size_bytes=(64 << 20, 64 << 20, 3_000)[seed // 3 % 3],
         bulk_load_bytes_min=(0, 300, 1 << 20)[seed % 3],
         apply_operations_max=(1_024, 1_024, 1_024, 1, 3)[seed // 2 % 5],
+        apply_unsynced_max=(4_096, 4_096, 2)[seed // 7 % 3],
         log_cache_bytes_max=rng.choice((200, 8 << 20)),
         pd_heartbeat_tick_interval_ms=rng.choice((500, 3_000)),
         max_peer_down_duration_ms=rng.choice((2_000, 10_000)),

@@ -2,19 +2,22 @@
 
 If one store or member of PD is sick, reads, writes and timestamps must never pause for more than GAP_MS_MAX, a write
 that waits on it must be answered as soon, and it must not lead again. If all disks are slow, writes must succeed and
-no leader may change.
+no leader may change. The same holds if a minority is slower without stalling, and then the median write may take at
+most SLOWDOWN_MAX times as long as before.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from statistics import median
 from typing import Any
 
 from flaredb.model.commands import PUT, Request, Write
 from flaredb.model.errors import RegionError
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import TakeTimestamps, Timestamps
+from flaredb.pd.cluster.schedule_messages import SetStoreWeight
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.sim.client import NO_ANSWER
 from flaredb.sim.cluster import SimCluster
@@ -31,6 +34,8 @@ GAP_MS_MAX = 5_000
 SICK_MS = 10_000
 CALL_EVERY_MS = 250
 REGIONS = 3
+SLOWDOWN_MAX = 2
+TIMED_WRITES = 25
 
 
 class SickRun:
@@ -46,7 +51,7 @@ class SickRun:
             replication=ReplicationConfig(max_replicas=stores),
             split_keys=split_keys(REGIONS),
             initial_stores=stores,
-            schedule=ScheduleConfig(halt_scheduling=sickness is Sickness.ALL_DISKS_SLOW),
+            schedule=ScheduleConfig(halt_scheduling=sickness in (Sickness.ALL_DISKS_SLOW, Sickness.SLOWER_MINORITY)),
         )
         self._cluster = SimCluster(self._world, replace(options, stores=stores, replicas=stores, pd=pd))
         self._served_us: dict[str, int] = {}
@@ -61,6 +66,8 @@ class SickRun:
         self._wait(self._rng.randrange(500, 5_000))  # in the second half, regions hibernate
         if self._sickness is Sickness.ALL_DISKS_SLOW:
             self._slow_down_all()
+        elif self._sickness is Sickness.SLOWER_MINORITY:
+            self._slow_down_minority()
         else:
             self._strike_one(self._rng.choice((cluster.stores, cluster.stores, cluster.pd.nodes)))
         cluster.history.check()
@@ -115,6 +122,44 @@ class SickRun:
                 raise Violation("a leader changes although all disks are slow")
             if any(answer is NO_ANSWER or isinstance(answer, RegionError) for each in answers for answer in each):
                 raise Violation(f"a write fails while all disks are slow: {answers}")
+
+    def _slow_down_minority(self) -> None:
+        """The stores among it lead some regions and follow in others. PD's leader is slower, too."""
+        cluster = self._cluster
+        nodes: list[StoreNode | PdNode] = [*cluster.stores, *cluster.pd.nodes]
+        before, terms = self._median_writes_us(), _terms(nodes)
+        stores = sorted(self._rng.sample(cluster.stores, len(cluster.stores)), key=_leads, reverse=True)
+        for node in (*stores[: len(stores) // 2], *filter(_leads, cluster.pd.nodes)):
+            sync_us = self._rng.choice((30, 100, 300)) * MS
+            self._world.trace(node.name, "sick")
+            node.disk.speed = DiskSpeed(sync_us, sync_us)
+        for what, took_us in self._median_writes_us().items():
+            if took_us > SLOWDOWN_MAX * before[what]:
+                raise Violation(f"a write to {what} takes {took_us} us beside slower disks, and took {before[what]} us")
+        if _terms(nodes) != terms:
+            raise Violation("a leader changes although no disk stalls")
+
+    def _median_writes_us(self) -> dict[str, float]:
+        """How long PD and each leading store take for a write."""
+        cluster = self._cluster
+        times: dict[str, list[int]] = {}
+        for number in range(TIMED_WRITES):
+            for node in filter(_leads, cluster.stores):
+                times.setdefault(node.name, []).append(self._time_us(self._write_at(node, GAP_MS_MAX)))
+            answers: list[Any] = []
+            change = SetStoreWeight(cluster.stores[0].store_id, 1.0, 1.0 + number)
+            cluster.pd.call("o2", change, answers.append, GAP_MS_MAX)
+            times.setdefault("PD", []).append(self._time_us(answers))
+            self._wait(SICK_MS // TIMED_WRITES // 2)
+        return {what: median(each) for what, each in times.items()}
+
+    def _time_us(self, answers: list[Any]) -> int:
+        """Wait for the first answer."""
+        began_us = self._world.now_us
+        self._world.run_until(began_us + SICK_MS * MS, lambda: bool(answers))
+        if answers[0] is NO_ANSWER or isinstance(answers[0], Exception | RegionError):
+            raise Violation(f"a write fails although a majority is well: {answers[0]}")
+        return self._world.now_us - began_us
 
     def _write_at(self, node: StoreNode, timeout_ms: int) -> list[Any]:
         """Write to every region that a store leads. The answers are added to the result as they come."""

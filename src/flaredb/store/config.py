@@ -58,6 +58,9 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     """About how many puts, deletes and other operations a step applies: a few milliseconds. A write of more rows goes
     on in the next steps (long_write.py)."""
 
+    apply_unsynced_max: int = 4096
+    """Committed entries that a leader applies before its own disk has synced them (docs/adr/0050)."""
+
     hold_ms: int = 1000
     """How long a request may wait for a leader to be known or a region to be created."""
 

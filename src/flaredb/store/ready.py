@@ -4,8 +4,11 @@
     2  a leader's appends may leave at once
     3  write the batch; sync it once for all regions
     4  only after the sync: votes, append acknowledgements, the region's own match index
-    5  apply up to min(committed, persisted), in the same batch as the applied index
+    5  apply what is committed, in the same batch as the applied index; a follower only what it has synced
     6  answer clients
+
+A leader may apply entries that a majority of others has synced before it has itself. The engine keeps a prefix of its
+batches in a crash, and an entry is written before it is applied, so no disk holds the effect of an entry that it lacks.
 
 Source: Raft section 5, and dissertation section 10.2.1 (writing to the leader's disk in parallel).
 """

@@ -17,8 +17,8 @@ HANGS = 10**9
 class Disks(Cluster):
     """Each store runs one sync at a time, which takes ``sync_ms[store]``. Store 1 leads."""
 
-    def __init__(self, first=R, seed=1, spare_stores=0):
-        super().__init__([first], len(first.peers) + spare_stores, StoreConfig(), seed)
+    def __init__(self, first=R, seed=1, spare_stores=0, config=None):
+        super().__init__([first], len(first.peers) + spare_stores, config or StoreConfig(), seed)
         self.sync_ms = dict.fromkeys(self.nodes, 0)
         self._wanted, self._running = {}, {}
         self.put(first, b"k", b"0")
@@ -38,6 +38,10 @@ class Disks(Cluster):
             if node.id in self._running and self.now_ms >= self._running[node.id][0] + self.sync_ms[node.id]:
                 node.engine.sync()
                 node.inbox.append(SyncDone(self._running.pop(node.id)[1]))
+
+    def mend(self):
+        """Forget the syncs of stores that have crashed, and let all disks be fast."""
+        self.sync_ms, self._wanted, self._running = dict.fromkeys(self.nodes, 0), {}, {}
 
     def terms(self):
         return {node.store.peers[1].term for node in self.live()}
@@ -62,11 +66,59 @@ class Disks(Cluster):
 def test_a_stalled_leader_hands_over_and_answers_what_waits(sync_ms, idle_ms):
     cluster = Disks()
     cluster.run_for(idle_ms)
-    assert isinstance(cluster.stall_leader(sync_ms), UndeterminedResult)
+    assert not isinstance(cluster.stall_leader(sync_ms), RegionError)
     cluster.write()
     refusal = cluster.call(cluster.nodes[1], R, put(b"k", b"late"))
     assert isinstance(refusal, NotLeader)
     assert refusal.leader.store_id == cluster.leader_of(1).id
+
+
+@pytest.mark.parametrize("sync_ms", [(300, 0, 0), (0, 300, 0), (300, 0, 0, 300, 0)])
+def test_writes_do_not_wait_for_a_slower_minority(sync_ms):
+    first = region(1, stores=range(1, len(sync_ms) + 1))
+    cluster = Disks(first)
+    terms = cluster.terms()
+    cluster.sync_ms.update(enumerate(sync_ms, 1))
+    for _ in range(50):
+        began_ms = cluster.now_ms
+        assert not isinstance(cluster.put(first, b"k", b"v"), RegionError)
+        assert cluster.now_ms - began_ms <= 100
+    assert cluster.terms() == terms
+
+
+def test_a_write_waits_for_the_leaders_disk_if_the_majority_needs_it():
+    cluster = Disks()
+    cluster.sync_ms.update({1: 300, 2: 600})
+    began_ms = cluster.now_ms
+    cluster.write()
+    assert 300 <= cluster.now_ms - began_ms < 600
+
+
+@pytest.mark.parametrize("keep", ["synced", "prefix"])
+def test_what_a_leader_has_answered_before_its_own_sync_survives_a_power_cut(keep):
+    cluster = Disks()
+    cluster.run_for(500)
+    cluster.sync_ms[1] = HANGS
+    cluster.write()
+    cluster.split(R, b"m")
+    assert [len(cluster.regions_of(1)), cluster.rows(1)] == [2, [(b"k", b"v")]]
+    for store_id in (1, 2, 3):
+        cluster.crash(store_id, keep)
+    cluster.mend()
+    cluster.restart(1)
+    cluster.restart(2)
+    cluster.run_until(lambda: len(cluster.regions_of(1)) == 2 and cluster.rows(1) == [(b"k", b"v")])
+
+
+def test_a_leader_runs_only_so_far_ahead_of_its_disk():
+    cluster = Disks(config=StoreConfig(apply_unsynced_max=2))
+    cluster.run_for(500)
+    cluster.sync_ms[1], began_ms = 350, cluster.now_ms
+    for _ in range(2):
+        cluster.write()
+    assert cluster.now_ms - began_ms < 350
+    cluster.write()
+    assert cluster.now_ms - began_ms >= 350
 
 
 def test_a_leader_on_a_crawling_disk_hands_over_without_failing_a_write():

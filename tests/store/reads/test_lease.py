@@ -148,7 +148,7 @@ def test_a_leader_without_heartbeats_reads_by_a_round_which_renews_its_lease() -
 
 def test_a_read_waits_until_what_is_committed_is_applied() -> None:
     """The leader has committed a write that it cannot apply yet, its disk being slow: the write's quorum is others."""
-    cluster, leader = make_cluster()
+    cluster, leader = make_cluster(CONFIG.changed(apply_unsynced_max=0))
     leader.sync_at_once = False
     peer = peer_of(leader)
     cluster.send(leader, REGION, put(b"a", b"2"))
