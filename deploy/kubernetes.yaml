@@ -55,6 +55,14 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: pd}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {app: pd}
       containers:
         - name: pd
           image: flaredb
@@ -62,6 +70,7 @@ spec:
             - pd
             - --name=$(POD)
             - --data-dir=/data
+            - --labels=zone=$(ZONE),host=$(NODE)
             - --initial-stores=3
             - --client-urls=https://0.0.0.0:2379
             - --advertise-client-urls=https://$(POD).pd.flaredb.svc:2379
@@ -73,6 +82,8 @@ spec:
             - --key=/certs/node.key
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: FLAREDB_CA, value: /certs/ca.crt}
             - {name: FLAREDB_CERT, value: /certs/node.crt}
             - {name: FLAREDB_KEY, value: /certs/node.key}
@@ -157,13 +168,21 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: store}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {app: store}
       containers:
         - name: store
           image: flaredb
           args:
             - server
             - --data-dir=/data
-            - --labels=host=$(NODE)
+            - --labels=zone=$(ZONE),host=$(NODE)
             - --pd-endpoints=pd-0.pd.flaredb.svc:2379,pd-1.pd.flaredb.svc:2379,pd-2.pd.flaredb.svc:2379
             - --addr=0.0.0.0:20160
             - --advertise-addr=$(POD).store.flaredb.svc:20160
@@ -177,6 +196,7 @@ spec:
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: FLAREDB_CA, value: /certs/ca.crt}
             - {name: FLAREDB_CERT, value: /certs/node.crt}
             - {name: FLAREDB_KEY, value: /certs/node.key}

@@ -103,6 +103,7 @@ def of_kubernetes(certificates: Path) -> list[Container]:
 
     def here(text: str, pod: str) -> str:
         text = text.replace("$(POD)", pod).replace("$(NODE)", f"node-{pod[-1]}").replace("/certs", str(certificates))
+        text = text.replace("$(ZONE)", "")  # as before Kubernetes 1.35
         text = re.sub(r"([a-z]+-\d)\.[a-z]+\.flaredb\.svc", lambda match: addresses[match[1]], text)
         return text.replace("0.0.0.0", addresses[pod]).replace("localhost", addresses[pod])
 

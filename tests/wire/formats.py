@@ -229,7 +229,9 @@ def pd_directory() -> dict[str, Sample]:
     own_keys = {name: value for name, value in vars(pd_keys).items() if name.endswith("_KEY")}
     own_keys |= {"store": pd_keys.store_key(StoreId(1)), "region": pd_keys.region_key(RegionId(7))}
     member = full(
-        pd_members.MemberRecord(9, "pd1", "http://a:2", ("http://a:1",), "6.5.0", "/data", 3, 21, 22, "r", "t")
+        pd_members.MemberRecord(
+            9, "pd1", "http://a:2", ("http://a:1",), "6.5.0", "/data", 3, 21, 22, "r", "t", (("z", "a"),)
+        )
     )
     own_keys["STORE_IDENT_KEY"] = keys.STORE_IDENT_KEY  # PD refuses a directory that has it
     own_keys |= {"member": member_keys.member_key(9), "leadership": member_keys.LEADERSHIP_KEY}

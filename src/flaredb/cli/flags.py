@@ -91,7 +91,7 @@ def comma_list(text: str | None) -> list[str] | None:
 
 
 def labels(text: str | None) -> dict[str, str] | None:
-    """Parse labels in tikv-server's form, "zone=east,host=h1".
+    """Parse labels in tikv-server's form, "zone=east,host=h1". One without a value, as templates make it, is left out.
 
     Errors: ConfigError for a part without "=".
     """
@@ -99,9 +99,9 @@ def labels(text: str | None) -> dict[str, str] | None:
     if parts is None:
         return None
     pairs = [part.partition("=") for part in parts]
-    for name, equals, value in pairs:
-        if not (name and equals and value):
+    for name, equals, _ in pairs:
+        if not (name and equals):
             raise ConfigError(
                 f'--labels "{text}": write name=value pairs with commas between, such as zone=east,host=h1'
             )
-    return {name: value for name, _, value in pairs}
+    return {name: value for name, _, value in pairs if value}

@@ -13,10 +13,22 @@ from flaredb.model.errors import ConfigError
 LOOK_S = 0.5
 
 
+def _checked_labels(_context: click.Context, _option: click.Parameter, text: str | None) -> str:
+    from flaredb.cli.flags import labels
+
+    return ",".join(f"{name}={value}" for name, value in (labels(text) or {}).items())
+
+
+_labels_option = click.option(
+    "--labels", metavar="K=V,K=V", callback=_checked_labels, help="location of this machine, such as zone=east"
+)
+
+
 @click.command(short_help="grow a database directory into a cluster of three")
 @click.argument("path", metavar="DIR")
 @click.argument("hosts", metavar="[HOST HOST HOST]", nargs=-1)
-def grow(path: str, hosts: tuple[str, ...]) -> int:
+@_labels_option
+def grow(path: str, hosts: tuple[str, ...], labels: str) -> int:
     """Make the database in DIR a cluster of three nodes, with its data in place, and run it as `flaredb node` does.
 
     Without hosts, all nodes are on this machine. With them, this machine is the first: move DIR/node-2 and DIR/node-3
@@ -29,20 +41,21 @@ def grow(path: str, hosts: tuple[str, ...]) -> int:
     growing.grow(path, hosts)
     for name, host in zip(growing.NODES[1:], hosts[1:], strict=False):
         echo(f"move {os.path.join(path, name)} to {host}, and run there: flaredb node {name}")
-    return _serve(path)
+    return _serve(path, labels)
 
 
 @click.command(short_help="run the nodes of a directory that has grown")
 @click.argument("path", metavar="DIR")
-def node(path: str) -> int:
+@_labels_option
+def node(path: str, labels: str) -> int:
     """Run this machine's nodes of the cluster that `flaredb grow` has made, until SIGTERM.
 
     A node is a member of PD and a store, configured by its pd.toml and store.toml. One that ends is started again.
     """
-    return _serve(path)
+    return _serve(path, labels)
 
 
-def _serve(path: str) -> int:
+def _serve(path: str, labels: str) -> int:
     import asyncio
 
     from flaredb.client.directory import layout
@@ -64,7 +77,7 @@ def _serve(path: str) -> int:
         echo(f"url   {directory.url}\nlogs  {directory.path}/*.log")
         setup_logging("info", None, "text")
         threading.Thread(target=_report_until_healthy, args=(directory.url,), daemon=True).start()
-        return asyncio.run(keep_running(commands_of(layout.read_marker(directory.path).nodes)))
+        return asyncio.run(keep_running(commands_of(layout.read_marker(directory.path).nodes, labels)))
 
 
 def _report_until_healthy(url: str) -> None:

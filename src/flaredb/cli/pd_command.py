@@ -32,6 +32,7 @@ PLACES = {"cacert": "security.cacert-path", "split_keys": "bootstrap.split-keys"
 @click.option("--initial-cluster", metavar="N1=URL1,N2=URL2", help="members of a new group and their peer URLs")
 @click.option("--join", metavar="URLS", help="client URLs of a running PD to join with an empty data directory")
 @click.option("--data-dir", metavar="DIR", help="where the state is kept  [default: default.NAME]")
+@click.option("--labels", metavar="K=V,K=V", help="location, such as zone=east,host=h1")
 @click.option("--config", type=click.Path(path_type=Path), metavar="FILE", help="TOML file; flags win over it")
 @click.option("--cacert", metavar="FILE", help="certificate of the CA, for TLS")
 @click.option("--cert", metavar="FILE", help="this process's certificate")
@@ -52,13 +53,14 @@ def pd(context: click.Context, /, config: Path | None, **flags: Any) -> int:
     """Run one placement driver (PD) until SIGTERM."""
     if context.invoked_subcommand is not None:
         return 0
-    from flaredb.cli.flags import tables_of
+    from flaredb.cli.flags import labels, tables_of
     from flaredb.cli.serving import serve
     from flaredb.cli.startup import begin_server
     from flaredb.parent import end_with_parent
     from flaredb.server.settings.settings import load_pd_settings
 
     begin_server()
+    flags["labels"] = labels(flags["labels"])
     settings = load_pd_settings(config, tables_of(flags, PLACES))
     end_with_parent()
     from flaredb.server.exit_advice import pd_advice

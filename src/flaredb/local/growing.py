@@ -156,7 +156,8 @@ def _store_tables(node: Node, base: Path, cluster: tuple[str, ...], is_one_machi
     }
 
 
-def commands_of(nodes: Sequence[str]) -> list[list[str]]:
+def commands_of(nodes: Sequence[str], labels: str = "") -> list[list[str]]:
     """The arguments of ``flaredb`` that run the nodes, in the directory of the database."""
     servers = (("pd", PD_CONFIG), ("server", STORE_CONFIG))
-    return [[command, "--config", str(Path(node, file))] for node in nodes for command, file in servers]
+    located = ["--labels", labels] if labels else []
+    return [[command, "--config", str(Path(node, file)), *located] for node in nodes for command, file in servers]

@@ -26,6 +26,7 @@ from flaredb.pd.cluster import messages as pd
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.core import PdCore
 from flaredb.pd_member.config import GroupConfig
+from flaredb.pd_member.leader_zones import ZoneReturn
 from flaredb.pd_member.members import IDS_SURE_KEY, LEADERSHIP_KEY, read_cluster_id, read_last_term, read_members
 from flaredb.pd_member.membership import Membership
 from flaredb.pd_member.messages import MEMBER_CALLS, NOT_LEADING, Effect, Input
@@ -108,6 +109,7 @@ class PdMember:
         self._are_ids_sure = False
         """IDS_SURE_KEY exists."""
 
+        self._zone_return = ZoneReturn()
         self._retry_ms = now_ms
         self._unreached: set[int] = set()
         """Members whose connection broke, until they send something again."""
@@ -230,7 +232,7 @@ class PdMember:
             return []
         inputs: list[store.Input] = []
         if self.core is not None:
-            self._membership.look(peer, now_ms)
+            self._membership.look(peer, now_ms, self.core.scheduling.view.config.leader_zones)
             inputs, self._membership.inputs = self._membership.inputs, inputs
         request = self._writer.take_request(peer, now_ms)
         if request is not None:
@@ -300,7 +302,7 @@ class PdMember:
             writer.stage(recover_rows(self._engine, self.me.id, self._wall_ms))
             writer.when_applied(self._go_on_recovered)
             return
-        self._membership = Membership(self.me.id, self._engine, writer, self._rng, self.store.speed)
+        self._membership = Membership(self.me.id, self._engine, writer, self._rng, self.store.speed, self._zone_return)
         self._membership.write_own(self.me)
         self._are_ids_sure = self._engine.get(CF_DEFAULT, IDS_SURE_KEY) is not None
         rows = ReplicatedRows(self._engine, writer.stage)

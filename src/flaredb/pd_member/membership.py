@@ -6,7 +6,7 @@ snapshot, and is promoted once it has caught up.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any
 
@@ -20,6 +20,7 @@ from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange, RegionOrde
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.messages import PdBusy, PdError, PdErrorKind
+from flaredb.pd_member.leader_zones import ZoneReturn, is_in_zones
 from flaredb.pd_member.members import member_key, read_members
 from flaredb.pd_member.messages import (
     AddMember,
@@ -51,7 +52,9 @@ Answer = Callable[[Any], None]
 class Membership:
     """Membership changes of one leadership."""
 
-    def __init__(self, own_id: int, engine: Engine, writer: RegionWriter, rng: Random, speed: StoreSpeed) -> None:
+    def __init__(
+        self, own_id: int, engine: Engine, writer: RegionWriter, rng: Random, speed: StoreSpeed, zone_return: ZoneReturn
+    ) -> None:
         self.inputs: list[Input] = []
         """Inputs for the region's store. The member takes them."""
 
@@ -61,6 +64,8 @@ class Membership:
         self._rng = rng
         self._speed = speed
         self._next_look_ms = 0
+        self._zone_return = zone_return
+        zone_return.begin_leadership()
 
     def handle(self, call: MemberCall, peer: Peer, answer: Answer) -> None:
         """Carry out a call; ``answer`` gets its result or a PdError. Pre: this member leads."""
@@ -83,8 +88,8 @@ class Membership:
         if record != known:
             self._writer.stage([_put(record)])
 
-    def look(self, peer: Peer, now_ms: int) -> None:
-        """Promote a learner that has caught up, or let a member with a higher priority lead."""
+    def look(self, peer: Peer, now_ms: int, leader_zones: Sequence[str]) -> None:
+        """Promote a learner that has caught up, or let a member lead that has a higher priority or a better zone."""
         if now_ms < self._next_look_ms:
             return
         self._next_look_ms = now_ms + LOOK_MS
@@ -97,6 +102,12 @@ class Membership:
         for record in sorted(records, key=lambda record: -record.priority):
             if record.priority > own and self._transfer(record.id, peer) is None:
                 return
+        near = {record.id for record in records if record.priority == own and is_in_zones(record, leader_zones)}
+        others = () if self._own_id in near else peer.region.peers
+        able = [meta.id for meta in others if meta.id in near and self._refusal(peer, meta) is None]
+        chosen = self._zone_return.choose(able, now_ms)
+        if chosen is not None:
+            self._transfer(chosen, peer)
 
     # ------------------------------------------------ calls
 
@@ -177,10 +188,7 @@ class Membership:
             return None
         if not others:
             return _refused("no other member of PD could lead" if not member_id else f"PD has no member {member_id}")
-        refusals = [
-            f"the disk of member {meta.id} is slow" if self._speed.avoids(meta.store_id) else refusal(peer, meta)
-            for meta in others
-        ]
+        refusals = [self._refusal(peer, meta) for meta in others]
         if None not in refusals:
             return _refused("; ".join(filter(None, refusals)))
         region = peer.region
@@ -197,6 +205,9 @@ class Membership:
         address = (region.id, region.epoch.version, peer.meta.id, peer.meta.store_id)
         request = Request(done, command, *address, term=self._writer.term, only_in_term=True)
         self.inputs.append(RequestsReceived([request]))
+
+    def _refusal(self, peer: Peer, meta: PeerMeta) -> str | None:
+        return f"the disk of member {meta.id} is slow" if self._speed.avoids(meta.store_id) else refusal(peer, meta)
 
     def _has_caught_up(self, peer: Peer, meta: PeerMeta) -> bool:
         progress = peer.node.progress.get(meta.id)

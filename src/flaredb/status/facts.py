@@ -49,6 +49,9 @@ class StoreFacts:
     host: str = ""
     """Its label ``host``: the machine that it shares with others."""
 
+    zone: str = ""
+    """Its label ``zone``."""
+
     is_slow: bool = False
     stuck_regions: frozenset[int] = frozenset()
     unheard_stores: frozenset[int] = frozenset()
@@ -105,6 +108,12 @@ class PdMemberFacts:
     """PD's leader has heard of it lately."""
 
     is_slow: bool = False
+    is_learner: bool = False
+    zone: str = ""
+    host: str = ""
+    """Its labels."""
+
+    address_host: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,3 +186,6 @@ class ClusterFacts:
 
     timestamps_ahead_s: float = 0
     """How far PD's timestamps are ahead of the cluster time."""
+
+    location_labels: tuple[str, ...] = ()
+    leader_zones: tuple[str, ...] = ()

@@ -10,10 +10,12 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from flaredb.model.address import Address
 from flaredb.model.keys import format_key
+from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.operator_line import ended_at_s, parse_operator, stalled_s
 from flaredb.status.pd_answers import (
+    Member,
     Region,
     Store,
 )
@@ -102,7 +104,7 @@ def facts_of(
         )
     now_s = pd.now_s()
     clocks = pd.clocks()
-    schedule = pd.schedule()
+    schedule, replication = pd.schedule(), pd.replication()
     moves = tuple(filter(None, map(move_of, pd.operators())))
     # While a region's replicas are changed, PD and the stores may disagree.
     moving = {move.region_id for move in moves}
@@ -115,9 +117,11 @@ def facts_of(
         has_just_started=is_new,
         unowned=unowned_keys(regions),
         ended_s_ago=tuple(ended_ages(ended, now_s)),
-        replicas_wanted=pd.replicas_wanted(),
+        replicas_wanted=replication.replicas,
+        location_labels=replication.location_labels,
+        leader_zones=schedule.leader_zones,
         replace_after_s=schedule.replace_after_s,
-        pd_members=tuple(PdMemberFacts(item.name or str(item.id), item.is_well, item.is_slow) for item in pd.health()),
+        pd_members=tuple(map(member_of, pd.health())),
         of_first_release=_of_first_release(pd, [store for store in listed if store.id in held]),
         backups=_backups(pd, now_s, clocks.time_s),
         wrong_clocks=clocks.wrong,
@@ -178,7 +182,22 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
         is_slow=store.is_slow,
         stuck_regions=store.stuck_regions,
         unheard_stores=store.unheard_stores,
-        host=store.labels.get("host", ""),
+        host=label_value(store.labels.items(), HOST_LABEL),
+        zone=label_value(store.labels.items(), ZONE_LABEL),
+    )
+
+
+def member_of(member: Member) -> PdMemberFacts:
+    """The facts of a member of PD from its object in /health."""
+    address = member.client_urls[0].rpartition("//")[2] if member.client_urls else ""
+    return PdMemberFacts(
+        member.name or str(member.id),
+        member.is_well,
+        member.is_slow,
+        member.is_learner,
+        zone=label_value(member.labels, ZONE_LABEL),
+        host=label_value(member.labels, HOST_LABEL),
+        address_host=address.rpartition(":")[0],
     )
 
 

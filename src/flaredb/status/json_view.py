@@ -3,22 +3,31 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any
 
-from flaredb.status.facts import ClusterFacts, StoreFacts
+from flaredb.status.facts import ClusterFacts, PdMemberFacts, StoreFacts
+from flaredb.status.failure_domains import Survival
 from flaredb.status.poller import View
 from flaredb.status.series import Rates
 from flaredb.status.verdict import Verdict, store_state
+from flaredb.status.zones import drain_warnings
 
 
 def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
     """The whole result. Names carry their units. ``facts`` is None if PD did not answer."""
     counts = verdict.counts
+    warnings = {} if facts is None else drain_warnings(facts, verdict.gone)
     return {
         "verdict": verdict.level.name.lower(),
         "sentence": verdict.sentence,
-        "survives": {"store_failures": verdict.survives, "why": verdict.survives_sentence},
+        "survives": {
+            "store_failures": verdict.survives,
+            "why": verdict.survives_sentence,
+            **_survival("host", verdict.hosts),
+            **_survival("zone", verdict.zones),
+        },
         "regions": {
             "all": counts.all,
             "without_majority": counts.without_majority,
@@ -34,11 +43,11 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
         },
         "pd": {
             "survives": verdict.pd_sentence,
-            "members": [] if facts is None else [{"name": m.name, "health": m.is_well} for m in facts.pd_members],
+            "members": [] if facts is None else [_member(member) for member in facts.pd_members],
         },
         "backups": {"sentence": verdict.backup_sentence, **asdict((facts or ClusterFacts((), ())).backups)},
         "notes": list(verdict.notes),
-        "stores": [] if facts is None else [_store(store, verdict) for store in facts.stores],
+        "stores": [] if facts is None else [_store(store, verdict, warnings) for store in facts.stores],
         "wrong_clocks": [] if facts is None else [asdict(clock) for clock in facts.wrong_clocks],
         "timestamps_ahead_seconds": 0 if facts is None else facts.timestamps_ahead_s,
     }
@@ -54,7 +63,15 @@ def json_of_view(view: View) -> dict[str, Any]:
     return found
 
 
-def _store(store: StoreFacts, verdict: Verdict) -> dict[str, Any]:
+def _survival(kind: str, found: Survival) -> dict[str, Any]:
+    return {f"{kind}_failures": found.failures, f"{kind}_why": found.sentence, f"{kind}s_needed": list(found.needed)}
+
+
+def _member(member: PdMemberFacts) -> dict[str, Any]:
+    return {"name": member.name, "health": member.is_well, **({"zone": member.zone} if member.zone else {})}
+
+
+def _store(store: StoreFacts, verdict: Verdict, warnings: Mapping[int, str]) -> dict[str, Any]:
     return {
         "id": store.id,
         "address": store.address,
@@ -70,6 +87,8 @@ def _store(store: StoreFacts, verdict: Verdict) -> dict[str, Any]:
         "available_bytes": store.available_bytes,
         "capacity_bytes": store.capacity_bytes,
         "version": store.version,
+        "zone": store.zone,
+        "drain_warning": warnings.get(store.id, ""),
     }
 
 

@@ -209,6 +209,8 @@ class Member(NamedTuple):
     """Both known only in the answer to /health."""
 
     raw: Json
+    is_learner: bool = False
+    labels: tuple[tuple[str, str], ...] = ()
 
 
 def decode_member(raw: Json) -> Member:
@@ -221,6 +223,8 @@ def decode_member(raw: Json) -> Member:
         is_well=bool(raw.get("health")),
         is_slow=bool(raw.get("is_slow")),
         raw=raw,
+        is_learner=bool(raw.get("is_learner")),
+        labels=tuple((label["key"], label["value"]) for label in raw.get("labels") or ()),
     )
 
 
@@ -272,12 +276,30 @@ class Schedule(NamedTuple):
 
     replace_after_s: float
     is_halted: bool
+    leader_zones: tuple[str, ...] = ()
 
 
 def decode_schedule(raw: Json) -> Schedule:
     """The answer to /config/schedule."""
     down_ms = parse_duration_ms(str(raw["max-store-down-time"]))
-    return Schedule(down_ms / 1_000, str(raw.get("halt-scheduling")).lower() == "true")
+    is_halted = str(raw.get("halt-scheduling")).lower() == "true"
+    return Schedule(down_ms / 1_000, is_halted, _names(raw.get("leader-zones")))
+
+
+class Replication(NamedTuple):
+    """How many replicas each region should have, and by which labels they are spread."""
+
+    replicas: int
+    location_labels: tuple[str, ...]
+
+
+def decode_replication(raw: Json) -> Replication:
+    """The answer to /config/replicate."""
+    return Replication(int(raw["max-replicas"]), _names(raw.get("location-labels")))
+
+
+def _names(text: str | None) -> tuple[str, ...]:
+    return tuple(filter(None, (text or "").lower().split(",")))
 
 
 class Backups(NamedTuple):

@@ -135,9 +135,9 @@ class Pd:
         """Settings of scheduling."""
         return self._read("/config/schedule", answers.decode_schedule)
 
-    def replicas_wanted(self) -> int:
-        """How many replicas each region should have."""
-        return self._read("/config/replicate", lambda raw: int(raw["max-replicas"]))
+    def replication(self) -> answers.Replication:
+        """Settings of replication."""
+        return self._read("/config/replicate", answers.decode_replication)
 
     def backups(self) -> answers.Backups:
         """The state of backups. TiKV's PD refuses this."""

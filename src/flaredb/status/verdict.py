@@ -6,10 +6,12 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.backups import backup_note, backup_sentence
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
+from flaredb.status.failure_domains import Survival, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
 from flaredb.status.stalls import (
@@ -22,6 +24,7 @@ from flaredb.status.stalls import (
     with_weak_replicas,
 )
 from flaredb.status.words import about, ago, count, named, some_regions
+from flaredb.status.zones import zone_notes
 
 SILENT_S_MAX = 20.0
 """A draining store that is silent for longer counts as gone. For other stores PD reports it."""
@@ -87,6 +90,9 @@ class Verdict:
     backup_sentence: str = ""
     """The newest backup and the next; "" if there are neither."""
 
+    hosts: Survival = field(default_factory=Survival)
+    zones: Survival = field(default_factory=Survival)
+
 
 def judge(facts: ClusterFacts) -> Verdict:
     """Judge a cluster whose PD answers."""
@@ -96,7 +102,8 @@ def judge(facts: ClusterFacts) -> Verdict:
     level, sentence = _level(facts, counts, gone)
     if level == Level.HEALTHY and facts.of_first_release:
         level, sentence = Level.DEGRADED, f"Degraded: {first_release_trouble(facts)}."
-    survives, why = survived(with_weak_replicas(facts, gone), gone)
+    weakened = with_weak_replicas(facts, gone)
+    survives, why = survived(weakened, gone)
     return Verdict(
         level,
         sentence,
@@ -110,6 +117,8 @@ def judge(facts: ClusterFacts) -> Verdict:
         gone,
         pd_sentence(facts.pd_members),
         backup_sentence(facts.backups),
+        survival(weakened, gone, HOST_LABEL),
+        survival(weakened, gone, ZONE_LABEL),
     )
 
 
@@ -478,3 +487,4 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
         yield f"Stores run different versions: {', '.join(sorted(versions))}."
     if note := backup_note(facts.backups):
         yield note
+    yield from zone_notes(facts, gone)

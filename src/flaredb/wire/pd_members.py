@@ -51,6 +51,9 @@ class MemberRecord(msgspec.Struct, array_like=True, frozen=True):
     txn_url: str = ""
     """URLs for raw and for transactional clients only, if the member has them."""
 
+    labels: tuple[tuple[str, str], ...] = ()
+    """Where it runs. A leader before 0.4 leaves them out; the member tells the next one again."""
+
     def outdates(self, generation: int, token: int) -> bool:
         """True if a process with these has an empty or older data directory: it has forgotten votes and writes."""
         return token != self.token and generation <= self.generation

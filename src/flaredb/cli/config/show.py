@@ -78,7 +78,7 @@ def _rows(settings: Settings, defaults: Settings, path: Path | None) -> Iterator
 def _leaves(tables: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
     for key, value in tables.items():
         name = f"{prefix}{key}"
-        if isinstance(value, Mapping) and name != "server.labels":
+        if isinstance(value, Mapping) and key != "labels":
             yield from _leaves(value, f"{name}.")
         else:
             yield name, value

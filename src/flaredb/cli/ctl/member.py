@@ -27,6 +27,9 @@ def show(session: Session) -> None:
     table = Table(
         [Column("id", True), Column("name"), Column("address"), Column("version"), Column("health"), Column("leads")]
     )
+    has_labels = any(item.labels for item in answer.all)
+    if has_labels:
+        table.columns = [*table.columns, Column("labels", may_wrap=True)]
     for item in answer.all:
         table.rows.append(
             [
@@ -36,6 +39,7 @@ def show(session: Session) -> None:
                 item.version,
                 "well" if item.id in well else "unwell",
                 "yes" if item.id == answer.leader_id else "",
+                *([",".join(f"{key}={value}" for key, value in item.labels)] if has_labels else []),
             ]
         )
     session.show(answer.raw, table)
@@ -60,9 +64,13 @@ def add(session: Session, peer_url: str) -> None:
 @member.command("delete")
 @click.argument("kind", type=click.Choice(("name", "id")))
 @click.argument("value", metavar="NAME|ID")
+@click.option("--yes", is_flag=True, help="do not ask, even if the cluster then survives less")
 @pass_session
-def delete(session: Session, kind: str, value: str) -> None:
+def delete(session: Session, kind: str, value: str, yes: bool) -> None:
     """Remove a member for good, such as one whose disk is lost. It stops by itself if it runs."""
+    from flaredb.cli.ctl.removals import warn_of_member_removal
+
+    warn_of_member_removal(session.pd, kind, value, yes)
     session.say(session.pd.delete(f"/members/{kind}/{quote(value, safe='')}"))
 
 

@@ -28,7 +28,8 @@ COLUMNS = (
 def lines(verdict: Verdict) -> Iterator[tuple[str, str]]:
     """Pairs of text and rich style; the verdict's sentence comes first."""
     yield verdict.sentence, LEVEL_STYLES[verdict.level]
-    for text in (verdict.survives_sentence, verdict.pd_sentence, verdict.moving_sentence, verdict.backup_sentence):
+    survived = (verdict.survives_sentence, verdict.pd_sentence, verdict.hosts.sentence, verdict.zones.sentence)
+    for text in (*survived, verdict.moving_sentence, verdict.backup_sentence):
         if text:
             yield text, ""
     for note in verdict.notes:
@@ -74,6 +75,9 @@ def facts_view(verdict: Verdict) -> Facts:
         *([("backup", verdict.backup_sentence)] if verdict.backup_sentence else []),
         ("remaining_s", "" if verdict.remaining_s is None else f"{verdict.remaining_s:.0f}"),
     ]
+    for kind, found in (("host", verdict.hosts), ("zone", verdict.zones)):
+        if found.sentence:
+            pairs += [(f"survives_{kind}_failures", str(found.failures)), (f"survives_{kind}", found.sentence)]
     return Facts([*pairs, *(("note", note) for note in verdict.notes)])
 
 

@@ -76,7 +76,8 @@ def _head(view: View) -> list[Text]:
     verdict = view.verdict
     word, colon, rest = verdict.sentence.partition(":")
     shown = [Text.assemble((word + colon, LEVEL_STYLES[verdict.level]), rest)]
-    shown += [Text(text) for text in (verdict.survives_sentence, verdict.pd_sentence, verdict.moving_sentence) if text]
+    survived = (verdict.survives_sentence, verdict.pd_sentence, verdict.zones.sentence)
+    shown += [Text(text) for text in (*survived, verdict.moving_sentence) if text]
     known = list(view.rates.values())
     if known:
         slowest = max((item.p99_s for item in known if item.p99_s is not None), default=None)

@@ -172,6 +172,7 @@ class PdNode:
             token=generation.process.token,
             raw_url=self._kind_urls.get(RAW, ""),
             txn_url=self._kind_urls.get(TXN, ""),
+            labels=tuple(sorted(settings.labels.items())),
         )
         self.loop.start()
         self._members.start()

@@ -344,6 +344,9 @@ class PdSettings(Section, frozen=True, kw_only=True):
     advertise_txn_client_urls: str = ""
     """URL given to those clients, if it differs from txn-client-urls. Not in PD."""
 
+    labels: dict[str, str] = {}
+    """Location of this member, as that of a store: zone and host. `flaredb status` and leader-zones use it."""
+
     def _host_port(self, url: str, setting: str) -> str:
         return from_url(url, setting, self.security.has_tls)
 
@@ -442,6 +445,8 @@ class PdSettings(Section, frozen=True, kw_only=True):
             check_listener(f"{kind}-client-urls", bound, told)
             self.security.check_public({f"{kind}-client-urls": bound})
         self._check_members()
+        if not all(key and (key + value).isprintable() for key, value in self.labels.items()):
+            raise ConfigError('labels must be printable text, such as { zone = "east" }')
         self.replication.validate()
         self.schedule.validate()
         self.bootstrap.validate()

@@ -16,7 +16,7 @@ from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.order_streams import OrderStreams
 from flaredb.server.pd.pages.clocks import wrong_clocks
 from flaredb.server.pd.pages.metrics import clock_metrics, cluster_metrics, member_metrics
-from flaredb.server.pd.pages.shapes import member_shape, rfc3339
+from flaredb.server.pd.pages.shapes import member_labels, member_shape, rfc3339
 
 
 class PdApi:
@@ -78,6 +78,7 @@ class PdApi:
     def health(self) -> list[dict[str, Any]]:
         """Health of every member: whether the leader has heard from it lately."""
         alive, slow = self.loop.member.alive_ids(), self.loop.member.slow_ids()
+        learners = self.loop.member.learner_ids()
         return [
             {
                 "name": record.name,
@@ -85,6 +86,8 @@ class PdApi:
                 "client_urls": list(record.client_urls),
                 "health": record.id in alive,
                 **({"is_slow": True} if record.id in slow else {}),
+                **({"is_learner": True} if record.id in learners else {}),
+                **member_labels(record),
             }
             for record in self.loop.member.members()
         ]

@@ -34,7 +34,13 @@ def member_shape(record: MemberRecord) -> dict[str, Any]:
         "binary_version": record.version,
         "git_hash": "",
         **priority,
+        **member_labels(record),
     }
+
+
+def member_labels(record: MemberRecord) -> dict[str, Any]:
+    """The labels of a member, if it has any, in the form of a store's. Not in PD."""
+    return {"labels": [{"key": key, "value": value} for key, value in record.labels]} if record.labels else {}
 
 
 # ---------------------------------------------------------------- stores

@@ -33,7 +33,8 @@ function showVerdict(view) {
   byId("cluster").textContent = `${view.release} · cluster ${view.cluster_id} at ${location.host}`;
   byId("verdict").className = view.verdict;
   byId("sentence").textContent = view.sentence;
-  const remarks = [view.survives.why, view.pd.survives, view.moving.sentence, view.backups.sentence, ...view.notes].filter(Boolean);
+  const survived = [view.survives.why, view.pd.survives, view.survives.host_why, view.survives.zone_why];
+  const remarks = [...survived, view.moving.sentence, view.backups.sentence, ...view.notes].filter(Boolean);
   const list = byId("remarks");
   if (list.textContent !== remarks.join("")) {
     list.replaceChildren(...remarks.map((text) => element("li", {}, text)));

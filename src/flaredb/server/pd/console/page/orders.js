@@ -34,6 +34,7 @@ export function drain(store) {
   return confirm({
     title: `Drain store ${store.id}`,
     text: [
+      ...(store.drain_warning ? [element("p", { className: "warn" }, store.drain_warning)] : []),
       "Its replicas move to other stores. When none is left, the store has left the cluster for good: " +
         "to return, it must begin with an empty directory.",
       "Until then you can change your mind.",

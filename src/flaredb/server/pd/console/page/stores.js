@@ -36,7 +36,7 @@ function makeRow(first) {
     const rates = store.rates ?? {};
     const texts = {
       id: store.id,
-      address: store.address,
+      address: store.zone ? `${store.address} (${store.zone})` : store.address,
       condition: store.condition,
       leaders: store.leaders,
       regions: store.regions,

@@ -1,0 +1,36 @@
+"""Lets a member in the leader-zones lead PD, since transactions ask the leader for timestamps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from flaredb.model.labels import ZONE_LABEL, label_value
+from flaredb.pd.schedule.leader_returns import SETTLE_MS, LeaderReturns
+from flaredb.pd_member.start import REGION_ID
+from flaredb.wire.pd_members import MemberRecord
+
+
+def is_in_zones(record: MemberRecord, zones: Iterable[str]) -> bool:
+    """True if the member's label names one of the zones."""
+    return label_value(record.labels, ZONE_LABEL) in {zone.lower() for zone in zones}
+
+
+class ZoneReturn:
+    """Decides when this member hands its leadership to one in the leader-zones. It outlives a leadership."""
+
+    def __init__(self) -> None:
+        self._able_since_ms: dict[int, int] = {}
+        self._returns = LeaderReturns()
+
+    def begin_leadership(self) -> None:
+        """A follower has not watched the other members."""
+        self._able_since_ms = {}
+
+    def choose(self, able: Iterable[int], now_ms: int) -> int | None:
+        """The member to hand over to now, if any. ``able`` are those in the zones that could lead at this moment."""
+        self._able_since_ms = {member_id: self._able_since_ms.get(member_id, now_ms) for member_id in able}
+        settled = [member_id for member_id, since_ms in self._able_since_ms.items() if now_ms - since_ms >= SETTLE_MS]
+        if not settled or self._returns.wait_ms(REGION_ID, now_ms):
+            return None
+        self._returns.note(REGION_ID, now_ms)
+        return settled[0]

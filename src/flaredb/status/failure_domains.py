@@ -1,0 +1,144 @@
+"""Judges which failures of hosts and zones a cluster survives, by where its sound voters are. Pure.
+
+A process without a zone, in a cluster that has zones, may be in any of them. So it counts as lost with each.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
+from flaredb.status.facts import ClusterFacts, PdMemberFacts, StoreFacts
+from flaredb.status.words import count, listed, some_regions
+
+NAMED_MAX = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Survival:
+    """What the cluster survives of one kind of failure domain: hosts or zones."""
+
+    failures: int | None = None
+    """How many may fail, whichever they are, while all regions and PD keep serving; None: not known."""
+
+    needed: tuple[str, ...] = ()
+    """Those without which a region or PD cannot serve."""
+
+    sentence: str = ""
+    """Empty where it goes without saying: without zones, and on a single host."""
+
+
+def store_domain(store: StoreFacts, kind: str) -> str:
+    """The store's zone or host; "" if it has no zone. Without a label, the host is that of its address."""
+    if kind == ZONE_LABEL:
+        return store.zone
+    return _host_name(store.host, store.zone) or store.address.rpartition(":")[0] or f"of store {store.id}"
+
+
+def member_domain(member: PdMemberFacts, stores: Iterable[StoreFacts], kind: str) -> str:
+    """The same for a member of PD. A label that it lacks is that of the stores on its machine, if they agree."""
+    own = member.zone if kind == ZONE_LABEL else _host_name(member.host, member.zone)
+    if own:
+        return own
+    beside = {
+        store_domain(store, kind)
+        for store in stores
+        if (store.host == member.host if member.host else store.address.rpartition(":")[0] == member.address_host)
+        and member.zone in ("", store.zone)
+    }
+    if len(beside) == 1:
+        return beside.pop()
+    return "" if kind == ZONE_LABEL else member.address_host or f"of {member.name}"
+
+
+def _host_name(host: str, zone: str) -> str:
+    """Labels of hosts need only differ within a zone."""
+    return f"{host} in {zone}" if host and zone else host
+
+
+def failures_survived(sound: Sequence[str], voters: int) -> int:
+    """How many domains a group of ``voters`` may lose, given the domain of each sound one; -1: it has no majority."""
+    spare = len(sound) - (voters // 2 + 1)
+    if spare < 0:
+        return -1
+    spare -= sound.count("")
+    failures = 0
+    for _, lost in Counter(filter(None, sound)).most_common():
+        spare -= lost
+        if spare < 0:
+            break
+        failures += 1
+    return failures
+
+
+def _needed(sound: Sequence[str], voters: int, domains: Iterable[str]) -> set[str]:
+    """The domains whose loss alone takes the majority."""
+    known = len(sound) - sound.count("")
+    return {domain for domain in domains if known - sound.count(domain) < voters // 2 + 1}
+
+
+def voting_members(facts: ClusterFacts) -> list[PdMemberFacts]:
+    """The members that count for PD's majority."""
+    return [member for member in facts.pd_members if not member.is_learner]
+
+
+def sound_members(members: Iterable[PdMemberFacts], stores: Collection[StoreFacts], kind: str) -> list[str]:
+    """The domain of each member that can stand in for one that fails."""
+    return [member_domain(member, stores, kind) for member in members if member.is_well and not member.is_slow]
+
+
+def region_groups(
+    facts: ClusterFacts, gone: Collection[int], kind: str
+) -> Mapping[tuple[tuple[str, ...], int], list[int]]:
+    """The regions by the domains of their sound voters and the number of all. A joint configuration has two groups."""
+    domain_of = {store.id: store_domain(store, kind) for store in facts.stores if store.id not in gone}
+    groups: dict[tuple[tuple[str, ...], int], list[int]] = {}
+    for region in facts.regions:
+        for voters in filter(None, (region.voters, region.voters_before)):
+            sound = (at for at in voters if at in domain_of and at not in region.down and at not in region.pending)
+            groups.setdefault((tuple(sorted(domain_of[at] for at in sound)), len(voters)), []).append(region.id)
+    return groups
+
+
+def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
+    """Judge the regions and PD together. ``kind`` is HOST_LABEL or ZONE_LABEL."""
+    members = voting_members(facts)
+    domains = {store_domain(store, kind) for store in facts.stores if store.id not in gone}
+    sound_pd = sound_members(members, facts.stores, kind)
+    domains = (domains | set(sound_pd)) - {""}
+    if not domains or not facts.regions:
+        return Survival()
+    groups = region_groups(facts, gone, kind)
+    of_regions = min((failures_survived(*group) for group in groups), default=0)
+    failures = max(0, min(of_regions, failures_survived(sound_pd, len(members))) if members else of_regions)
+    if failures:
+        included = ", PD included" if members else ""
+        return Survival(failures, (), f"Survives the failure of any {count(failures, kind)}{included}.")
+
+    regions: dict[str, set[int]] = {}
+    for group, region_ids in groups.items():
+        for domain in _needed(*group, domains):
+            regions.setdefault(domain, set()).update(region_ids)
+    of_pd = _needed(sound_pd, len(members), domains) if members else set()
+    needed = tuple(sorted(of_pd | set(regions)))
+    if kind == HOST_LABEL and len(domains) == 1:
+        return Survival(0, needed)
+    parts = []
+    if regions:
+        ids = set().union(*regions.values())
+        who = "every region" if len(ids) == len(facts.regions) else some_regions(ids)
+        is_unsure = any("" in group[0] for group in groups if _needed(*group, domains))
+        verb = "may need" if is_unsure else "needs" if len(ids) in (1, len(facts.regions)) else "need"
+        parts.append(f"{who} {verb} {_named(kind, regions, 'or')}")
+    if of_pd:
+        parts.append(f"PD {'may need' if '' in sound_pd else 'needs'} {_named(kind, of_pd, 'and')}")
+    return Survival(0, needed, f"Survives no {kind} failure: {', and '.join(parts)}.")
+
+
+def _named(kind: str, domains: Iterable[str], conjunction: str) -> str:
+    names = sorted(domains)
+    if len(names) > NAMED_MAX:
+        names[NAMED_MAX - 1 :] = [f"{len(names) - NAMED_MAX + 1} others"]
+    return f"{kind} {listed(names, conjunction)}"
