@@ -6,7 +6,14 @@ from flaredb.model.cluster import DownPeer, StoreHealth
 from flaredb.pd.cluster.schedule_messages import OperatorStatus, TransferLeaderOp
 from flaredb.pd.schedule import admin
 from flaredb.pd.schedule.checkers import check_region
-from flaredb.pd.schedule.filters import LEADER_SOURCE, LEADER_TARGET, REGION_SOURCE, REGION_TARGET, refusal
+from flaredb.pd.schedule.filters import (
+    BALANCE_TARGET,
+    LEADER_SOURCE,
+    LEADER_TARGET,
+    REGION_SOURCE,
+    REGION_TARGET,
+    refusal,
+)
 from flaredb.server.pd.pages.shapes import operator_text
 from flaredb.status.gather import move_of
 from flaredb.wire.pd_convert import stats_from_pb, stats_to_pb
@@ -34,6 +41,7 @@ def test_a_slow_store_only_gives_unless_most_are_slow():
     for other in rig.stores:
         slow_down(other)
     assert not refusal(LEADER_TARGET + REGION_TARGET, rig.view, store)
+    assert "slow" in refusal(BALANCE_TARGET, rig.view, store)
 
 
 def test_a_transfer_ends_when_its_target_becomes_slow():

@@ -126,6 +126,9 @@ class Convergence:
         for region in regions:
             if [peer.role for peer in region.peers] != [PeerRole.VOTER] * voters:
                 return f"region {region.id} should have {voters} voters and nobody else: {region.peers}"
+        for operator in core.scheduling.controller:
+            if operator.merges_into is not None:
+                return f"region {operator.region_id} waits for the step '{operator.step}'"
         return self._orphans(regions)
 
     def _region_problem(self, region: Region) -> str:

@@ -133,18 +133,31 @@ def test_an_idle_store_notices_its_disk_and_gives_hibernated_leaders_away():
     assert cluster.slow() == {1}
 
 
-def test_leaders_return_only_after_recovery_which_takes_longer_after_a_relapse():
+def test_recovery_takes_longer_after_a_relapse():
     cluster = Disks()
     took_ms = []
     for _ in range(2):
         cluster.stall_leader()
         cluster.sync_ms[1], began_ms = 0, cluster.now_ms
-        while cluster.order(1, TransferLeader((R.peer_on(1),))).id != 1:
-            cluster.run_for(500)
-            assert cluster.now_ms - began_ms < 30_000
+        cluster.run_until(lambda: not cluster.slow(), 30_000)
         took_ms.append(cluster.now_ms - began_ms)
-    assert 8_000 <= took_ms[0] < 10_000
-    assert 16_000 <= took_ms[1] < 18_000
+        cluster.order(1, TransferLeader((R.peer_on(1),)))
+        cluster.run_until(lambda: cluster.leader_of(1) is cluster.nodes[1])
+    assert 7_900 <= took_ms[0] < 10_000
+    assert 15_900 <= took_ms[1] < 18_000
+
+
+def test_an_ordered_transfer_waits_for_the_end_of_a_stall_but_not_for_the_recovery():
+    cluster = Disks()
+    cluster.stall_leader()
+    cluster.order(1, TransferLeader((R.peer_on(1),)))
+    cluster.run_for(1_000)
+    assert cluster.leader_of(1).id != 1
+    cluster.sync_ms[1] = 0
+    cluster.run_for(3_000)
+    cluster.order(1, TransferLeader((R.peer_on(1),)))
+    cluster.run_for(500)
+    assert (cluster.leader_of(1).id, cluster.slow()) == (1, {1})
 
 
 def test_disks_that_hang_in_turn_are_survived():

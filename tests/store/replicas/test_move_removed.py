@@ -86,6 +86,20 @@ def test_a_learner_removed_while_cut_off_learns_of_it() -> None:
     made.run_until(lambda: R1 not in node.store.peers)
 
 
+@pytest.mark.parametrize(("cut", "limit"), [(0, 4), (20, 7)], ids=["at once", "after lost questions"])
+def test_a_removed_learner_ends_within_some_election_timeouts(cut: int, limit: int) -> None:
+    made = cluster(abnormal_leader_missing_duration_ms=3_600_000, hibernate_regions=False)
+    made.change(1, (LEARNER, NEW))
+    made.await_caught_up(1, NEW)
+    node = made.nodes[NEW.store_id]
+    election_ms = node.store.speed.election_ms
+    made.drop = lambda envelope: envelope.to_store == NEW.store_id
+    made.change(1, (REMOVE, NEW))
+    made.run_for(cut * election_ms)
+    made.drop = lambda envelope: False
+    made.run_until(lambda: R1 not in node.store.peers, limit * election_ms)
+
+
 @pytest.mark.parametrize("asleep", [False, True], ids=["awake", "asleep"])
 def test_a_removed_learner_soon_makes_way_for_another_region_in_its_range(asleep: bool) -> None:
     made = cluster(abnormal_leader_missing_duration_ms=3_600_000, hibernate_regions=asleep)

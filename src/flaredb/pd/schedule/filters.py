@@ -68,14 +68,15 @@ def is_stopping(_view: View, store: StoreRecord) -> str:
 
 def is_slow(view: View, store: StoreRecord) -> str:
     """The store reports a slow disk. If most do, there is no better place, and repairs and drains must go on."""
-    if not _says_slow(store):
+    if not says_slow(view, store):
         return ""
-    slow = [_says_slow(other) for other in view.stores if view.is_live(other.meta.id)]
-    return "its disk is slow or hangs" if 2 * sum(slow) <= len(slow) else ""
+    slow = [bool(says_slow(view, other)) for other in view.stores if view.is_live(other.meta.id)]
+    return says_slow(view, store) if 2 * sum(slow) <= len(slow) else ""
 
 
-def _says_slow(store: StoreRecord) -> bool:
-    return store.stats is not None and store.stats.health.is_slow
+def says_slow(_view: View, store: StoreRecord) -> str:
+    """The store reports a slow disk, whatever the others do."""
+    return "its disk is slow or hangs" if store.stats is not None and store.stats.health.is_slow else ""
 
 
 def too_many_snapshots(view: View, store: StoreRecord) -> str:
@@ -157,7 +158,7 @@ LEADER_TARGET: tuple[Filter, ...] = (
     is_special,
     rejects_leaders,
 )
-BALANCE_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, is_catching_up)
+BALANCE_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, says_slow, is_catching_up)
 """Reasons against a leader that need not move."""
 
 LEADER_SOURCE: tuple[Filter, ...] = (is_tombstone, is_down, is_disconnected)

@@ -151,6 +151,11 @@ class StoreSpeed:
         """True if this store is slow and still has long waits."""
         return self.own.is_slow and self.own.lag_ms >= LONG_WAIT * self.election_ms
 
+    def is_stalling_at(self, store_id: StoreId) -> bool:
+        """The same for another store."""
+        other = self.of(store_id)
+        return other.is_slow and other.lag_ms >= LONG_WAIT * self.election_ms
+
     def is_as_if_down(self, store_id: StoreId) -> bool:
         """True if the disk of another store has hung for long."""
         return self.of(store_id).lag_ms >= AS_IF_DOWN * self.election_ms

@@ -8,16 +8,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flaredb.model.ids import RegionId
+from flaredb.model.region import PeerRole
 from flaredb.store.messages import NOT_STUCK, STUCK, CheckRegion, Effect, Note
 from flaredb.store.replicas.peer import Peer
 
 ASK_AFTER = 5
-"""Election timeouts after which PD is asked whether the replica was removed. That mostly ends it."""
+"""Election timeouts after which PD is asked whether the replica was removed, again and again. That mostly ends it."""
+
+LEARNER_ASKS_AFTER = 2
+"""A learner asks earlier, too. Unlike a voter it never asks for votes, so no member tells it."""
 
 STUCK_AFTER = 7
 
 QUESTIONS_MAX = 64
-"""Per election timeout. Other replicas ask after ``abnormal-leader-missing-duration``."""
+"""Per election timeout. Other replicas ask the next time, or after ``abnormal-leader-missing-duration``."""
 
 
 class StuckReplicas:
@@ -42,7 +46,8 @@ class StuckReplicas:
             index, looks = before.get(peer.region.id, (0, 0))
             looks = looks + 1 if index == peer.applied_index else 1
             self._waiting[peer.region.id] = (peer.applied_index, looks)
-            if looks == ASK_AFTER and not peer.is_leader and len(effects) < QUESTIONS_MAX:
+            is_due = looks % ASK_AFTER == 0 or (looks == LEARNER_ASKS_AFTER and peer.meta.role is PeerRole.LEARNER)
+            if is_due and not peer.is_leader and len(effects) < QUESTIONS_MAX:
                 effects.append(CheckRegion(peer.region.id, peer.region.start_key))
         stuck = tuple(sorted(region_id for region_id, (_, looks) in self._waiting.items() if looks >= STUCK_AFTER))
         if stuck and not self.region_ids:

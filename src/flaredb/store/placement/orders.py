@@ -1,7 +1,7 @@
 """Carries out PD's orders to regions that are led here, and transfers all leaderships before the process stops.
 
-An order that does not fit the region as it is now is dropped. PD sees the state of the region in the next heartbeat and
-sends another order if necessary. The reason for a refusal is logged.
+An order that does not fit the region as it is now is dropped. Its leader reports the region at once, in case PD has
+missed a report, and PD sends another order if necessary. The reason for a refusal is logged.
 """
 
 from __future__ import annotations
@@ -22,13 +22,10 @@ from flaredb.store.state import StoreState
 def on_order(store: StoreState, order: RegionOrder) -> None:
     """Carry out an order if it is for the leader here and for the region's current epoch."""
     peer = store.peers.get(order.region_id)
-    if (
-        peer is None
-        or not peer.is_leader
-        or peer.meta.id != order.target.id
-        or peer.region.epoch != order.epoch
-        or store.is_closing
-    ):
+    if peer is None or not peer.is_leader or peer.meta.id != order.target.id or store.is_closing:
+        return
+    if peer.region.epoch != order.epoch:
+        store.report(wake(store, peer))
         return
     peer = wake(store, peer)
     step, epoch = order.step, order.epoch
@@ -36,7 +33,9 @@ def on_order(store: StoreState, order: RegionOrder) -> None:
         command = ChangeMembers(step, epoch.conf_ver)
         take_request(store, Request(None, command, order.region_id, epoch.version, peer.meta.id, store.store_id))
     elif isinstance(step, TransferLeader):
-        fast = [meta for meta in step.peers if not store.speed.avoids(meta.store_id)]
+        # PD names a store that is still recovering only if it has no better one, and a move may wait for the transfer.
+        speed = store.speed
+        fast = [to for to in step.peers if not (speed.is_stalling_at(to.store_id) and speed.avoids(to.store_id))]
         reason = transfer_leader(peer, fast) if fast else "the disk of the store that should lead is slow"
         if reason is not None:
             store.note("leadership is not transferred", region_id=order.region_id, reason=reason)

@@ -19,7 +19,7 @@ from flaredb.model.errors import EpochNotMatch
 from flaredb.model.features import Feature
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Merge, MergeRole, Region
-from flaredb.raft import ProposalDropped
+from flaredb.raft import ProgressState, ProposalDropped
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.ranges.expected import ExpectedMerge
@@ -40,6 +40,11 @@ from flaredb.wire.states import encode_region
 
 PATIENCE_MS = 3_000
 """How long the source's leader waits for a moment in which all replicas have its whole log."""
+
+HOLD_FROM_MS = 1_000
+HOLD_UNTIL_MS = 2_000
+"""In this part of that wait it holds the source's writes. Under load, or beside a slower disk, no such moment comes by
+itself."""
 
 MERGED = "region merged"
 """Event name of the log line."""
@@ -133,8 +138,23 @@ def _close_or_refuse(
     elif store.now_ms - expected.since_ms >= PATIENCE_MS:
         step = MergeStep.REFUSE
     else:
+        if HOLD_FROM_MS <= store.now_ms - expected.since_ms < HOLD_UNTIL_MS and _can_catch_up(store, source):
+            store.delays.hold_region(source.region.id, expected.since_ms + HOLD_UNTIL_MS)
         return
     expected.in_source = _propose(store, source, MergeEntry(step, merge.epoch, target_id))
+
+
+def _can_catch_up(store: StoreState, source: Peer) -> bool:
+    """True if all replicas would soon have the whole log if it stopped growing."""
+    progress, speed = source.node.progress, store.speed
+    return not speed.is_stalling and all(
+        meta.id in progress
+        and progress[meta.id].state is ProgressState.Replicate
+        and not store.liveness.is_silent(meta.store_id)
+        and not speed.is_stalling_at(meta.store_id)
+        for meta in source.region.peers
+        if meta.id != source.meta.id
+    )
 
 
 def _can_close(store: StoreState, source: Peer) -> bool:
@@ -223,6 +243,8 @@ def finish_mark(store: StoreState, marked: MergeMarked) -> None:
         store.merges.expect(after, store.now_ms)
     if peer.is_leader:
         peer.node.ping()  # the other stores go on by what they have applied
+        if after.epoch != marked.before.epoch and after.merge == marked.before.merge:
+            store.report(peer)  # it has refused, and takes only orders for its new epoch
     store.touched.add(after.id)
     doing = after.merge.role.name.lower() if after.merge is not None else "none"
     store.note("merge goes on", region_id=after.id, role=doing, version=after.epoch.version)

@@ -101,7 +101,12 @@ def settle(store: StoreState, peer: Peer) -> bool:
     if txns.done:
         txns.settle()
         waits_ended(store, txns)
-    return txns.has_work() and _can_decide(peer)
+    if not txns.has_work():
+        return False
+    if store.now_ms < store.delays.held_until(peer.region.id):
+        store.delays.hold_txns(peer.region.id)
+        return False
+    return _can_decide(peer)
 
 
 def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> int:

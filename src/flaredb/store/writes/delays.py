@@ -1,4 +1,4 @@
-"""Writes that wait in front of the log: for more of them (proposing.py), or for a backup (hold.py)."""
+"""Writes that wait in front of the log: for more of them (proposing.py), for a backup (hold.py) or a merge."""
 
 from __future__ import annotations
 
@@ -26,21 +26,31 @@ class WriteDelay:
 class WriteDelays:
     """Which regions wait, and until when. Their requests stay with the replicas."""
 
-    __slots__ = ("delayed", "held_txns", "held_until_ms", "riding")
+    __slots__ = ("closing", "delayed", "held_txns", "held_until_ms", "riding")
 
     def __init__(self) -> None:
         self.delayed: dict[RegionId, WriteDelay] = {}
         """Regions whose raw writes wait, in the order in which the delays end."""
         self.held_until_ms = 0
         """All writes of the store wait until then."""
+        self.closing: dict[RegionId, int] = {}
+        """Regions whose writes wait so that a merge can close them (store/ranges/merging.py), and until when."""
         self.held_txns: set[RegionId] = set()
-        """Regions whose transactional commands wait for that."""
+        """Regions whose transactional commands wait for either."""
         self.riding: dict[RegionId, int] = {}
         """Regions whose commits wait for another entry (store/txn/riding.py), and until when, the earliest first."""
 
     def hold(self, until_ms: int) -> None:
         """Let all writes wait."""
         self.held_until_ms = until_ms
+
+    def hold_region(self, region_id: RegionId, until_ms: int) -> None:
+        """Let a region's writes wait."""
+        self.closing[region_id] = until_ms
+
+    def held_until(self, region_id: RegionId) -> int:
+        """Until when a region's writes wait; a past time if they do not."""
+        return max(self.held_until_ms, self.closing.get(region_id, 0))
 
     def release(self) -> Iterable[RegionId]:
         """End the hold early. Returns the regions whose raw writes waited."""
@@ -58,7 +68,7 @@ class WriteDelays:
         """Let a region's raw writes wait as long as the hold lasts."""
         delay = self.delayed.pop(peer.region.id, None)
         checked_for = (delay.term, delay.version) if delay is not None else (peer.term, peer.region.epoch.version)
-        self.delayed[peer.region.id] = WriteDelay(self.held_until_ms, *checked_for)
+        self.delayed[peer.region.id] = WriteDelay(self.held_until(peer.region.id), *checked_for)
 
     def hold_txns(self, region_id: RegionId) -> None:
         """Let a region's transactional commands wait as long as the hold lasts."""
@@ -87,5 +97,6 @@ class WriteDelays:
     def forget(self, region_id: RegionId) -> None:
         """The replica is gone."""
         self.delayed.pop(region_id, None)
+        self.closing.pop(region_id, None)
         self.held_txns.discard(region_id)
         self.riding.pop(region_id, None)

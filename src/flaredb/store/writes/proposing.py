@@ -36,7 +36,6 @@ def propose(store: StoreState) -> None:
     delays, touched = store.delays, store.touched
     if delays.delayed or delays.held_txns:
         delays.mark_due(store.now_ms, touched)
-    is_held = store.now_ms < delays.held_until_ms
     saves_beats = len(store.awake) >= store.config.beatless_regions_min
     for region_id in touched:
         peer = store.awake.get(region_id)
@@ -46,7 +45,7 @@ def propose(store: StoreState) -> None:
         if peer.writes.requests and not _is_delayed(store, peer):
             _propose_writes(store, peer)
         if peer.txns is not None and peer.txns.has_work():
-            if is_held:
+            if store.now_ms < delays.held_until(region_id):
                 delays.hold_txns(region_id)
             else:
                 decide_txns(store, peer)
@@ -60,16 +59,14 @@ def propose(store: StoreState) -> None:
 
 def release_delayed_writes(store: StoreState) -> None:
     """Let the next step propose the writes that waited for an entry which this step has committed."""
-    if store.now_ms < store.delays.held_until_ms:
-        return
     for region_id in store.delays.delayed:
-        if not _is_entry_under_way(store.awake[region_id]):
+        if store.now_ms >= store.delays.held_until(region_id) and not _is_entry_under_way(store.awake[region_id]):
             store.touched.add(region_id)
 
 
 def _is_delayed(store: StoreState, peer: Peer) -> bool:
-    """True if the region's writes should wait for more of them, or if all writes of the store are held."""
-    if store.now_ms < store.delays.held_until_ms:
+    """True if the region's writes should wait for more of them, or if they are held."""
+    if store.now_ms < store.delays.held_until(peer.region.id):
         store.delays.hold_writes(peer)
         return True
     config = store.config
