@@ -10,9 +10,9 @@ from pathlib import Path
 CLIENT = Path(__file__).resolve().parents[1] / "src" / "flaredb" / "client"
 TWINS = {
     "aio_calls.py": "sync_calls.py",
+    "aio_data.py": "sync_data.py",
     "aio_scan.py": "sync_scan.py",
     "aio_typed.py": "sync_typed.py",
-    "aio_values.py": "sync_values.py",
     "aio_watch.py": "sync_watch.py",
     "database/aio_database.py": "database/sync_database.py",
     "database/aio_opening.py": "database/sync_opening.py",
@@ -39,12 +39,15 @@ REPLACED = (
     (r"\brecipes\.aio\.", "recipes."),
     (r"\basync with ", "with "),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
-    (r"\bAsync(Iterator|Calls|Scan|Pending|Values|Watch|Begin|Runner|CallOrder|DictReads|DictWrites)\b", r"Sync\1"),
+    (
+        r"\bAsync(Iterator|Calls|Scan|Pending|Reads|Writes|Watch|Begin|Runner|CallOrder|DictReads|DictWrites)\b",
+        r"Sync\1",
+    ),
     (r"\bSync(DictReads|DictWrites)\b", r"\1"),
     (r"\bSyncIterator\b", "Iterator"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"__a(iter|next|enter|exit)__", r"__\1__"),
-    (r"\baio_(scan|calls|values|watch|begin|runner|transaction|client|typed|view|viewing|database)\b", r"sync_\1"),
+    (r"\baio_(scan|calls|data|watch|begin|runner|transaction|client|typed|view|viewing|database)\b", r"sync_\1"),
 )
 
 

@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from flaredb.cli.kv import in_txn
+from flaredb.cli.kv import write
 from flaredb.cli.kv.formats import PairWriter
 from flaredb.errors import UndeterminedError
 from flaredb.testing import AsyncMemoryClient
@@ -32,7 +32,7 @@ def stored(rig):
 
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_everything_comes_back(form, rig, tmp_path, monkeypatch):
-    monkeypatch.setattr(in_txn, "BATCH_KEYS", 2)
+    monkeypatch.setattr(write, "BATCH_KEYS", 2)
     file = str(tmp_path / f"all.{form}")
     assert rig.done("count", "--all-kinds") == "5\n"
     assert rig.done("export", file, "--all-kinds", "--expiry").startswith("exported 5 pairs")

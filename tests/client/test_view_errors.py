@@ -127,11 +127,11 @@ class Contended(MemoryClient):
         super().__init__()
         self.values = list(values)
 
-    def compare_and_swap(self, key, *arguments):
+    def compare_and_swap(self, key, *arguments, **named):
         self.put(key, self.values.pop(0))
-        return super().compare_and_swap(key, *arguments)
+        return super().compare_and_swap(key, *arguments, **named)
 
-    def get_and_set(self, key, value):
+    def get_and_set(self, key, value, **_):
         self.put(key, self.values.pop(0))
         return super().get_and_set(key, value)
 
@@ -147,7 +147,7 @@ def test_raw_data_that_others_write_meanwhile():
 
 def test_values_that_are_too_large_for_one_swap_are_exchanged():
     class Small(MemoryClient):
-        def compare_and_swap(self, key, old, new):
+        def compare_and_swap(self, key, old, new, **_):
             return self.put(key, (old or b"") + new)
 
     view = Small(options=ClientOptions(write_size_bytes_max=100)).view("", "utf-8")

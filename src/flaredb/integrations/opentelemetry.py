@@ -28,7 +28,16 @@ IDS_MAX = 16
 _METHODS = ((Client, "_begin"), (Client, "_run"), (aio.Client, "_begin"), (aio.Client, "_run"))
 """The methods that start the plans of calls. They run in the caller's context, which has the parent span."""
 
-_SHARED_BY_CALLS = ("Database._", "_Reads._read", "Transaction._read", "AsyncCallOrder.", "SyncCallOrder.")
+_SHARED_BY_CALLS = (
+    "Database._",
+    "_Reads._",
+    "Transaction._run",
+    "Transaction._change",
+    "AsyncWrites._",
+    "SyncWrites._",
+    "AsyncCallOrder.",
+    "SyncCallOrder.",
+)
 """Methods through which calls of many names pass."""
 
 _originals: dict[tuple[type, str], Callable[..., Any]] = {}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from flaredb.client.core.limits import as_bytes
 from flaredb.codecs import Codec
 from flaredb.errors import NotSupportedError
-from flaredb.recipes.calls import Txn, transaction_of, unrepeatable
+from flaredb.recipes.calls import Txn, transaction_of
 from flaredb.recipes.threads import Db, check_client
 
 _NUMBERS: Codec[bytes, int] = Codec(bytes, bytes, lambda number: b"%d" % number, lambda data: int(data or 0))
@@ -26,7 +26,7 @@ class Counter:
     def add(self, by: int = 1, *, txn: Txn | None = None) -> int:
         """Add ``by``, as a part of ``txn`` if given, and return the sum. After an UndeterminedError it may count."""
         if txn is None:
-            return self._db.increment(self._key, by, **unrepeatable(self._db))
+            return self._db.increment(self._key, by, idempotent=False)
         return transaction_of(self._db, txn).increment(self._key, by)
 
     def reset(self) -> int:

@@ -15,7 +15,6 @@ from flaredb.errors import ConflictError, LockTimeoutError, TransactionError
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.recipes.calls import Alarm, seconds_until
 from flaredb.recipes.claims import Claim
-from flaredb.recipes.conditions import require_empty
 from flaredb.recipes.errors import LeaseLostError
 
 SECOND = 1000 << LOGICAL_BITS
@@ -137,23 +136,21 @@ class DatabaseJobs:
         self._db.run_transaction(work, timeout=self._timeout)
 
     def _add(self, txn: Transaction, job_id: bytes, data: bytes) -> None:
-        with txn._order.alone():
+        with txn.join().order.alone():
             txn.put(self._job + job_id, data)
-            arrivals = txn._partners.setdefault(self._due, _Arrivals(self))
-            assert isinstance(arrivals, _Arrivals)
-            arrivals.ids.append(job_id)
+            txn.join().add(self._due, _Arrivals(self)).ids.append(job_id)
 
     def line_up(self, txn: Transaction, ids: list[bytes]) -> None:
         """Give new jobs their places. Pre: the commit follows."""
         with self._db.snapshot() as now:
             ts = now.ts
-        if txn._operations.txn.commit_bytes > SLOW_COMMIT_BYTES:
+        if txn.join().commit_bytes > SLOW_COMMIT_BYTES:
             self._db.put(self._due + _place(ts), b"pin", ttl=PIN_S)
         txn.put_many({self._due + _place(ts, job_id, number): b"job" for number, job_id in enumerate(ids)})
         self._require_ahead(txn, _place(ts))
 
     def _require_ahead(self, txn: Transaction, place: bytes) -> None:
-        require_empty(txn._operations.txn, self._head + place + b"\x00", prefix_end(self._head))
+        txn.join().require_empty(self._head + place + b"\x00", prefix_end(self._head))
 
     @property
     def _timeout(self) -> float:
@@ -173,12 +170,12 @@ class DatabaseJobs:
     def finish_in(self, txn: Transaction, job_id: bytes, owner: bytes) -> None:
         """Whoever else claims or finishes the job writes its state too, so only one of them commits."""
         key = self._state + job_id
-        with txn._order.alone():
+        with txn.join().order.alone():
             state = _state_in(txn.get_for_update(key))
             if state.owner == owner:
                 self._remove(txn, job_id, state.place)
                 return
-        if key not in txn._operations.txn.writes and _state_in(self._db.get(key)).owner == owner:
+        if not txn.join().has_written(key) and _state_in(self._db.get(key)).owner == owner:
             raise ConflictError("this transaction began before the job was claimed: run it again", key=key)
         raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
 

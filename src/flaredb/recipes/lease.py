@@ -11,7 +11,6 @@ from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
 from flaredb.recipes.arguments import check_at_least
 from flaredb.recipes.calls import Txn, occupy, transaction_of, vacate
-from flaredb.recipes.conditions import require_value
 from flaredb.recipes.errors import LeaseLostError as LeaseLostError
 from flaredb.recipes.threads import Background, Db, Event, check_client, is_set_within
 from flaredb.recipes.validity import Validity
@@ -143,7 +142,7 @@ class Lease:
 
     def require(self, txn: Txn) -> None:
         """Let ``txn`` commit only while the lease lasts. Errors: LeaseLostError; those of transaction_of."""
-        transaction_of(self._db, txn)._partners[self] = self
+        transaction_of(self._db, txn).join().add(self, self)
         self._check_held()
 
     def prepare(self, txn: Transaction) -> None:
@@ -153,7 +152,7 @@ class Lease:
         if (self._db if txn.start_ts else txn).get(self._key) != self._value:
             self.lost.set()
         self._check_held()
-        require_value(txn._operations.txn, self._key, self._value)
+        txn.join().require_value(self._key, self._value)
 
     def _check_held(self) -> None:
         if not self.is_held:

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from flaredb.client.clock import now_s
 from flaredb.errors import ClientError, ConnectionError
-from flaredb.recipes.calls import POLL_S, Alarm, repeatable, seconds_until
+from flaredb.recipes.calls import POLL_S, Alarm, seconds_until
 from flaredb.recipes.threads import Db, Event, is_set_within
 
 T = TypeVar("T")
@@ -111,10 +111,10 @@ class Line:
     def _stand(self) -> bytes | None:
         """Enter the line or stay in it. Returns the key of the waiter before this one; None if there is none."""
         if not self._ticket:
-            self._ticket = self._db.increment(self._last, **repeatable(self._db))
+            self._ticket = self._db.increment(self._last, idempotent=True)
         if now_s() >= self._renew_s:
             self._is_first, renew_s = False, now_s() + self._ttl / 3
-            self._db.put(self._key(self._ticket), b"waits", ttl=self._ttl, **repeatable(self._db))
+            self._db.put(self._key(self._ticket), b"waits", ttl=self._ttl, idempotent=True)
             self._renew_s = renew_s
         first = int(self._db.get(self._first) or 0)
         if first > self._ticket:  # others have passed this ticket before its key was written
@@ -136,7 +136,7 @@ class Line:
         ticket, self._ticket = self._ticket, 0
         if ticket:
             with contextlib.suppress(ClientError):  # then it expires
-                self._db.delete(self._key(ticket), **repeatable(self._db))
+                self._db.delete(self._key(ticket), idempotent=True)
 
     def _key(self, ticket: int) -> bytes:
         return self._waiters + b"%020d" % ticket

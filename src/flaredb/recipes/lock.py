@@ -9,7 +9,7 @@ from types import TracebackType
 from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
 from flaredb.recipes.arguments import seconds_of
-from flaredb.recipes.calls import Txn, repeatable
+from flaredb.recipes.calls import Txn
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
 from flaredb.recipes.line import Line
@@ -95,7 +95,7 @@ class Lock:
         def attempt() -> int | None:
             if not lease.take():
                 return None
-            token = self._db.increment(self._key + b"/token", **repeatable(self._db))
+            token = self._db.increment(self._key + b"/token", idempotent=True)
             # Still the holder, so nobody else was between taking the lease and the number: numbers follow the order.
             if not lease.renew():
                 return None

@@ -7,7 +7,6 @@ from datetime import timedelta
 
 from flaredb.client.core.limits import as_bytes
 from flaredb.recipes.arguments import check_at_least, seconds_of
-from flaredb.recipes.calls import unrepeatable
 from flaredb.recipes.threads import Db, check_client
 
 
@@ -25,7 +24,7 @@ class RateLimiter:
 
     def allow(self, name: str) -> bool:
         """Count one try. False if there were ``limit`` in this window already."""
-        tries = self._db.increment(self._prefix + name.encode(), ttl=self._per, **unrepeatable(self._db))
+        tries = self._db.increment(self._prefix + name.encode(), ttl=self._per, idempotent=False)
         return tries <= self._limit
 
     def wait(self, name: str) -> float:

@@ -247,7 +247,7 @@ class _OnStore:
         self.options = client_options(None, None, None, None, options or ClientOptions())
         self.store = store or MemoryStore()
         self._core = make_core(self.options)
-        self._operations = Operations(self._core)
+        self._operations: Any = Operations(self._core)
         self._closed = False
 
     def _check_open(self) -> None:

@@ -18,7 +18,7 @@ class Caller(Protocol):
     """The client's cluster or directory, as in ``Session.location``."""
 
     txn: Any
-    """The transaction that has begun in a shell, in place of the client; None if none has."""
+    """The transaction that has begun in a shell; None if none has."""
 
     def run(self, work: Work, is_bulk: bool) -> Any:
         """Run ``work`` and return its result. ``is_bulk`` is true for many calls, which justify loading uvloop."""

@@ -157,12 +157,12 @@ def data_command(
 
             async def working(db: Any) -> int | None:
                 if caller.txn is not None:
-                    return await work(Call(db, session, cf, timeout_s, db.client, True), **parameters)
+                    return await work(Call(caller.txn, session, cf, timeout_s, db, True), **parameters)
                 if not (has_txn and (session.is_database if txn is None else txn)):
                     return await work(Call(db, session, cf, timeout_s, db), **parameters)
-                from flaredb.cli.kv.on_database import OnDatabase
+                from flaredb.client.database.aio_database import Database
 
-                return await work(Call(OnDatabase(db), session, cf, timeout_s, db, True), **parameters)
+                return await work(Call(Database(db), session, cf, timeout_s, db, True), **parameters)
 
             try:
                 status: int | None = _runner(is_bulk)(working(None)) if is_dry else caller.run(working, is_bulk)

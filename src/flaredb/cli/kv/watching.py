@@ -34,6 +34,8 @@ async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool,
     if call.cf not in (None, "default"):
         raise click.UsageError("only the column family default can be watched: leave --cf out")
     is_json = chosen(call.session.form) in ("json", "jsonl")
+    if call.is_in_transaction:
+        raise click.UsageError("a transaction cannot do this command: commit it or roll it back")
     watched: Any = await call.db.watch(**bounds, after=after, old_values=old_values, timeout=call.timeout_s)
     count = 0
     try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import operator
 import sys
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 
 import click
 
@@ -16,6 +16,8 @@ from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
 from flaredb.model.notation import shown
+
+BATCH_KEYS = 1_000
 
 
 @data_command("put", has_txn=True, creates=True)
@@ -123,12 +125,11 @@ async def _delete(call: Call, keys: Sequence[bytes], bounds: Bounds, everything:
 
 
 async def _delete_atomically(call: Call, bounds: Bounds, everything: bool) -> None:
-    from flaredb.cli.kv.in_txn import InTransaction
     from flaredb.errors import TransactionTooLargeError
 
     try:
         async with call.db.transaction(timeout=call.timeout_s) as txn:
-            await _delete(Call(InTransaction(txn, call.client), call.session, None, None), (), bounds, everything)
+            await txn.delete_range(**bounds, everything=everything)
     except (TransactionTooLargeError, TimeoutError) as error:
         if isinstance(error, ConnectionError):
             raise
@@ -136,16 +137,25 @@ async def _delete_atomically(call: Call, bounds: Bounds, everything: bool) -> No
 
 
 async def _delete_in_batches(call: Call, bounds: Bounds) -> None:
-    from flaredb.cli.kv.in_txn import batches
-
     deleted = 0
     try:
         async with scanning(call, TXN, bounds, keys_only=True) as found:
-            async for keys in batches(found):
+            async for keys in _batches(found):
                 await call.commit(operator.methodcaller("delete_many", keys))
                 deleted += len(keys)
     except FlareDBError as error:
         raise FlareDBError(f"{error}; stopped after {deleted:,} transactional keys: run the command again") from error
+
+
+async def _batches(keys: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
+    batch = []
+    async for key in keys:
+        batch.append(key)
+        if len(batch) == BATCH_KEYS:
+            yield batch
+            batch = []
+    if batch:
+        yield batch
 
 
 def _range_text(prefix: bytes | None, start: bytes | None, end: bytes | None) -> str:

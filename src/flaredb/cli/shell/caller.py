@@ -28,6 +28,8 @@ class ShellCaller:
     def __init__(self, addresses: str) -> None:
         self.addresses = addresses
         self.txn: Any = None
+        self.has_failed = False
+        """Whether a line has failed since the transaction began. It can only be rolled back then."""
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="flaredb-shell", daemon=True)
         self._db: Any = None
@@ -40,7 +42,7 @@ class ShellCaller:
         async def working() -> Any:
             if self._db is None:
                 self._db = calls.open_client(self.addresses)
-            return await work(self._db if self.txn is None else self.txn)
+            return await work(self._db)
 
         return self._wait(working())
 
@@ -67,7 +69,7 @@ class ShellCaller:
     def __exit__(self, *_error: object) -> None:
         async def close() -> None:
             if self.txn is not None:
-                await self.txn.txn.rollback()
+                await self.txn.rollback()
             for connection in (self._db, self._pd):
                 if connection is not None:
                     await connection.close()

@@ -57,10 +57,9 @@ class Lines:
     @property
     def txn_state(self) -> str:
         """For the prompt: whether a transaction has begun, and whether it can still be committed."""
-        txn = self._caller.txn
-        if txn is None:
+        if self._caller.txn is None:
             return ""
-        return " in a failed transaction" if txn.has_failed else " in a transaction"
+        return " in a failed transaction" if self._caller.has_failed else " in a transaction"
 
     def run(self, line: str, place: str = "") -> int:
         """Run a line and return its exit status; 0 for an empty line or a comment. Errors: Leave."""
@@ -76,9 +75,8 @@ class Lines:
 
     def _fail_txn(self) -> None:
         """Let ``commit`` refuse: the user meant the lines of the transaction to take effect together."""
-        txn = self._caller.txn
-        if txn is not None and not txn.has_failed:
-            txn.has_failed = True
+        if self._caller.txn is not None and not self._caller.has_failed:
+            self._caller.has_failed = True
             echo("flaredb: this transaction can only be rolled back now, because a line in it failed", err=True)
 
     def _run(self, line: str) -> Any:

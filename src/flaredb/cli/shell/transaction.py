@@ -24,12 +24,11 @@ def begin(session: Session, pessimistic: bool) -> None:
         raise click.UsageError("a transaction has begun already: commit it or roll it back")
 
     async def open_one(db: Any) -> Any:
-        from flaredb.cli.kv.in_txn import InTransaction
         from flaredb.client.database.aio_database import Database
 
-        return InTransaction((Database(db) if session.is_database else db).transaction(pessimistic=pessimistic), db)
+        return (Database(db) if session.is_database else db).transaction(pessimistic=pessimistic)
 
-    caller.txn = caller.run(open_one, False)
+    caller.txn, caller.has_failed = caller.run(open_one, False), False
     session.show({"begun": True}, "OK")
 
 
@@ -37,8 +36,8 @@ def begin(session: Session, pessimistic: bool) -> None:
 @pass_session
 def commit(session: Session) -> None:
     """Apply the writes of the transaction together. If one of its lines has failed, it is rolled back instead."""
-    txn = caller_of(session).txn
-    if txn is not None and txn.has_failed:
+    caller = caller_of(session)
+    if caller.txn is not None and caller.has_failed:
         from flaredb.errors import TransactionError
 
         _end(session, lambda txn: txn.rollback())
@@ -60,10 +59,7 @@ def _end(session: Session, how: Any) -> None:
     if caller.txn is None:
         raise click.UsageError("no transaction has begun: write begin first")
 
-    async def end(data: Any) -> None:
-        await how(data.txn)
-
     try:
-        caller.run(end, False)
+        caller.run(lambda _db: how(caller.txn), False)
     finally:
         caller.txn = None

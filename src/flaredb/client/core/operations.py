@@ -350,6 +350,11 @@ class Operations:
             raise ValueError(f"limit must be a number of rows from 0 on, or None for all, not {limit!r}")
         return Cursor(self._cf(cf), low, high, limit, reverse, keys_only), check_timeout(timeout, self._options)
 
+    def scan(self, *arguments: Any) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
+        """A cursor, with the arguments of :meth:`cursor`, and what makes the plan of its next page."""
+        cursor, timeout_ms = self.cursor(*arguments)
+        return cursor, lambda: self.page(cursor, timeout_ms)
+
     def page(self, cursor: Cursor, timeout_ms: int) -> Plan[list[Row]]:
         """The cursor's next page. Result: [] at the end."""
         return next_page(self._core, cursor, self._core.now_ms() + timeout_ms)

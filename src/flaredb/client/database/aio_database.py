@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from datetime import datetime, timedelta
+from collections.abc import Awaitable, Callable
+from datetime import datetime
 from types import TracebackType
-from typing import Any, Literal, Self, TypeVar, overload
+from typing import Self, TypeVar
 
 from flaredb.client.aio_calls import AsyncCalls
-from flaredb.client.aio_scan import AsyncScan
+from flaredb.client.aio_data import AsyncWrites
+from flaredb.client.aio_scan import Pending
 from flaredb.client.core.limits import Buffer
-from flaredb.client.core.results import RangeChecksum, Row, SwapResult
+from flaredb.client.core.results import RangeChecksum
+from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
 from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.database.isolation import Isolation, is_serializable
@@ -19,16 +21,16 @@ from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction, run
 from flaredb.client.txn.cores import txn_core
 from flaredb.client.views.aio_viewing import Viewing
-from flaredb.model.modify import Action
 
 T = TypeVar("T")
 
 
-class Database(AsyncDictReads, AsyncDictWrites, Viewing):
+class Database(AsyncWrites, AsyncDictReads, AsyncDictWrites, Viewing):
     """A database, by ``open``. Every call is one transaction, on the data that transactions see.
 
     Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that
-    of ``open``. A call that conflicts with another is repeated until then.
+    of ``open``. A call that conflicts with another is repeated until then. ``cf`` and ``idempotent`` are there for
+    code that also runs on raw data: the only column family is "default", and no write is ever applied twice.
 
     ``ttl`` is the time until a value expires, in seconds or as a timedelta. Without it a value that is written stays,
     but counters and appended values keep the expiry that they had. Errors: NotSupportedError on TiKV.
@@ -64,11 +66,19 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
         await self.get(b"\x00", timeout=timeout)
         return time.perf_counter() - began
 
-    async def _once(self, call: single_calls.Call[T], timeout: float | None) -> T:
-        return await self._client._run(single_calls.once(txn_core(self._client._core), call, timeout))
+    @property
+    def _operations(self) -> single_calls.SingleCalls:  # type: ignore[override]
+        return single_calls.SingleCalls(txn_core(self._client._core))  # a forked child has another core
 
-    async def _repeated(self, call: single_calls.Call[T], timeout: float | None, then_locks: bool = True) -> T:
-        return await self._client._run(single_calls.repeated(txn_core(self._client._core), call, timeout, then_locks))
+    def _run(self, plan: Plan[T]) -> Awaitable[T]:
+        return self._client._run(plan)
+
+    def _begin(self, plan: Plan[T]) -> Pending[T]:
+        return self._client._begin(plan)
+
+    async def _repeated(self, call: single_calls.Call[T], timeout: float | None, cf: str | None = None) -> T:
+        """Run a call that the class lacks, as a view needs some."""
+        return await self._client._run(single_calls.repeated(self._operations.core(cf), call, timeout))
 
     # ------------------------------------------------------------ transactions
 
@@ -106,144 +116,7 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
         """Reads of one moment, for ``with``: the present one, or ``at``, a datetime or a timestamp (``commit_ts``)."""
         return Snapshot(self._client, at, timeout)
 
-    # ------------------------------------------------------------ one key
-
-    async def get(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
-        """The value of a key; None if it has none. b"" is a value."""
-        return await self._client._run(single_calls.get(txn_core(self._client._core), key, timeout))
-
-    async def put(
-        self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
-    ) -> None:
-        """Write a pair. When this returns, a majority of the replicas has it on disk."""
-        if ttl is None:
-            await self._client._run(single_calls.put(txn_core(self._client._core), key, value, timeout))
-        else:
-            await self._once(lambda txn: txn.put(key, value, ttl), timeout)
-
-    async def delete(self, key: Buffer, *, timeout: float | None = None) -> None:
-        """Remove a key; removing an absent one succeeds."""
-        await self._client._run(single_calls.delete(txn_core(self._client._core), key, timeout))
-
-    async def put_if_absent(
-        self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
-    ) -> bool:
-        """Write a pair unless the key has a value. True if it was written."""
-        return await self._repeated(lambda txn: txn.change(Action.CREATE, key, value, ttl), timeout) is None
-
-    async def compare_and_swap(
-        self,
-        key: Buffer,
-        old: Buffer | None,
-        new: Buffer | None,
-        *,
-        ttl: float | timedelta | None = None,
-        timeout: float | None = None,
-    ) -> SwapResult:
-        """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        return await self._repeated(lambda txn: txn.compare_and_swap(key, old, new, ttl), timeout)
-
-    async def increment(
-        self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
-    ) -> int:
-        """Add ``by`` to a counter and return the sum. No value counts as 0.
-
-        The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
-        """
-        return await self._repeated(lambda txn: txn.count_with(Action.INCREMENT, key, by, ttl), timeout)
-
-    async def minimum(
-        self, key: Buffer, number: int, *, ttl: float | timedelta | None = None, timeout: float | None = None
-    ) -> int:
-        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return await self._repeated(lambda txn: txn.count_with(Action.MINIMUM, key, number, ttl), timeout)
-
-    async def maximum(
-        self, key: Buffer, number: int, *, ttl: float | timedelta | None = None, timeout: float | None = None
-    ) -> int:
-        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return await self._repeated(lambda txn: txn.count_with(Action.MAXIMUM, key, number, ttl), timeout)
-
-    async def append(
-        self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
-    ) -> int:
-        """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return await self._repeated(lambda txn: txn.append(key, value, ttl), timeout)
-
-    async def get_and_set(
-        self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
-    ) -> bytes | None:
-        """Write a pair and return the value before, None if there was none."""
-        return await self._repeated(lambda txn: txn.change(Action.REPLACE, key, value, ttl), timeout)
-
-    async def get_and_delete(self, key: Buffer, *, timeout: float | None = None) -> bytes | None:
-        """Remove a key and return the value that it had, None if it had none."""
-        return await self._repeated(lambda txn: txn.change(Action.REMOVE, key, b""), timeout)
-
-    async def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
-        """Seconds until the key's value expires; ``math.inf`` if it stays, None if there is none."""
-        return await self._once(lambda txn: txn.ttl(key), timeout)
-
-    async def expire(self, key: Buffer, ttl: float | timedelta, *, timeout: float | None = None) -> bool:
-        """Let a value expire ``ttl`` from now. False if the key has none."""
-        return await self._repeated(lambda txn: txn.set_ttl(key, ttl), timeout)
-
-    async def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
-        """Let a value never expire. False if the key has none."""
-        return await self._repeated(lambda txn: txn.set_ttl(key, None), timeout)
-
-    # ------------------------------------------------------------ many keys
-
-    async def get_many(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> list[bytes | None]:
-        """The values of many keys at one moment, in the order of ``keys``; None for a key without a value."""
-        return await self._once(lambda txn: txn.get_many(keys), timeout)
-
-    async def get_dict(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> dict[bytes, bytes]:
-        """The pairs of those keys that have a value, at one moment, in the order of ``keys``."""
-        return await self._once(lambda txn: txn.get_dict(keys), timeout)
-
-    async def put_many(
-        self,
-        pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]],
-        *,
-        ttl: float | timedelta | None = None,
-        timeout: float | None = None,
-    ) -> None:
-        """Write all pairs or none. If a key is given twice, its last value counts. Errors: TransactionTooLargeError."""
-        await self._once(lambda txn: txn.put_many(pairs, ttl), timeout)
-
-    async def delete_many(self, keys: Iterable[Buffer], *, timeout: float | None = None) -> None:
-        """Remove all keys or none."""
-        await self._once(lambda txn: txn.delete_many(keys), timeout)
-
     # ------------------------------------------------------------ ranges
-
-    async def delete_range(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        everything: bool = False,
-        timeout: float | None = None,
-    ) -> None:
-        """Remove all keys of [start, end), or with a prefix, or none of them. Errors: TransactionTooLargeError.
-
-        An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
-        usually a variable that was not set. To remove all keys, pass only ``everything=True``.
-        """
-        await self._repeated(lambda txn: txn.delete_range(start, end, prefix, everything), timeout, then_locks=False)
-
-    async def count(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        timeout: float | None = None,
-    ) -> int:
-        """The number of keys in [start, end) or with a prefix at one moment. Fetches the keys to count them."""
-        return await self._once(lambda txn: txn.count(start, end, prefix), timeout)
 
     async def checksum(
         self,
@@ -262,54 +135,6 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
             rows += 1
             size_bytes += len(key) + len(value)
         return RangeChecksum(checksum, rows, size_bytes)
-
-    @overload
-    def scan(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        reverse: bool = False,
-        keys_only: Literal[False] = False,
-        limit: int | None = None,
-        timeout: float | None = None,
-    ) -> AsyncIterator[Row]: ...
-
-    @overload
-    def scan(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        reverse: bool = False,
-        keys_only: Literal[True],
-        limit: int | None = None,
-        timeout: float | None = None,
-    ) -> AsyncIterator[bytes]: ...
-
-    def scan(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        reverse: bool = False,
-        keys_only: bool = False,
-        limit: int | None = None,
-        timeout: float | None = None,
-    ) -> AsyncIterator[Any]:
-        """Iterate over (key, value) in [start, end) or with a prefix, in key order; with ``keys_only``, over the keys.
-
-        All rows are of one moment, that of the first, however long it takes. They are fetched lazily in pages;
-        ``timeout`` applies to each page.
-        """
-        arguments = start, end, prefix, reverse, keys_only, limit
-        scanning = single_calls.Scanning(txn_core(self._client._core), timeout, arguments)
-        return AsyncScan(lambda: self._client._begin(scanning.page()), scanning.cursor)
-
-    # ------------------------------------------------------------ changes
 
     async def watch(
         self,
@@ -334,7 +159,7 @@ class Database(AsyncDictReads, AsyncDictWrites, Viewing):
         from flaredb.client.core.txn.watching import new_watch  # here, because most programs never watch
 
         behind = after.ts if isinstance(after, Snapshot) else after
-        watching, begin = new_watch(txn_core(self._client._core), start, end, prefix, behind, old_values, timeout)
+        watching, begin = new_watch(self._operations.core(), start, end, prefix, behind, old_values, timeout)
         watch = DatabaseWatch(self._client, watching)
         await self._client._run(begin)
         return watch

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
-from typing import Any, Literal, TypeVar, overload
+from typing import TypeVar
 
-from flaredb.client.aio_scan import AsyncScan
+from flaredb.client.aio_data import AsyncReads, AsyncWrites
+from flaredb.client.aio_scan import AsyncScan, Pending
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.limits import Buffer, check_timeout
-from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.repeats import Repeats
@@ -18,89 +18,30 @@ from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.call_order import AsyncCallOrder
 from flaredb.client.txn.cores import timestamp_at, txn_core
-from flaredb.model.modify import Action
+from flaredb.client.txn.participation import Participation
 
 T = TypeVar("T")
 
 
-class _Reads(AsyncDictReads):
+class _Reads(AsyncReads, AsyncDictReads):
     """Reads of one moment. Keys and values are bytes or another buffer, not str."""
+
+    _operations: TxnOperations
 
     def __init__(self, client: AsyncRunner, operations: TxnOperations) -> None:
         self._client = client
         self._operations = operations
 
-    async def _read(self, plan: Plan[T]) -> T:
-        return await self._client._run(plan)
+    def _run(self, plan: Plan[T]) -> Awaitable[T]:
+        return self._client._run(plan)
+
+    def _begin(self, plan: Plan[T]) -> Pending[T]:
+        return self._client._begin(plan)
 
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
         if operations is not None:
             operations.abandon()
-
-    async def get(self, key: Buffer) -> bytes | None:
-        """The value of a key; None if it has none. b"" is a value."""
-        return await self._read(self._operations.get(key))
-
-    async def get_many(self, keys: Iterable[Buffer]) -> list[bytes | None]:
-        """The values of many keys, in the order of ``keys``; None for a key without a value."""
-        return await self._read(self._operations.get_many(keys))
-
-    async def get_dict(self, keys: Iterable[Buffer]) -> dict[bytes, bytes]:
-        """The pairs of those keys that have a value, in the order of ``keys``."""
-        return await self._read(self._operations.get_dict(keys))
-
-    async def ttl(self, key: Buffer) -> float | None:
-        """Seconds that a value has left at the moment read; ``math.inf`` if it stays, None if there is none."""
-        return await self._read(self._operations.ttl(key))
-
-    async def count(
-        self, start: Buffer | None = None, end: Buffer | None = None, *, prefix: Buffer | None = None
-    ) -> int:
-        """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
-        return await self._read(self._operations.count(start, end, prefix))
-
-    @overload
-    def scan(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        reverse: bool = False,
-        keys_only: Literal[False] = False,
-        limit: int | None = None,
-    ) -> AsyncIterator[Row]: ...
-
-    @overload
-    def scan(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        reverse: bool = False,
-        keys_only: Literal[True],
-        limit: int | None = None,
-    ) -> AsyncIterator[bytes]: ...
-
-    def scan(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        reverse: bool = False,
-        keys_only: bool = False,
-        limit: int | None = None,
-    ) -> AsyncIterator[Any]:
-        """Iterate over (key, value) in [start, end) or with a prefix, in key order; with ``keys_only``, over the keys.
-
-        All rows are of one moment, however long it takes. Rows are fetched lazily in pages. Writes that the transaction
-        makes after this call, or that are still under way, are not among them.
-        """
-        cursor = self._operations.cursor(start, end, prefix, reverse, keys_only, limit)
-        return AsyncScan(lambda: self._client._begin(self._operations.page(cursor)), cursor)
 
 
 class Snapshot(_Reads):
@@ -140,10 +81,16 @@ class Snapshot(_Reads):
         await self._client._run(self._operations.roll_back())
 
 
-class Transaction(_Reads, AsyncDictWrites):
+class Transaction(_Reads, AsyncWrites, AsyncDictWrites):
     """One transaction, by ``db.transaction()`` or ``db.run_transaction()``.
 
-    Calls that are made at the same time, as by asyncio.gather, take effect one after the other.
+    It has the calls of a database. Others see its writes from the commit on, and a ``ttl`` counts from then; its own
+    reads see them at once. A change that depends on a value reads it as get_for_update does. A call's ``timeout`` takes
+    the place of the transaction's. Calls that are made at the same time, as by asyncio.gather, take effect one after
+    the other.
+
+    Errors of writes: TransactionTooLargeError; NotSupportedError for a ttl on TiKV, or while a store runs 0.2; in a
+    pessimistic transaction also those of get_for_update.
     """
 
     def __init__(
@@ -158,12 +105,19 @@ class Transaction(_Reads, AsyncDictWrites):
         super().__init__(
             client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
         )
-        self._partners: dict[object, Any] = {}
-        """Recipes that have joined it. Their ``prepare(txn)`` is called when the commit begins (ADR 59)."""
         self._order = AsyncCallOrder(client, self._operations.core)
+        self._participation = Participation(self._operations.txn, self._order)
 
-    async def _read(self, plan: Plan[T]) -> T:
-        return await self._order.read(plan)
+    def _run(self, plan: Plan[T]) -> Awaitable[T]:
+        return self._order.read(plan)
+
+    def _change(self, plan: Plan[T]) -> Awaitable[T]:
+        return self._order.change(plan)
+
+    def join(self) -> Participation[AsyncCallOrder]:
+        """What a recipe needs to take part in this transaction; its attributes are internal. Errors: ClosedError."""
+        self._operations.txn.check_open()
+        return self._participation
 
     @property
     def start_ts(self) -> int:
@@ -177,91 +131,9 @@ class Transaction(_Reads, AsyncDictWrites):
 
     # ------------------------------------------------------------ writes
 
-    async def put(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> None:
-        """Write a pair at the commit; this transaction sees it at once.
-
-        ``ttl``: the pair expires so many seconds, or a timedelta, after the commit. Without it the pair stays, even if
-        an earlier one would have expired. Errors: NotSupportedError for a ttl on TiKV, or while a store runs 0.2;
-        TransactionTooLargeError; of a pessimistic transaction also those of get_for_update.
-        """
-        await self._order.change(self._operations.put(key, value, ttl))
-
-    async def put_many(
-        self, pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]], *, ttl: float | timedelta | None = None
-    ) -> None:
-        """Like put, for many pairs."""
-        await self._order.change(self._operations.put_many(pairs, ttl))
-
-    async def delete(self, key: Buffer) -> None:
-        """Remove a key at the commit; removing an absent one succeeds."""
-        await self._order.change(self._operations.delete(key))
-
-    async def delete_many(self, keys: Iterable[Buffer]) -> None:
-        """Like delete, for many keys."""
-        await self._order.change(self._operations.delete_many(keys))
-
-    async def delete_range(
-        self,
-        start: Buffer | None = None,
-        end: Buffer | None = None,
-        *,
-        prefix: Buffer | None = None,
-        everything: bool = False,
-    ) -> None:
-        """Delete the keys that a scan of [start, end) or of a prefix finds. All keys need ``everything=True``."""
-        await self._order.change(self._operations.delete_range(start, end, prefix, everything))
-
     async def insert(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> None:
-        """Write a pair whose key must not have a value. Errors: KeyExistsError, also put's."""
+        """Write a pair whose key must not have a value. Errors: KeyExistsError."""
         await self._order.change(self._operations.insert(key, value, ttl))
-
-    # ------------------------------------------------------------ changes of one value: get_for_update, then a write
-
-    async def put_if_absent(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bool:
-        """Write a pair unless the key has a value. True if it was written."""
-        return await self._order.change(self._operations.change(Action.CREATE, key, value, ttl)) is None
-
-    async def compare_and_swap(
-        self, key: Buffer, old: Buffer | None, new: Buffer | None, *, ttl: float | timedelta | None = None
-    ) -> SwapResult:
-        """Write ``new`` if the value is ``old``; None stands for no value. The result is true if it swapped."""
-        return await self._order.change(self._operations.compare_and_swap(key, old, new, ttl))
-
-    async def increment(self, key: Buffer, by: int = 1, *, ttl: float | timedelta | None = None) -> int:
-        """Add ``by`` to a counter and return the sum. No value counts as 0.
-
-        The value is an integer of 64 bits as decimal text. Errors: RequestRefusedError for any other value or sum.
-        ``ttl`` applies if there was no value. One that exists keeps its expiry, also in minimum, maximum and append.
-        """
-        return await self._order.change(self._operations.count_with(Action.INCREMENT, key, by, ttl))
-
-    async def minimum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
-        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return await self._order.change(self._operations.count_with(Action.MINIMUM, key, number, ttl))
-
-    async def maximum(self, key: Buffer, number: int, *, ttl: float | timedelta | None = None) -> int:
-        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return await self._order.change(self._operations.count_with(Action.MAXIMUM, key, number, ttl))
-
-    async def append(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> int:
-        """Add ``value`` at the end of the key's value, and return the new length in bytes."""
-        return await self._order.change(self._operations.append(key, value, ttl))
-
-    async def get_and_set(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> bytes | None:
-        """Write a pair and return the value before, None if there was none."""
-        return await self._order.change(self._operations.change(Action.REPLACE, key, value, ttl))
-
-    async def get_and_delete(self, key: Buffer) -> bytes | None:
-        """Remove a key and return the value that it had, None if it had none."""
-        return await self._order.change(self._operations.change(Action.REMOVE, key, b""))
-
-    async def expire(self, key: Buffer, ttl: float | timedelta) -> bool:
-        """Let a value expire ``ttl`` after the commit, which conflicts if it expires before. False if there is none."""
-        return await self._order.change(self._operations.set_ttl(key, ttl))
-
-    async def persist(self, key: Buffer) -> bool:
-        """Let a value never expire; otherwise like expire."""
-        return await self._order.change(self._operations.set_ttl(key, None))
 
     # ------------------------------------------------------------ locks
 
@@ -288,8 +160,8 @@ class Transaction(_Reads, AsyncDictWrites):
         """
         try:
             async with self._order.alone():  # no recipe can join after the others are prepared
-                while self._partners:
-                    await self._partners.popitem()[1].prepare(self)
+                for participant in self._participation.close():
+                    await participant.prepare(self)
                 await self._order.change(self._operations.commit())
         except BaseException:
             if self._operations.is_open:

@@ -8,11 +8,12 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import nullcontext, suppress
 from datetime import timedelta
 from itertools import starmap, tee
+from operator import methodcaller
 from typing import Any, Literal, TypeVar, Unpack, overload
 
 from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
-from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
+from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites
 from flaredb.client.views.joining import client_of
 
@@ -28,8 +29,7 @@ SWAPS_MAX = 3
 class TypedReads(AsyncTypedDictReads[K, V]):
     """Reads of the keys below a prefix, which is no part of K. Guarantees and errors are those of ``raw``.
 
-    Errors: also CodecError, for a key or value that the codec does not understand. In a transaction or snapshot, calls
-    take no ``timeout`` of their own.
+    Errors: also CodecError, for a key or value that the codec does not understand.
     """
 
     def __init__(self, calls: Any, coding: Coding[K, V]) -> None:
@@ -44,26 +44,26 @@ class TypedReads(AsyncTypedDictReads[K, V]):
     async def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
         """The value of a key; None if it has none."""
         name = self._coding.name(key)
-        return self._coding.value(name, await self._calls.get(name, **given(raw, timeout=timeout)))
+        return self._coding.value(name, await self._calls.get(name, timeout=timeout, **raw))
 
     async def get_many(
         self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> list[V | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
         asked, names = tee(self._coding.names(keys))
-        found = await self._calls.get_many(asked, **given(raw, timeout=timeout))
+        found = await self._calls.get_many(asked, timeout=timeout, **raw)
         return [self._coding.value(name, data) for name, data in zip(names, found, strict=True)]
 
     async def get_dict(
         self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> dict[K, V]:
         """The pairs of those keys that have a value."""
-        found = await self._calls.get_dict(self._coding.names(keys), **given(raw, timeout=timeout))
+        found = await self._calls.get_dict(self._coding.names(keys), timeout=timeout, **raw)
         return dict(map(self._coding.pair, found.items()))
 
     async def ttl(self, key: K, *, timeout: float | None = None) -> float | None:
         """Seconds until a key expires; math.inf if it never does, None if it has no value."""
-        left: float | None = await self._calls.ttl(self._coding.name(key), **given(timeout=timeout))
+        left: float | None = await self._calls.ttl(self._coding.name(key), timeout=timeout)
         return left
 
     async def count(
@@ -76,7 +76,7 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         **raw: Unpack[RawOptions],
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all in the view."""
-        rows: int = await self._calls.count(*self._coding.range(start, end, prefix), **given(raw, timeout=timeout))
+        rows: int = await self._calls.count(*self._coding.range(start, end, prefix), timeout=timeout, **raw)
         return rows
 
     @overload
@@ -121,8 +121,8 @@ class TypedReads(AsyncTypedDictReads[K, V]):
     ) -> AsyncIterator[Any]:
         """Iterate over (key, value) in [start, end) or with a prefix, in the order of the keys' bytes; with
         ``keys_only``, over the keys."""
-        options = given(raw, reverse=reverse, keys_only=keys_only, limit=limit, timeout=timeout)
-        rows = self._calls.scan(*self._coding.range(start, end, prefix), **options)
+        low, high = self._coding.range(start, end, prefix)
+        rows = self._calls.scan(low, high, reverse=reverse, keys_only=keys_only, limit=limit, timeout=timeout, **raw)
         return _decoded(rows, self._coding.key if keys_only else self._coding.pair)
 
 
@@ -161,7 +161,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> None:
         """Write a pair."""
-        await self._calls.put(*self._coding.row(key, value), **given(raw, ttl=ttl, timeout=timeout))
+        await self._calls.put(*self._coding.row(key, value), ttl=ttl, timeout=timeout, **raw)
 
     async def put_many(
         self,
@@ -173,15 +173,15 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     ) -> None:
         """Write many pairs. On a raw client that is not atomic."""
         items: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else pairs
-        await self._calls.put_many(starmap(self._coding.row, items), **given(raw, ttl=ttl, timeout=timeout))
+        await self._calls.put_many(starmap(self._coding.row, items), ttl=ttl, timeout=timeout, **raw)
 
     async def delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
         """Remove a key."""
-        await self._calls.delete(self._coding.name(key), **given(raw, timeout=timeout))
+        await self._calls.delete(self._coding.name(key), timeout=timeout, **raw)
 
     async def delete_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
         """Remove many keys. On a raw client that is not atomic."""
-        await self._calls.delete_many(self._coding.names(keys), **given(raw, timeout=timeout))
+        await self._calls.delete_many(self._coding.names(keys), timeout=timeout, **raw)
 
     async def delete_range(
         self,
@@ -199,17 +199,17 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """
         low, high, stem = self._coding.bounds(start, end, prefix)
         check_deleted_range(low, high, stem, everything, client_of(self._calls).options)
-        options = given(raw, everything=everything and not self.prefix, timeout=timeout)
+        options = dict(raw, everything=everything and not self.prefix, timeout=timeout)
         await self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
 
-    async def expire(self, key: K, ttl: Ttl, *, timeout: float | None = None) -> bool:
-        """Let a key expire ``ttl`` seconds from now. False if it has no value."""
-        found: bool = await self._calls.expire(self._coding.name(key), ttl, **given(timeout=timeout))
+    async def expire(self, key: K, ttl: Ttl | None, *, timeout: float | None = None) -> bool:
+        """Let a key expire after ``ttl``; None: never. False if it has no value."""
+        found: bool = await self._calls.expire(self._coding.name(key), ttl, timeout=timeout)
         return found
 
     async def persist(self, key: K, *, timeout: float | None = None) -> bool:
         """Let a key never expire. False if it has no value."""
-        found: bool = await self._calls.persist(self._coding.name(key), **given(timeout=timeout))
+        found: bool = await self._calls.persist(self._coding.name(key), timeout=timeout)
         return found
 
     # ------------------------------------------------------------ changes of one value, each atomic
@@ -219,18 +219,18 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     ) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
         row = self._coding.row(key, value)
-        written: bool = await self._calls.put_if_absent(*row, **given(raw, ttl=ttl, timeout=timeout))
+        written: bool = await self._calls.put_if_absent(*row, ttl=ttl, timeout=timeout, **raw)
         return written
 
     async def get_and_set(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> V | None:
         """Write a pair and return the value before. One that does not decode stays."""
-        return await self._exchange(*self._coding.row(key, value), ttl, given(raw, timeout=timeout))
+        return await self._exchange(*self._coding.row(key, value), ttl, dict(raw, timeout=timeout))
 
     async def get_and_delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
         """Remove a key and return the value that it had. One that does not decode stays."""
-        return await self._exchange(self._coding.name(key), None, None, given(raw, timeout=timeout))
+        return await self._exchange(self._coding.name(key), None, None, dict(raw, timeout=timeout))
 
     async def compare_and_swap(
         self,
@@ -246,7 +246,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
 
         A stored value that decodes to ``old`` matches, even if another program has spelled it differently.
         """
-        coding, options = self._coding, given(raw, ttl=ttl, timeout=timeout)
+        coding, options = self._coding, dict(raw, ttl=ttl, timeout=timeout)
         name = coding.name(key) if new is None else coding.new_name(key)
         wanted, data = coding.data(name, old), coding.data(name, new)
         expected = wanted
@@ -269,7 +269,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         coding, name = self._coding, self._coding.new_name(key)
         attempts = _Attempts(name, timeout)
         async with self._as_one_call():
-            before = await self._read_to_change(name, given(timeout=timeout))
+            before = await self._read_to_change(name, {"timeout": timeout})
             while True:
                 old = coding.value(name, before)
                 value = change(old)
@@ -277,8 +277,8 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
                     raise TypeError(
                         "the function has changed the value, but returned None, which removes it: return the value"
                     )
-                options = given(ttl=ttl, timeout=timeout)
-                swapped = await self._calls.compare_and_swap(name, before, coding.data(name, value), **options)
+                data = coding.data(name, value)
+                swapped = await self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=timeout)
                 if swapped:
                     return value
                 attempts.note_lost()
@@ -291,19 +291,19 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
 
         Errors: TypeError if the codec holds neither integers nor text; RequestRefusedError for another value.
         """
-        return await self._count("increment", int.__add__, key, by, given(raw, ttl=ttl, timeout=timeout))
+        return await self._count("increment", int.__add__, key, by, dict(raw, ttl=ttl, timeout=timeout))
 
     async def minimum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return await self._count("minimum", min, key, number, given(raw, ttl=ttl, timeout=timeout))
+        return await self._count("minimum", min, key, number, dict(raw, ttl=ttl, timeout=timeout))
 
     async def maximum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return await self._count("maximum", max, key, number, given(raw, ttl=ttl, timeout=timeout))
+        return await self._count("maximum", max, key, number, dict(raw, ttl=ttl, timeout=timeout))
 
     async def append(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
@@ -312,7 +312,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
 
         Errors: TypeError for another ``value``; RequestRefusedError if the key's value is of another kind.
         """
-        name, options = self._coding.new_name(key), given(raw, ttl=ttl, timeout=timeout)
+        name, options = self._coding.new_name(key), dict(raw, ttl=ttl, timeout=timeout)
         if self._coding.joins_bytes(value):
             length: int = await self._calls.append(*self._coding.row(key, value), **options)
             return length
@@ -322,11 +322,11 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
 
     async def _exchange(self, name: bytes, data: bytes | None, ttl: Ttl | None, options: dict[str, Any]) -> V | None:
         """Replace or, for None, remove a value, but only one that decodes. Returns it."""
-        coding, calls, write = self._coding, self._calls, given(options, ttl=ttl)
+        coding, calls, write = self._coding, self._calls, dict(options, ttl=ttl)
         check_exact_ttl(ttl)
-        if hasattr(calls, "_repeated") and options.keys() <= {"timeout"}:  # a database
+        if hasattr(calls, "_repeated") and options.keys() <= {"timeout", "cf"}:  # a database
             old: V | None = await calls._repeated(
-                lambda txn: coding.exchange(txn, name, data, ttl), write.get("timeout")
+                lambda txn: coding.exchange(txn, name, data, ttl), options["timeout"], options.get("cf")
             )
             return old
         async with self._as_one_call():
@@ -341,7 +341,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
                             return old
                         before, old = swap.previous, coding.value(name, swap.previous)
             if data is None:
-                return coding.replaced(name, await calls.get_and_delete(name, **write))
+                return coding.replaced(name, await calls.get_and_delete(name, **options))
             return coding.replaced(name, await calls.get_and_set(name, data, **write))
 
     async def _count(
@@ -381,14 +381,14 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]
     ) -> bool:
         """Compare and swap, where ``ttl`` applies only if there was no value."""
-        calls = self._calls
+        calls, cf, timeout = self._calls, options.get("cf"), options["timeout"]
         if hasattr(calls, "_repeated"):  # a database
-            timeout = options.get("timeout")
-            return bool(await calls._repeated(lambda txn: txn.compare_and_swap(name, before, data, ttl, True), timeout))
+            swap = methodcaller("compare_and_swap", name, before, data, ttl, keeps_expiry=True)
+            return bool(await calls._repeated(swap, timeout, cf))
         if before is not None:
-            ttl = None if "cf" in options else await calls.ttl(name, **options)
+            ttl = await calls.ttl(name, timeout=timeout) if cf in (None, "default") else None
         kept = None if ttl == math.inf else ttl
-        return bool(await calls.compare_and_swap(name, before, data, **given(options, ttl=kept)))
+        return bool(await calls.compare_and_swap(name, before, data, ttl=kept, **options))
 
     def _as_one_call(self) -> Any:
         """A block of several calls, between which a transaction takes no others."""

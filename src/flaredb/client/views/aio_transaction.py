@@ -7,10 +7,11 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from flaredb.client.views.aio_calls import Ttl, TypedReads, TypedWrites
-from flaredb.client.views.coding import given
 
 if TYPE_CHECKING:
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+    from flaredb.client.txn.call_order import AsyncCallOrder
+    from flaredb.client.txn.participation import Participation
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -80,7 +81,7 @@ class TypedTransaction(TypedWrites[K, V]):
 
     async def insert(self, key: K, value: V, *, ttl: Ttl | None = None) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError."""
-        await self._calls.insert(*self._coding.row(key, value), **given(ttl=ttl))
+        await self._calls.insert(*self._coding.row(key, value), ttl=ttl)
 
     async def get_for_update(self, key: K) -> V | None:
         """The value of a key that no other transaction may change before this one ends."""
@@ -90,6 +91,10 @@ class TypedTransaction(TypedWrites[K, V]):
     async def lock(self, *keys: K) -> None:
         """Like get_for_update, for any number of keys whose values are not needed."""
         await self._calls.lock(*self._coding.names(keys))
+
+    def join(self) -> Participation[AsyncCallOrder]:
+        """As Transaction's."""
+        return self._calls.join()
 
     async def commit(self) -> None:
         """Apply all writes together. ``with`` does it at the end of its block."""
@@ -109,13 +114,14 @@ class TypedTransaction(TypedWrites[K, V]):
         await self._calls.__aexit__(kind, error, at)
 
     async def _read_to_change(self, name: bytes, options: dict[str, Any]) -> bytes | None:
-        return await self._calls.get_for_update(name, **options)
+        txn = self._calls
+        return await txn._change(txn._operations.for_call(options.get("cf"), options["timeout"]).get_for_update(name))
 
     def _as_one_call(self) -> Any:
-        return self._calls._order.alone()
+        return self.join().order.alone()
 
     async def _swap_keeping_expiry(
-        self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, _options: dict[str, Any]
+        self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]
     ) -> bool:
-        txn = self._calls
-        return bool(await txn._order.change(txn._operations.compare_and_swap(name, before, data, ttl, True)))
+        swap = self._calls._operations.compare_and_swap(name, before, data, ttl, **options, keeps_expiry=True)
+        return bool(await self._calls._change(swap))

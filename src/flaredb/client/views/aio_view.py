@@ -12,7 +12,7 @@ from flaredb.client.core.results import RangeChecksum
 from flaredb.client.views.aio_calls import TypedWrites
 from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
 from flaredb.client.views.aio_watch import TypedWatch
-from flaredb.client.views.coding import Coding, given
+from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import joined
 from flaredb.codecs import Codec, Name
 
@@ -99,7 +99,7 @@ class View(TypedWrites[K, V]):
         self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: float | None = None
     ) -> TypedTransaction[K, V]:
         """A transaction of ``raw``, for ``with``, seen through this view. Other views join it by ``within``."""
-        txn = self._calls.transaction(**given(pessimistic=pessimistic, isolation=isolation, timeout=timeout))
+        txn = self._calls.transaction(pessimistic=pessimistic, timeout=timeout, **_isolation(isolation))
         return TypedTransaction(txn, self._coding)
 
     async def run_transaction(
@@ -111,7 +111,7 @@ class View(TypedWrites[K, V]):
         timeout: float = 30.0,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``; again after a conflict."""
-        options = given(pessimistic=pessimistic, isolation=isolation, timeout=timeout)
+        options = {"pessimistic": pessimistic, "timeout": timeout, **_isolation(isolation)}
         result: T = await self._calls.run_transaction(lambda txn: work(TypedTransaction(txn, self._coding)), **options)
         return result
 
@@ -131,3 +131,8 @@ class View(TypedWrites[K, V]):
         if isinstance(found, Transaction):
             return TypedTransaction(found, self._coding)
         return TypedSnapshot(found, self._coding)
+
+
+def _isolation(chosen: Isolation | None) -> dict[str, Any]:
+    """The argument, if it is given: only a database has it."""
+    return {} if chosen is None else {"isolation": chosen}

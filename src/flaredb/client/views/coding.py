@@ -22,7 +22,7 @@ V = TypeVar("V")
 
 
 class RawOptions(TypedDict, total=False):
-    """Arguments that only the calls of a raw client have. A view passes them on."""
+    """Arguments that only matter on raw data. A view passes them on."""
 
     cf: str | None
     idempotent: bool | None
@@ -38,11 +38,6 @@ class TypedSwapResult(Generic[V]):
 
     def __bool__(self) -> bool:
         return self.swapped
-
-
-def given(options: Any = (), **named: Any) -> dict[str, Any]:
-    """The arguments that are not None. Clients, databases and transactions each refuse those that they lack."""
-    return {name: value for name, value in dict(options, **named).items() if value is not None}
 
 
 class Coding(Generic[K, V]):

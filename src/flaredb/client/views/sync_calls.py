@@ -8,11 +8,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import nullcontext, suppress
 from datetime import timedelta
 from itertools import starmap, tee
+from operator import methodcaller
 from typing import Any, Literal, TypeVar, Unpack, overload
 
 from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
-from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
+from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult
 from flaredb.client.views.dict_syntax import TypedDictReads, TypedDictWrites
 from flaredb.client.views.joining import client_of
 
@@ -28,8 +29,7 @@ SWAPS_MAX = 3
 class TypedReads(TypedDictReads[K, V]):
     """Reads of the keys below a prefix, which is no part of K. Guarantees and errors are those of ``raw``.
 
-    Errors: also CodecError, for a key or value that the codec does not understand. In a transaction or snapshot, calls
-    take no ``timeout`` of their own.
+    Errors: also CodecError, for a key or value that the codec does not understand.
     """
 
     def __init__(self, calls: Any, coding: Coding[K, V]) -> None:
@@ -44,22 +44,22 @@ class TypedReads(TypedDictReads[K, V]):
     def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
         """The value of a key; None if it has none."""
         name = self._coding.name(key)
-        return self._coding.value(name, self._calls.get(name, **given(raw, timeout=timeout)))
+        return self._coding.value(name, self._calls.get(name, timeout=timeout, **raw))
 
     def get_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> list[V | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
         asked, names = tee(self._coding.names(keys))
-        found = self._calls.get_many(asked, **given(raw, timeout=timeout))
+        found = self._calls.get_many(asked, timeout=timeout, **raw)
         return [self._coding.value(name, data) for name, data in zip(names, found, strict=True)]
 
     def get_dict(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> dict[K, V]:
         """The pairs of those keys that have a value."""
-        found = self._calls.get_dict(self._coding.names(keys), **given(raw, timeout=timeout))
+        found = self._calls.get_dict(self._coding.names(keys), timeout=timeout, **raw)
         return dict(map(self._coding.pair, found.items()))
 
     def ttl(self, key: K, *, timeout: float | None = None) -> float | None:
         """Seconds until a key expires; math.inf if it never does, None if it has no value."""
-        left: float | None = self._calls.ttl(self._coding.name(key), **given(timeout=timeout))
+        left: float | None = self._calls.ttl(self._coding.name(key), timeout=timeout)
         return left
 
     def count(
@@ -72,7 +72,7 @@ class TypedReads(TypedDictReads[K, V]):
         **raw: Unpack[RawOptions],
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all in the view."""
-        rows: int = self._calls.count(*self._coding.range(start, end, prefix), **given(raw, timeout=timeout))
+        rows: int = self._calls.count(*self._coding.range(start, end, prefix), timeout=timeout, **raw)
         return rows
 
     @overload
@@ -117,8 +117,8 @@ class TypedReads(TypedDictReads[K, V]):
     ) -> Iterator[Any]:
         """Iterate over (key, value) in [start, end) or with a prefix, in the order of the keys' bytes; with
         ``keys_only``, over the keys."""
-        options = given(raw, reverse=reverse, keys_only=keys_only, limit=limit, timeout=timeout)
-        rows = self._calls.scan(*self._coding.range(start, end, prefix), **options)
+        low, high = self._coding.range(start, end, prefix)
+        rows = self._calls.scan(low, high, reverse=reverse, keys_only=keys_only, limit=limit, timeout=timeout, **raw)
         return _decoded(rows, self._coding.key if keys_only else self._coding.pair)
 
 
@@ -157,7 +157,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> None:
         """Write a pair."""
-        self._calls.put(*self._coding.row(key, value), **given(raw, ttl=ttl, timeout=timeout))
+        self._calls.put(*self._coding.row(key, value), ttl=ttl, timeout=timeout, **raw)
 
     def put_many(
         self,
@@ -169,15 +169,15 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     ) -> None:
         """Write many pairs. On a raw client that is not atomic."""
         items: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else pairs
-        self._calls.put_many(starmap(self._coding.row, items), **given(raw, ttl=ttl, timeout=timeout))
+        self._calls.put_many(starmap(self._coding.row, items), ttl=ttl, timeout=timeout, **raw)
 
     def delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
         """Remove a key."""
-        self._calls.delete(self._coding.name(key), **given(raw, timeout=timeout))
+        self._calls.delete(self._coding.name(key), timeout=timeout, **raw)
 
     def delete_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
         """Remove many keys. On a raw client that is not atomic."""
-        self._calls.delete_many(self._coding.names(keys), **given(raw, timeout=timeout))
+        self._calls.delete_many(self._coding.names(keys), timeout=timeout, **raw)
 
     def delete_range(
         self,
@@ -195,17 +195,17 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         """
         low, high, stem = self._coding.bounds(start, end, prefix)
         check_deleted_range(low, high, stem, everything, client_of(self._calls).options)
-        options = given(raw, everything=everything and not self.prefix, timeout=timeout)
+        options = dict(raw, everything=everything and not self.prefix, timeout=timeout)
         self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
 
-    def expire(self, key: K, ttl: Ttl, *, timeout: float | None = None) -> bool:
-        """Let a key expire ``ttl`` seconds from now. False if it has no value."""
-        found: bool = self._calls.expire(self._coding.name(key), ttl, **given(timeout=timeout))
+    def expire(self, key: K, ttl: Ttl | None, *, timeout: float | None = None) -> bool:
+        """Let a key expire after ``ttl``; None: never. False if it has no value."""
+        found: bool = self._calls.expire(self._coding.name(key), ttl, timeout=timeout)
         return found
 
     def persist(self, key: K, *, timeout: float | None = None) -> bool:
         """Let a key never expire. False if it has no value."""
-        found: bool = self._calls.persist(self._coding.name(key), **given(timeout=timeout))
+        found: bool = self._calls.persist(self._coding.name(key), timeout=timeout)
         return found
 
     # ------------------------------------------------------------ changes of one value, each atomic
@@ -215,18 +215,18 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     ) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
         row = self._coding.row(key, value)
-        written: bool = self._calls.put_if_absent(*row, **given(raw, ttl=ttl, timeout=timeout))
+        written: bool = self._calls.put_if_absent(*row, ttl=ttl, timeout=timeout, **raw)
         return written
 
     def get_and_set(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> V | None:
         """Write a pair and return the value before. One that does not decode stays."""
-        return self._exchange(*self._coding.row(key, value), ttl, given(raw, timeout=timeout))
+        return self._exchange(*self._coding.row(key, value), ttl, dict(raw, timeout=timeout))
 
     def get_and_delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
         """Remove a key and return the value that it had. One that does not decode stays."""
-        return self._exchange(self._coding.name(key), None, None, given(raw, timeout=timeout))
+        return self._exchange(self._coding.name(key), None, None, dict(raw, timeout=timeout))
 
     def compare_and_swap(
         self,
@@ -242,7 +242,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
 
         A stored value that decodes to ``old`` matches, even if another program has spelled it differently.
         """
-        coding, options = self._coding, given(raw, ttl=ttl, timeout=timeout)
+        coding, options = self._coding, dict(raw, ttl=ttl, timeout=timeout)
         name = coding.name(key) if new is None else coding.new_name(key)
         wanted, data = coding.data(name, old), coding.data(name, new)
         expected = wanted
@@ -265,7 +265,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         coding, name = self._coding, self._coding.new_name(key)
         attempts = _Attempts(name, timeout)
         with self._as_one_call():
-            before = self._read_to_change(name, given(timeout=timeout))
+            before = self._read_to_change(name, {"timeout": timeout})
             while True:
                 old = coding.value(name, before)
                 value = change(old)
@@ -273,8 +273,8 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
                     raise TypeError(
                         "the function has changed the value, but returned None, which removes it: return the value"
                     )
-                options = given(ttl=ttl, timeout=timeout)
-                swapped = self._calls.compare_and_swap(name, before, coding.data(name, value), **options)
+                data = coding.data(name, value)
+                swapped = self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=timeout)
                 if swapped:
                     return value
                 attempts.note_lost()
@@ -287,19 +287,19 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
 
         Errors: TypeError if the codec holds neither integers nor text; RequestRefusedError for another value.
         """
-        return self._count("increment", int.__add__, key, by, given(raw, ttl=ttl, timeout=timeout))
+        return self._count("increment", int.__add__, key, by, dict(raw, ttl=ttl, timeout=timeout))
 
     def minimum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return self._count("minimum", min, key, number, given(raw, ttl=ttl, timeout=timeout))
+        return self._count("minimum", min, key, number, dict(raw, ttl=ttl, timeout=timeout))
 
     def maximum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return self._count("maximum", max, key, number, given(raw, ttl=ttl, timeout=timeout))
+        return self._count("maximum", max, key, number, dict(raw, ttl=ttl, timeout=timeout))
 
     def append(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
@@ -308,7 +308,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
 
         Errors: TypeError for another ``value``; RequestRefusedError if the key's value is of another kind.
         """
-        name, options = self._coding.new_name(key), given(raw, ttl=ttl, timeout=timeout)
+        name, options = self._coding.new_name(key), dict(raw, ttl=ttl, timeout=timeout)
         if self._coding.joins_bytes(value):
             length: int = self._calls.append(*self._coding.row(key, value), **options)
             return length
@@ -318,10 +318,12 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
 
     def _exchange(self, name: bytes, data: bytes | None, ttl: Ttl | None, options: dict[str, Any]) -> V | None:
         """Replace or, for None, remove a value, but only one that decodes. Returns it."""
-        coding, calls, write = self._coding, self._calls, given(options, ttl=ttl)
+        coding, calls, write = self._coding, self._calls, dict(options, ttl=ttl)
         check_exact_ttl(ttl)
-        if hasattr(calls, "_repeated") and options.keys() <= {"timeout"}:  # a database
-            old: V | None = calls._repeated(lambda txn: coding.exchange(txn, name, data, ttl), write.get("timeout"))
+        if hasattr(calls, "_repeated") and options.keys() <= {"timeout", "cf"}:  # a database
+            old: V | None = calls._repeated(
+                lambda txn: coding.exchange(txn, name, data, ttl), options["timeout"], options.get("cf")
+            )
             return old
         with self._as_one_call():
             if not coding.reads_everything:
@@ -333,7 +335,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
                             return old
                         before, old = swap.previous, coding.value(name, swap.previous)
             if data is None:
-                return coding.replaced(name, calls.get_and_delete(name, **write))
+                return coding.replaced(name, calls.get_and_delete(name, **options))
             return coding.replaced(name, calls.get_and_set(name, data, **write))
 
     def _count(
@@ -371,14 +373,14 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]
     ) -> bool:
         """Compare and swap, where ``ttl`` applies only if there was no value."""
-        calls = self._calls
+        calls, cf, timeout = self._calls, options.get("cf"), options["timeout"]
         if hasattr(calls, "_repeated"):  # a database
-            timeout = options.get("timeout")
-            return bool(calls._repeated(lambda txn: txn.compare_and_swap(name, before, data, ttl, True), timeout))
+            swap = methodcaller("compare_and_swap", name, before, data, ttl, keeps_expiry=True)
+            return bool(calls._repeated(swap, timeout, cf))
         if before is not None:
-            ttl = None if "cf" in options else calls.ttl(name, **options)
+            ttl = calls.ttl(name, timeout=timeout) if cf in (None, "default") else None
         kept = None if ttl == math.inf else ttl
-        return bool(calls.compare_and_swap(name, before, data, **given(options, ttl=kept)))
+        return bool(calls.compare_and_swap(name, before, data, ttl=kept, **options))
 
     def _as_one_call(self) -> Any:
         """A block of several calls, between which a transaction takes no others."""

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from flaredb.client.views.coding import given
 from flaredb.client.views.sync_calls import Ttl, TypedReads, TypedWrites
 
 if TYPE_CHECKING:
+    from flaredb.client.txn.call_order import SyncCallOrder
+    from flaredb.client.txn.participation import Participation
     from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 
 K = TypeVar("K")
@@ -78,7 +79,7 @@ class TypedTransaction(TypedWrites[K, V]):
 
     def insert(self, key: K, value: V, *, ttl: Ttl | None = None) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError."""
-        self._calls.insert(*self._coding.row(key, value), **given(ttl=ttl))
+        self._calls.insert(*self._coding.row(key, value), ttl=ttl)
 
     def get_for_update(self, key: K) -> V | None:
         """The value of a key that no other transaction may change before this one ends."""
@@ -88,6 +89,10 @@ class TypedTransaction(TypedWrites[K, V]):
     def lock(self, *keys: K) -> None:
         """Like get_for_update, for any number of keys whose values are not needed."""
         self._calls.lock(*self._coding.names(keys))
+
+    def join(self) -> Participation[SyncCallOrder]:
+        """As Transaction's."""
+        return self._calls.join()
 
     def commit(self) -> None:
         """Apply all writes together. ``with`` does it at the end of its block."""
@@ -105,13 +110,14 @@ class TypedTransaction(TypedWrites[K, V]):
         self._calls.__exit__(kind, error, at)
 
     def _read_to_change(self, name: bytes, options: dict[str, Any]) -> bytes | None:
-        return self._calls.get_for_update(name, **options)
+        txn = self._calls
+        return txn._change(txn._operations.for_call(options.get("cf"), options["timeout"]).get_for_update(name))
 
     def _as_one_call(self) -> Any:
-        return self._calls._order.alone()
+        return self.join().order.alone()
 
     def _swap_keeping_expiry(
-        self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, _options: dict[str, Any]
+        self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]
     ) -> bool:
-        txn = self._calls
-        return bool(txn._order.change(txn._operations.compare_and_swap(name, before, data, ttl, True)))
+        swap = self._calls._operations.compare_and_swap(name, before, data, ttl, **options, keeps_expiry=True)
+        return bool(self._calls._change(swap))

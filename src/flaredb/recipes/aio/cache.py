@@ -15,7 +15,6 @@ import msgspec
 
 from flaredb.client.core.limits import as_bytes
 from flaredb.errors import ClientError
-from flaredb.recipes.aio.calls import repeatable
 from flaredb.recipes.aio.tasks import Db, check_client
 from flaredb.recipes.arguments import check_at_least, seconds_of
 
@@ -86,7 +85,7 @@ class Cached(typing.Generic[P, R]):
         except (TypeError, msgspec.ValidationError) as error:
             raise TypeError(f"the result of {self._name} cannot be cached: {error}") from error
         try:
-            await self._db.put(key, data, ttl=self._ttl, timeout=self._timeout, **repeatable(self._db))
+            await self._db.put(key, data, ttl=self._ttl, timeout=self._timeout, idempotent=True)
             self._failure = None
         except ClientError as error:
             if type(error) is not self._failure:
@@ -100,7 +99,7 @@ class Cached(typing.Generic[P, R]):
 
     async def forget(self, *args: P.args, **named: P.kwargs) -> None:
         """Compute the result for these arguments again at the next call. Errors: ClientError."""
-        await self._db.delete(self._key(args, named), **repeatable(self._db))
+        await self._db.delete(self._key(args, named), idempotent=True)
 
     def _key(self, args: Any, named: Any) -> bytes:
         try:

@@ -23,22 +23,11 @@ POLL_S = 0.1
 """The pause between two looks where there are no watches."""
 
 
-def repeatable(db: Db) -> dict[str, Any]:
-    """The arguments of a write that may be applied twice."""
-    return {} if isinstance(db, Database) else {"idempotent": True}
-
-
-def unrepeatable(db: Db) -> dict[str, Any]:
-    """The arguments of a write that counts: it must not be applied twice, whatever the client's default is."""
-    return {} if isinstance(db, Database) else {"idempotent": False}
-
-
 def transaction_of(db: Db, txn: Txn) -> Transaction:
     """The transaction that a recipe joins. Errors: TypeError on raw data; ValueError for another database."""
     if not isinstance(db, Database):
         raise TypeError("raw data cannot join a transaction: make this recipe with a database of open(), not connect()")
     found: Transaction = joined(db, txn, (Transaction,))
-    found._operations.txn.check_open()
     return found
 
 

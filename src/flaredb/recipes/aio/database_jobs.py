@@ -23,7 +23,6 @@ from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.recipes.aio.calls import Alarm, seconds_until
 from flaredb.recipes.aio.tasks import whole
 from flaredb.recipes.claims import Claim
-from flaredb.recipes.conditions import require_empty
 from flaredb.recipes.errors import LeaseLostError
 
 SECOND = 1000 << LOGICAL_BITS
@@ -145,23 +144,21 @@ class DatabaseJobs:
         await self._db.run_transaction(work, timeout=self._timeout)
 
     async def _add(self, txn: Transaction, job_id: bytes, data: bytes) -> None:
-        async with txn._order.alone():
+        async with txn.join().order.alone():
             await txn.put(self._job + job_id, data)
-            arrivals = txn._partners.setdefault(self._due, _Arrivals(self))
-            assert isinstance(arrivals, _Arrivals)
-            arrivals.ids.append(job_id)
+            txn.join().add(self._due, _Arrivals(self)).ids.append(job_id)
 
     async def line_up(self, txn: Transaction, ids: list[bytes]) -> None:
         """Give new jobs their places. Pre: the commit follows."""
         async with self._db.snapshot() as now:
             ts = now.ts
-        if txn._operations.txn.commit_bytes > SLOW_COMMIT_BYTES:
+        if txn.join().commit_bytes > SLOW_COMMIT_BYTES:
             await self._db.put(self._due + _place(ts), b"pin", ttl=PIN_S)
         await txn.put_many({self._due + _place(ts, job_id, number): b"job" for number, job_id in enumerate(ids)})
         self._require_ahead(txn, _place(ts))
 
     def _require_ahead(self, txn: Transaction, place: bytes) -> None:
-        require_empty(txn._operations.txn, self._head + place + b"\x00", prefix_end(self._head))
+        txn.join().require_empty(self._head + place + b"\x00", prefix_end(self._head))
 
     @property
     def _timeout(self) -> float:
@@ -181,12 +178,12 @@ class DatabaseJobs:
     async def finish_in(self, txn: Transaction, job_id: bytes, owner: bytes) -> None:
         """Whoever else claims or finishes the job writes its state too, so only one of them commits."""
         key = self._state + job_id
-        async with txn._order.alone():
+        async with txn.join().order.alone():
             state = _state_in(await txn.get_for_update(key))
             if state.owner == owner:
                 await self._remove(txn, job_id, state.place)
                 return
-        if key not in txn._operations.txn.writes and _state_in(await self._db.get(key)).owner == owner:
+        if not txn.join().has_written(key) and _state_in(await self._db.get(key)).owner == owner:
             raise ConflictError("this transaction began before the job was claimed: run it again", key=key)
         raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
 

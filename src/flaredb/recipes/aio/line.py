@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from flaredb.client.clock import now_s
 from flaredb.errors import ClientError, ConnectionError
-from flaredb.recipes.aio.calls import POLL_S, Alarm, repeatable, seconds_until
+from flaredb.recipes.aio.calls import POLL_S, Alarm, seconds_until
 from flaredb.recipes.aio.tasks import Db, Event, is_set_within, whole
 
 T = TypeVar("T")
@@ -119,10 +119,10 @@ class Line:
     async def _stand(self) -> bytes | None:
         """Enter the line or stay in it. Returns the key of the waiter before this one; None if there is none."""
         if not self._ticket:
-            self._ticket = await self._db.increment(self._last, **repeatable(self._db))
+            self._ticket = await self._db.increment(self._last, idempotent=True)
         if now_s() >= self._renew_s:
             self._is_first, renew_s = False, now_s() + self._ttl / 3
-            await self._db.put(self._key(self._ticket), b"waits", ttl=self._ttl, **repeatable(self._db))
+            await self._db.put(self._key(self._ticket), b"waits", ttl=self._ttl, idempotent=True)
             self._renew_s = renew_s
         first = int(await self._db.get(self._first) or 0)
         if first > self._ticket:  # others have passed this ticket before its key was written
@@ -144,7 +144,7 @@ class Line:
         ticket, self._ticket = self._ticket, 0
         if ticket:
             with contextlib.suppress(ClientError):  # then it expires
-                await self._db.delete(self._key(ticket), **repeatable(self._db))
+                await self._db.delete(self._key(ticket), idempotent=True)
 
     def _key(self, ticket: int) -> bytes:
         return self._waiters + b"%020d" % ticket

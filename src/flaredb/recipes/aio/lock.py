@@ -8,7 +8,7 @@ from types import TracebackType
 
 from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
-from flaredb.recipes.aio.calls import Txn, repeatable
+from flaredb.recipes.aio.calls import Txn
 from flaredb.recipes.aio.lease import Lease
 from flaredb.recipes.aio.line import Line
 from flaredb.recipes.aio.tasks import Db, Event, Turns, caller_id, check_client, whole
@@ -95,7 +95,7 @@ class Lock:
         async def attempt() -> int | None:
             if not await lease.take():
                 return None
-            token = await self._db.increment(self._key + b"/token", **repeatable(self._db))
+            token = await self._db.increment(self._key + b"/token", idempotent=True)
             # Still the holder, so nobody else was between taking the lease and the number: numbers follow the order.
             if not await lease.renew():
                 return None

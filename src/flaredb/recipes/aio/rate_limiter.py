@@ -6,7 +6,6 @@ import math
 from datetime import timedelta
 
 from flaredb.client.core.limits import as_bytes
-from flaredb.recipes.aio.calls import unrepeatable
 from flaredb.recipes.aio.tasks import Db, check_client
 from flaredb.recipes.arguments import check_at_least, seconds_of
 
@@ -25,7 +24,7 @@ class RateLimiter:
 
     async def allow(self, name: str) -> bool:
         """Count one try. False if there were ``limit`` in this window already."""
-        tries = await self._db.increment(self._prefix + name.encode(), ttl=self._per, **unrepeatable(self._db))
+        tries = await self._db.increment(self._prefix + name.encode(), ttl=self._per, idempotent=False)
         return tries <= self._limit
 
     async def wait(self, name: str) -> float:

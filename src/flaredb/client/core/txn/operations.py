@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
+from copy import copy
+from typing import Any, Self
 
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import (
@@ -38,7 +39,13 @@ from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 
 
 class TxnOperations:
-    """The calls on one transaction or snapshot. Methods return a plan, or raise TypeError, ValueError or LimitError."""
+    """The calls on one transaction or snapshot. Methods return a plan, or raise TypeError, ValueError or LimitError.
+
+    They take the arguments of the raw Operations. ``idempotent`` changes nothing, because a commit is applied once.
+    """
+
+    _timeout_ms: int | None = None
+    """Of one call that has its own."""
 
     def __init__(
         self,
@@ -60,11 +67,24 @@ class TxnOperations:
         if is_serializable:
             self.txn.reads = ReadSet()
 
+    def for_call(self, cf: str | None, timeout: float | None) -> Self:
+        """The same transaction, for a call with these arguments. Errors: TypeError, ValueError."""
+        if cf is not None:
+            check_family(cf)
+        if timeout is None:
+            return self
+        timed = copy(self)
+        timed._timeout_ms = check_timeout(timeout, self._options)
+        return timed
+
+    def _deadline_ms(self) -> int:
+        return self.txn.deadline_ms(self.core.now_ms(), self._timeout_ms)
+
     # ------------------------------------------------------------ reads
 
-    def get(self, key: Any) -> Plan[bytes | None]:
+    def get(self, key: Any, cf: str | None = None, timeout: float | None = None) -> Plan[bytes | None]:
         """Read a value."""
-        return self._get(check_key(key, self._options))
+        return self.for_call(cf, timeout)._get(check_key(key, self._options))
 
     def _get(self, key: bytes) -> Plan[bytes | None]:
         txn = self.txn
@@ -75,8 +95,7 @@ class TxnOperations:
         if held is not None and held.has_value:
             self._note_locked([key])
             return held.value
-        now_ms = self.core.now_ms()
-        deadline_ms = txn.deadline_ms(now_ms)
+        deadline_ms = self._deadline_ms()
         view = txn.view
         if view is None or self._past_ts is not None:  # else _view does nothing
             view = yield from self._view(deadline_ms)
@@ -105,9 +124,9 @@ class TxnOperations:
             if expires_ms := expiry_read(self.txn, key):
                 self.txn.relies_on.setdefault(key, expires_ms)
 
-    def ttl(self, key: Any) -> Plan[float | None]:
+    def ttl(self, key: Any, timeout: float | None = None) -> Plan[float | None]:
         """Read how many seconds a value has left."""
-        return self._ttl(check_key(key, self._options))
+        return self.for_call(None, timeout)._ttl(check_key(key, self._options))
 
     def _ttl(self, key: bytes) -> Plan[float | None]:
         txn = self.txn
@@ -117,17 +136,21 @@ class TxnOperations:
             txn.reads.expiries.setdefault(key, expiry_read(txn, key))
         return seconds_left(txn, key)
 
-    def get_many(self, keys: Iterable[Any]) -> Plan[list[bytes | None]]:
+    def get_many(
+        self, keys: Iterable[Any], cf: str | None = None, timeout: float | None = None
+    ) -> Plan[list[bytes | None]]:
         """Read values, in the order of ``keys``."""
-        return self._get_many(check_keys(keys, self._options))
+        return self.for_call(cf, timeout)._get_many(check_keys(keys, self._options))
 
     def _get_many(self, keys: list[bytes]) -> Plan[list[bytes | None]]:
         found = yield from self._find(keys)
         return [found.get(key) for key in keys]
 
-    def get_dict(self, keys: Iterable[Any]) -> Plan[dict[bytes, bytes]]:
+    def get_dict(
+        self, keys: Iterable[Any], cf: str | None = None, timeout: float | None = None
+    ) -> Plan[dict[bytes, bytes]]:
         """Read the pairs that exist, in the order of ``keys``."""
-        return self._get_dict(check_keys(keys, self._options))
+        return self.for_call(cf, timeout)._get_dict(check_keys(keys, self._options))
 
     def _get_dict(self, keys: list[bytes]) -> Plan[dict[bytes, bytes]]:
         found = yield from self._find(keys)
@@ -141,7 +164,7 @@ class TxnOperations:
         found: dict[bytes, bytes | None] = {key: changes[key] for key in keys if key in changes}
         self._note_locked(found)
         if others:
-            deadline_ms = txn.deadline_ms(self.core.now_ms())
+            deadline_ms = self._deadline_ms()
             view = yield from self._view(deadline_ms)
             txn.note_read(others)
             found.update((yield from reads.get_many(self.core, view, others, deadline_ms)))
@@ -164,10 +187,17 @@ class TxnOperations:
         self._note_locked(key for key, _ in cursor.changes)
         return cursor
 
+    def scan(self, *arguments: Any) -> tuple[TxnCursor, Callable[[], Plan[list[Row]]]]:
+        """A cursor, and what makes the plan of its next page. ``arguments``: those of :meth:`cursor`, cf, timeout."""
+        *wanted, cf, timeout = arguments
+        operations = self.for_call(cf, timeout)
+        cursor = operations.cursor(*wanted)
+        return cursor, lambda: operations.page(cursor)
+
     def page(self, cursor: TxnCursor) -> Plan[list[Row]]:
         """The cursor's next page. Result: [] at the end."""
         self.txn.check_open()
-        deadline_ms = self.txn.deadline_ms(self.core.now_ms())
+        deadline_ms = self._deadline_ms()
         cursor.view = yield from self._view(deadline_ms)
         if self.txn.reads is None or cursor.is_over:
             return (yield from reads.next_page(self.core, cursor, deadline_ms))
@@ -187,9 +217,11 @@ class TxnOperations:
         unix_ms = self.core.offset().unix_ms
         return [(key, value, unix_ms(times[key]) / 1000 if key in times else None) for key, value in rows]
 
-    def count(self, start: Any, end: Any, prefix: Any) -> Plan[int]:
+    def count(
+        self, start: Any, end: Any, prefix: Any, cf: str | None = None, timeout: float | None = None
+    ) -> Plan[int]:
         """Count the keys of a range."""
-        return self._count(*check_range(start, end, prefix, self._options))
+        return self.for_call(cf, timeout)._count(*check_range(start, end, prefix, self._options))
 
     def _count(self, low: bytes, high: bytes) -> Plan[int]:
         count = 0
@@ -234,28 +266,49 @@ class TxnOperations:
 
     # ------------------------------------------------------------ writes
 
-    def put(self, key: Any, value: Any, ttl: Any = None) -> Plan[None]:
+    def put(
+        self,
+        key: Any,
+        value: Any,
+        ttl: Any = None,
+        _idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> Plan[None]:
         """Write a pair."""
-        return self._write(dict([check_pair(key, value, self._options)]), _from_commit(ttl))
+        return self.for_call(cf, timeout)._write(dict([check_pair(key, value, self._options)]), _from_commit(ttl))
 
-    def put_many(self, pairs: Any, ttl: Any = None) -> Plan[None]:
+    def put_many(
+        self,
+        pairs: Any,
+        ttl: Any = None,
+        _idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> Plan[None]:
         """If a key is given twice, its last value counts."""
         given, expiry = pairs.items() if isinstance(pairs, Mapping) else pairs, _from_commit(ttl)
-        return self._write(self.txn.collect(check_pair(key, value, self._options) for key, value in given), expiry)
+        checked = (check_pair(key, value, self._options) for key, value in given)
+        return self.for_call(cf, timeout)._write(self.txn.collect(checked), expiry)
 
-    def delete(self, key: Any) -> Plan[None]:
+    def delete(
+        self, key: Any, _idempotent: bool | None = None, cf: str | None = None, timeout: float | None = None
+    ) -> Plan[None]:
         """Remove a key."""
-        return self._write({check_key(key, self._options): None})
+        return self.for_call(cf, timeout)._write({check_key(key, self._options): None})
 
-    def delete_many(self, keys: Iterable[Any]) -> Plan[None]:
+    def delete_many(
+        self, keys: Iterable[Any], _idempotent: bool | None = None, cf: str | None = None, timeout: float | None = None
+    ) -> Plan[None]:
         """Remove many keys."""
-        return self._write(self.txn.collect((check_key(key, self._options), None) for key in many_keys(keys)))
+        checked = ((check_key(key, self._options), None) for key in many_keys(keys))
+        return self.for_call(cf, timeout)._write(self.txn.collect(checked))
 
     def _allow(self, expiry: Expiry | None, key: bytes) -> Plan[None]:
         """Errors: NotSupportedError for an expiry that the cluster would not keep."""
         self.txn.check_open()
         if expiry is not None and not self.core.features.has(Feature.EXPIRING_VERSIONS):
-            yield from require_expiry(self.core, key, self.txn.deadline_ms(self.core.now_ms()))
+            yield from require_expiry(self.core, key, self._deadline_ms())
             self.txn.check_open()
 
     def _write(self, pairs: dict[bytes, Any], expiry: Expiry | None = None) -> Plan[None]:
@@ -265,12 +318,22 @@ class TxnOperations:
             yield from self._allow(expiry, next(iter(pairs)))
         if txn.is_pessimistic:
             txn.size_with(pairs)  # what is too large takes no lock
-            yield from lock_keys(self.core, txn, list(pairs), False, txn.deadline_ms(self.core.now_ms()))
+            yield from lock_keys(self.core, txn, list(pairs), False, self._deadline_ms())
         txn.write_all(pairs, expiry)
 
-    def delete_range(self, start: Any, end: Any, prefix: Any, everything: bool) -> Plan[None]:
+    def delete_range(
+        self,
+        start: Any,
+        end: Any,
+        prefix: Any,
+        _idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+        everything: bool = False,
+    ) -> Plan[None]:
         """Remove the keys of a range."""
-        return self._delete_range(*check_deleted_range(start, end, prefix, everything, self._options))
+        low, high = check_deleted_range(start, end, prefix, everything, self._options)
+        return self.for_call(cf, timeout)._delete_range(low, high)
 
     def _delete_range(self, low: bytes, high: bytes) -> Plan[None]:
         keys: list[bytes] = []
@@ -296,28 +359,47 @@ class TxnOperations:
             found = yield from self._get_for_update(key)  # it may go on after the error, and rely on the value
         else:
             found = None
-            yield from lock_keys(self.core, txn, [key], True, txn.deadline_ms(self.core.now_ms()))
+            yield from lock_keys(self.core, txn, [key], True, self._deadline_ms())
         if found is not None:
             raise key_exists(key)
         txn.write(key, value, expiry)
 
     # ------------------------------------------------------------ changes of one value
 
-    def change(self, action: Action, key: Any, operand: Any, ttl: Any = None) -> Plan[bytes | None]:
+    def change(
+        self,
+        action: Action,
+        key: Any,
+        operand: Any,
+        ttl: Any = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> Plan[bytes | None]:
         """Result: the action's answer. Errors: RequestRefusedError if the value does not allow it."""
-        return self._change(action, *check_pair(key, operand, self._options), _from_commit(ttl))
+        return self.for_call(cf, timeout)._change(action, *check_pair(key, operand, self._options), _from_commit(ttl))
 
-    def count_with(self, action: Action, key: Any, number: int, ttl: Any = None) -> Plan[int]:
+    def count_with(
+        self,
+        action: Action,
+        key: Any,
+        number: int,
+        ttl: Any = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+        _idempotent: bool | None = None,
+    ) -> Plan[int]:
         """Change a counter, and return its value afterwards."""
-        return as_number(self.change(action, key, check_number(number), ttl))
+        return as_number(self.change(action, key, check_number(number), ttl, cf, timeout))
 
-    def append(self, key: Any, value: Any, ttl: Any = None) -> Plan[int]:
+    def append(
+        self, key: Any, value: Any, ttl: Any = None, cf: str | None = None, timeout: float | None = None
+    ) -> Plan[int]:
         """Append to a value, and return its new length."""
-        return as_number(self.change(Action.APPEND, key, value, ttl))
+        return as_number(self.change(Action.APPEND, key, value, ttl, cf, timeout))
 
-    def set_ttl(self, key: Any, ttl: Any) -> Plan[bool]:
+    def set_ttl(self, key: Any, ttl: Any, timeout: float | None = None) -> Plan[bool]:
         """Let a value expire after ``ttl``; None: never. Result: False if the key has no value."""
-        return self._set_ttl(check_key(key, self._options), _from_commit(ttl))
+        return self.for_call(None, timeout)._set_ttl(check_key(key, self._options), _from_commit(ttl))
 
     def _set_ttl(self, key: bytes, expiry: Expiry | None) -> Plan[bool]:
         yield from self._allow(expiry, key)
@@ -350,12 +432,20 @@ class TxnOperations:
         return result.answer
 
     def compare_and_swap(
-        self, key: Any, old: Any, new: Any, ttl: Any = None, keeps_expiry: bool = False
+        self,
+        key: Any,
+        old: Any,
+        new: Any,
+        ttl: Any = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+        *,
+        keeps_expiry: bool = False,
     ) -> Plan[SwapResult]:
         """Write ``new`` if the value is ``old``. ``keeps_expiry``: ``ttl`` applies only if there was no value."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
         _, wanted = check_pair(key, b"" if new is None else new, self._options)
-        return self._swap(
+        return self.for_call(cf, timeout)._swap(
             key, None if old is None else expected, None if new is None else wanted, _from_commit(ttl), keeps_expiry
         )
 
@@ -385,7 +475,7 @@ class TxnOperations:
     def _lock(self, keys: list[bytes]) -> Plan[None]:
         txn = self.txn
         txn.check_open()
-        deadline_ms = txn.deadline_ms(self.core.now_ms())
+        deadline_ms = self._deadline_ms()
         if txn.is_pessimistic:
             yield from lock_keys(self.core, txn, keys, False, deadline_ms)
             if txn.reads is not None:
@@ -402,7 +492,7 @@ class TxnOperations:
 
         Errors: ValueError for a time that has not come yet; SnapshotTooOldError.
         """
-        yield from self._view(self.txn.deadline_ms(self.core.now_ms()))
+        yield from self._view(self._deadline_ms())
 
     def _open_past(self, at: Moment | int, deadline_ms: int) -> Plan[None]:
         txn = self.txn
@@ -414,7 +504,7 @@ class TxnOperations:
         """Errors: see commit.commit."""
         txn = self.txn
         # One that run_transaction repeats has until its end: there is no call behind it that needs time.
-        deadline_ms = txn.until_ms if txn.until_ms is not None else txn.deadline_ms(self.core.now_ms())
+        deadline_ms = txn.until_ms if txn.until_ms is not None else self._deadline_ms()
         yield from commit.commit(self.core, txn, deadline_ms)
 
     def roll_back(self) -> Plan[None]:
@@ -434,6 +524,12 @@ class TxnOperations:
     def may_be_committed(self) -> bool:
         """True if its writes are applied, or may be."""
         return bool(self.txn.writes) and self.txn.phase in (Phase.COMMITTING, Phase.COMMITTED, Phase.UNKNOWN)
+
+
+def check_family(cf: str | None) -> None:
+    """Errors: ValueError for a column family that only raw data has."""
+    if cf not in (None, "default"):
+        raise ValueError(f"databases and transactions have data without column families: leave cf {cf!r} out")
 
 
 def _from_commit(ttl: Any) -> Expiry | None:

@@ -8,17 +8,19 @@ from typing import Any
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import check_key, check_pair, check_timeout
-from flaredb.client.core.results import Row
+from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import AnswerTooLarge
+from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan, T
 from flaredb.client.core.txn import commit, reads
 from flaredb.client.core.txn.features import ask_features
-from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.operations import TxnOperations, check_family
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES
 from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
+from flaredb.model.modify import Action
 from flaredb.txn.answers import GetAnswer
 from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op, Prewrite
 
@@ -26,6 +28,115 @@ PROBE_AGAIN_MS = 10_000
 _CHECKING = Isolation.RC_CHECK_TS
 
 Call = Callable[[TxnOperations], Plan[T]]
+
+
+class SingleCalls:
+    """The calls of one database. Each method is that of TxnOperations, in a transaction of its own."""
+
+    __slots__ = ("_core",)
+
+    def __init__(self, core: TxnCore) -> None:
+        self._core = core
+
+    def core(self, cf: str | None = None) -> TxnCore:
+        """The core for a call. Errors: ValueError for a column family."""
+        if cf is not None:
+            check_family(cf)
+        return self._core
+
+    def get(self, key: Any, cf: str | None, timeout: float | None) -> Plan[bytes | None]:
+        """Read a value."""
+        return get(self.core(cf), key, timeout)
+
+    def ttl(self, key: Any, timeout: float | None) -> Plan[float | None]:
+        """Read how many seconds a value has left."""
+        return once(self.core(), lambda txn: txn.ttl(key), timeout)
+
+    def get_many(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan[list[bytes | None]]:
+        """Read values, in the order of ``keys``."""
+        return once(self.core(cf), lambda txn: txn.get_many(keys), timeout)
+
+    def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan[dict[bytes, bytes]]:
+        """Read the pairs that exist."""
+        return once(self.core(cf), lambda txn: txn.get_dict(keys), timeout)
+
+    def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: float | None) -> Plan[int]:
+        """Count the keys of a range."""
+        return once(self.core(cf), lambda txn: txn.count(start, end, prefix), timeout)
+
+    def scan(self, *arguments: Any) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
+        """A cursor, and what makes the plan of its next page."""
+        *wanted, cf, timeout = arguments
+        scanning = _Scanning(self.core(cf), timeout, wanted)
+        return scanning.cursor, scanning.page
+
+    def put(
+        self, key: Any, value: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: float | None
+    ) -> Plan[None]:
+        """Write a pair."""
+        if ttl is None:
+            return put(self.core(cf), key, value, timeout)
+        return once(self.core(cf), lambda txn: txn.put(key, value, ttl), timeout)
+
+    def put_many(self, pairs: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: float | None) -> Plan[None]:
+        """Write many pairs."""
+        return once(self.core(cf), lambda txn: txn.put_many(pairs, ttl), timeout)
+
+    def delete(self, key: Any, _idempotent: object, cf: str | None, timeout: float | None) -> Plan[None]:
+        """Remove a key."""
+        return delete(self.core(cf), key, timeout)
+
+    def delete_many(self, keys: Any, _idempotent: object, cf: str | None, timeout: float | None) -> Plan[None]:
+        """Remove many keys."""
+        return once(self.core(cf), lambda txn: txn.delete_many(keys), timeout)
+
+    def delete_range(
+        self,
+        start: Any,
+        end: Any,
+        prefix: Any,
+        _idempotent: object,
+        cf: str | None,
+        timeout: float | None,
+        everything: bool,
+    ) -> Plan[None]:
+        """Remove the keys of a range."""
+        return repeated(
+            self.core(cf), lambda txn: txn.delete_range(start, end, prefix, everything=everything), timeout, False
+        )
+
+    def compare_and_swap(
+        self, key: Any, old: Any, new: Any, ttl: Any, cf: str | None, timeout: float | None
+    ) -> Plan[SwapResult]:
+        """Write ``new`` if the value is ``old``."""
+        return repeated(self.core(cf), lambda txn: txn.compare_and_swap(key, old, new, ttl), timeout)
+
+    def change(
+        self, action: Action, key: Any, operand: Any, ttl: Any, cf: str | None, timeout: float | None
+    ) -> Plan[bytes | None]:
+        """Change a value, and return the action's answer."""
+        return repeated(self.core(cf), lambda txn: txn.change(action, key, operand, ttl), timeout)
+
+    def count_with(
+        self,
+        action: Action,
+        key: Any,
+        by: int,
+        ttl: Any,
+        cf: str | None,
+        timeout: float | None,
+        _idempotent: object = None,
+    ) -> Plan[int]:
+        """Change a counter, and return its value afterwards."""
+        return repeated(self.core(cf), lambda txn: txn.count_with(action, key, by, ttl), timeout)
+
+    def append(self, key: Any, value: Any, ttl: Any, cf: str | None, timeout: float | None) -> Plan[int]:
+        """Append to a value, and return its new length."""
+        return repeated(self.core(cf), lambda txn: txn.append(key, value, ttl), timeout)
+
+    def set_ttl(self, key: Any, ttl: Any, timeout: float | None) -> Plan[bool]:
+        """Let a value expire after ``ttl``; None: never."""
+        return repeated(self.core(), lambda txn: txn.set_ttl(key, ttl), timeout)
 
 
 def get(core: TxnCore, key: Any, timeout: float | None) -> Plan[bytes | None]:
@@ -141,7 +252,7 @@ def _to_its_end(plan: Plan[T]) -> Plan[T]:
     return outcome
 
 
-class Scanning:
+class _Scanning:
     """A scan with a snapshot of its own, which lasts until its last page, or until nobody refers to this."""
 
     def __init__(self, core: TxnCore, timeout: float | None, arguments: Iterable[Any]) -> None:

@@ -170,9 +170,9 @@ class TxnState:
         if self.phase is not Phase.OPEN:
             raise ClosedError(f"this transaction {self.phase.value}; begin another")
 
-    def deadline_ms(self, now_ms: int) -> int:
-        """When a call that begins now must end."""
-        due_ms = now_ms + self.timeout_ms
+    def deadline_ms(self, now_ms: int, timeout_ms: int | None = None) -> int:
+        """When a call that begins now must end. ``timeout_ms``: the call's own."""
+        due_ms = now_ms + (timeout_ms or self.timeout_ms)
         return due_ms if self.until_ms is None else min(due_ms, self.until_ms)
 
     def write(self, key: bytes, value: bytes | None, expiry: Expiry | None = None) -> None:

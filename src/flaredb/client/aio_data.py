@@ -1,0 +1,314 @@
+"""The reads and writes of bytes. ``sync_data.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Literal, overload
+
+from flaredb.client.aio_scan import AsyncScan, Pending
+from flaredb.client.core.limits import Buffer
+from flaredb.client.core.results import Row, SwapResult
+from flaredb.client.core.steps import Plan, T
+from flaredb.model.modify import Action
+
+if TYPE_CHECKING:
+    from flaredb.client.core.operations import Operations
+    from flaredb.client.core.txn.operations import TxnOperations
+    from flaredb.client.core.txn.single_calls import SingleCalls
+
+
+class AsyncReads:
+    """The reads of a raw client, a database, a transaction or a snapshot. They differ in who makes the plans."""
+
+    _operations: Operations | SingleCalls | TxnOperations
+
+    def _run(self, plan: Plan[T]) -> Awaitable[T]:
+        raise NotImplementedError
+
+    def _begin(self, plan: Plan[T]) -> Pending[T]:
+        raise NotImplementedError
+
+    async def get(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
+        """The value of a key; None if it has none. b"" is a value."""
+        return await self._run(self._operations.get(key, cf, timeout))
+
+    async def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
+        """Seconds until a key of the default column family expires; math.inf if it stays, None if it has no value."""
+        return await self._run(self._operations.ttl(key, timeout))
+
+    async def get_many(
+        self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
+    ) -> list[bytes | None]:
+        """The values of many keys, in the order of ``keys``; None for a key without a value.
+
+        On raw data this is no snapshot: regions are read at different moments during the call.
+        """
+        return await self._run(self._operations.get_many(keys, cf, timeout))
+
+    async def get_dict(
+        self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
+    ) -> dict[bytes, bytes]:
+        """The pairs of those keys that have a value, in the order of ``keys``. Otherwise like get_many."""
+        return await self._run(self._operations.get_dict(keys, cf, timeout))
+
+    async def count(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
+        return await self._run(self._operations.count(start, end, prefix, cf, timeout))
+
+    @overload
+    def scan(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        reverse: bool = False,
+        keys_only: Literal[False] = False,
+        limit: int | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> AsyncIterator[Row]: ...
+
+    @overload
+    def scan(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        reverse: bool = False,
+        keys_only: Literal[True],
+        limit: int | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> AsyncIterator[bytes]: ...
+
+    def scan(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
+        limit: int | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> AsyncIterator[Any]:
+        """Iterate over (key, value) in [start, end) or with a prefix, in key order; with ``keys_only``, over the keys.
+
+        Rows are fetched lazily in pages, the next page while you use the current one. Splits and moves of regions do
+        not disturb a scan. If ``end`` is None or b"", there is no upper bound. ``reverse`` returns the same rows in
+        descending order. ``timeout`` applies to each page.
+
+        On raw data, pages are read at different moments. Otherwise all rows are of one moment, however long it takes.
+        A transaction's scan leaves out the writes that it makes after this call, or that are still under way.
+        """
+        cursor, page = self._operations.scan(start, end, prefix, reverse, keys_only, limit, cf, timeout)
+        return AsyncScan(lambda: self._begin(page()), cursor)
+
+
+class AsyncWrites(AsyncReads):
+    """The reads and writes of a raw client, a database or a transaction."""
+
+    def _change(self, plan: Plan[T]) -> Awaitable[T]:
+        """Run a plan that writes."""
+        return self._run(plan)
+
+    async def put(
+        self,
+        key: Buffer,
+        value: Buffer,
+        *,
+        ttl: float | timedelta | None = None,
+        idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Write a pair. When this or the transaction's commit returns, a majority of the replicas has it on disk.
+
+        ``ttl``: seconds or a timedelta until the pair expires. Without it the pair stays, even if an earlier one of the
+        key would have expired. ``idempotent``: the write may be applied twice, so if its outcome is unknown, a raw
+        client retries it instead of raising UndeterminedError. This is safe if no other client writes the key.
+        """
+        await self._change(self._operations.put(key, value, ttl, idempotent, cf, timeout))
+
+    async def put_if_absent(
+        self,
+        key: Buffer,
+        value: Buffer,
+        *,
+        ttl: float | timedelta | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> bool:
+        """Write a pair unless the key has a value, atomically. True if it was written."""
+        before: bytes | None = await self._change(self._operations.change(Action.CREATE, key, value, ttl, cf, timeout))
+        return before is None
+
+    async def compare_and_swap(
+        self,
+        key: Buffer,
+        old: Buffer | None,
+        new: Buffer | None,
+        *,
+        ttl: float | timedelta | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> SwapResult:
+        """Write ``new`` if the value is ``old``, atomically. None stands for no value, in both.
+
+        The result is true if it swapped, and contains the previous value.
+        """
+        plan = self._operations.compare_and_swap(key, old, new, ttl, cf, timeout)
+        return await self._change(plan)
+
+    async def delete(
+        self,
+        key: Buffer,
+        *,
+        idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Remove a key; removing an absent one succeeds. ``idempotent`` as for put."""
+        await self._change(self._operations.delete(key, idempotent, cf, timeout))
+
+    async def put_many(
+        self,
+        pairs: Mapping[bytes, Buffer] | Iterable[tuple[Buffer, Buffer]],
+        *,
+        ttl: float | timedelta | None = None,
+        idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Write many pairs. If a key is given twice, its last value counts. ``ttl`` and ``idempotent`` as for put.
+
+        A database or transaction writes all or none; errors: TransactionTooLargeError. On raw data this is not atomic:
+        after an error some pairs may have been written and others not.
+        """
+        await self._change(self._operations.put_many(pairs, ttl, idempotent, cf, timeout))
+
+    async def delete_many(
+        self,
+        keys: Iterable[Buffer],
+        *,
+        idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Remove many keys. As atomic as put_many."""
+        await self._change(self._operations.delete_many(keys, idempotent, cf, timeout))
+
+    async def delete_range(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        everything: bool = False,
+        idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Remove the keys of [start, end), or those with a prefix. As atomic as put_many.
+
+        An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
+        usually a variable that was not set. To remove all keys, pass only ``everything=True``.
+        """
+        await self._change(self._operations.delete_range(start, end, prefix, idempotent, cf, timeout, everything))
+
+    # ------------------------------------------------------------ changes that depend on the value, each atomic
+
+    async def increment(
+        self,
+        key: Buffer,
+        by: int = 1,
+        *,
+        ttl: float | timedelta | None = None,
+        idempotent: bool | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Add ``by`` to a counter and return the sum. No value counts as 0.
+
+        The value is an integer of 64 bits as decimal text, as Redis has it. Errors: RequestRefusedError for any other
+        value, and if the sum has more bits. ``ttl`` applies if there was no value; one that exists keeps its expiry,
+        also in minimum, maximum and append. ``idempotent``: it does no harm to add twice, so if the outcome is unknown
+        a raw client repeats the call: right for numbers that only have to be new.
+        """
+        plan = self._operations.count_with(Action.INCREMENT, key, by, ttl, cf, timeout, idempotent)
+        return await self._change(plan)
+
+    async def minimum(
+        self,
+        key: Buffer,
+        number: int,
+        *,
+        ttl: float | timedelta | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
+        return await self._change(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout))
+
+    async def maximum(
+        self,
+        key: Buffer,
+        number: int,
+        *,
+        ttl: float | timedelta | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
+        return await self._change(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout))
+
+    async def append(
+        self,
+        key: Buffer,
+        value: Buffer,
+        *,
+        ttl: float | timedelta | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Add ``value`` at the end of the key's value, and return the new length in bytes.
+
+        Errors: RequestRefusedError if the value would have more than 8 MiB.
+        """
+        return await self._change(self._operations.append(key, value, ttl, cf, timeout))
+
+    async def get_and_set(
+        self,
+        key: Buffer,
+        value: Buffer,
+        *,
+        ttl: float | timedelta | None = None,
+        cf: str | None = None,
+        timeout: float | None = None,
+    ) -> bytes | None:
+        """Write a pair and return the value before, None if there was none. ``ttl`` as for put."""
+        return await self._change(self._operations.change(Action.REPLACE, key, value, ttl, cf, timeout))
+
+    async def get_and_delete(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
+        """Remove a key and return the value that it had, None if it had none."""
+        return await self._change(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout))
+
+    async def expire(self, key: Buffer, ttl: float | timedelta | None, *, timeout: float | None = None) -> bool:
+        """Let a key of the default column family expire after ``ttl``; None: never. False if it has no value."""
+        return await self._change(self._operations.set_ttl(key, ttl, timeout))
+
+    async def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
+        """Let a key of the default column family never expire. False if it has no value."""
+        return await self._change(self._operations.set_ttl(key, None, timeout))

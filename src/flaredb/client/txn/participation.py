@@ -1,0 +1,75 @@
+"""How recipes take part in a transaction (ADR 59)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Generic, Protocol, TypeVar, cast
+
+from flaredb.client.core.errors import ClosedError, ConflictError, shown
+from flaredb.client.core.txn.key_errors import AGAIN
+from flaredb.client.core.txn.read_set import ReadRange, ReadSet, mark_of
+from flaredb.client.core.txn.state import Phase, TxnState
+
+
+class Participant(Protocol):
+    """A recipe that has work to do when the commit begins."""
+
+    def prepare(self, txn: Any) -> Any:
+        """Write to ``txn``, or add conditions to its commit. A coroutine if the transaction is asyncio's."""
+
+
+Order = TypeVar("Order")
+P = TypeVar("P", bound=Participant)
+
+
+class Participation(Generic[Order]):
+    """A transaction as recipes see it. The commit checks their conditions at its timestamp, whatever the isolation."""
+
+    __slots__ = ("_is_closed", "_participants", "_txn", "order")
+
+    def __init__(self, txn: TxnState, order: Order) -> None:
+        self._txn = txn
+        self.order = order
+        """Its ``alone`` lets several calls count as one."""
+        self._participants: dict[object, Participant] = {}
+        self._is_closed = False
+
+    def add(self, name: object, participant: P) -> P:
+        """The participant of this name; the first one stays. Errors: ClosedError if the commit has begun."""
+        found = self._participants.setdefault(name, participant)
+        if self._is_closed:  # only now, so that a commit in another thread either finds it or is noticed
+            raise ClosedError(f"this transaction {Phase.COMMITTING.value}; begin another")
+        return cast(P, found)
+
+    def close(self) -> Iterator[Participant]:
+        """Take no more participants, and hand out those that there are."""
+        self._is_closed = True
+        while self._participants:
+            yield self._participants.popitem()[1]
+
+    @property
+    def commit_bytes(self) -> int:
+        """The size of what the commit writes, and of what it reads again."""
+        return self._txn.commit_bytes
+
+    def has_written(self, key: bytes) -> bool:
+        """True if the transaction puts or deletes the key."""
+        return key in self._txn.writes
+
+    def require_value(self, key: bytes, value: bytes) -> None:
+        """Let the commit fail unless the key has this value then. Errors: ConflictError if it has read another."""
+        reads = self._reads()
+        reads.note(key, value)
+        reads.required.add(key)
+        if reads.keys[key] != mark_of(value):
+            raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
+
+    def require_empty(self, low: bytes, high: bytes) -> None:
+        """Let the commit fail if [low, high) has a key then."""
+        self._reads().note_page(ReadRange(low, high, False, True, frozenset()), [], is_last=True)
+
+    def _reads(self) -> ReadSet:
+        """Pre: the transaction reads no more, or with snapshot isolation those reads are checked too."""
+        if self._txn.reads is None:
+            self._txn.reads = ReadSet()
+        return self._txn.reads
