@@ -117,6 +117,14 @@ def test_a_round_is_due_once_versions_have_lived_long_enough(driver: Driver) -> 
     assert driver.ask(BeginGc()).blocked_by == b"export"
 
 
+def test_rounds_can_be_closer_together_and_still_keep_versions_for_their_life(driver: Driver) -> None:
+    driver.ask(TakeTimestamps(1))
+    driver.ask(AdvanceGcSafePoint(driver.ask(BeginGc()).new))
+    driver.wall_ms += 60_000
+    assert driver.ask(BeginGc(interval_ms=60_001)) is None
+    assert driver.ask(BeginGc(interval_ms=60_000)).new == (driver.wall_ms - 10 * 60_000) << 18
+
+
 def test_garbage_collection_can_be_switched_off() -> None:
     driver = Driver(PdConfig(schedule=ScheduleConfig(gc_life_time_ms=0)))
     driver.ask(TakeTimestamps(1))

@@ -38,8 +38,8 @@ class Rig:
         clock.machine = self.machines[number]
         return clock
 
-    def restart(self):
-        self.pd.core = PdCore(PdConfig(), self.pd.engine, Random(1), clock=self.clock(0))
+    def restart(self, **config):
+        self.pd.core = PdCore(PdConfig(**config), self.pd.engine, Random(1), clock=self.clock(0))
 
     def ask(self, call):
         self.pd.wall_ms = self.true_ms + self.errors.get(0, 0)
@@ -170,6 +170,22 @@ def test_after_a_long_time_owners_can_renew_their_barriers_and_then_gc_goes_on(h
     assert (rig.collect_ms(), len(rig.ask(m.GetGcState()).barriers)) == (0, 1)
     rig.run(10 * MINUTE_MS)
     assert rig.collect_ms() == rig.true_ms - 10 * MINUTE_MS
+
+
+def test_a_pd_that_clients_start_prolongs_no_barrier_at_its_start_but_does_after_a_sleep():
+    rig = Rig()
+    held_ms = rig.timestamp_ms()
+    rig.ask(m.SetGcBarrier(b"killed", held_ms << LOGICAL_BITS, 60))
+    rig.ask(m.SetGcBarrier(b"export", held_ms + MINUTE_MS << LOGICAL_BITS, 2 * DAY_MS // 1_000))
+    rig.skip(DAY_MS)
+    rig.restart(is_started_by_clients=True)
+    rig.run(6_000)
+    assert rig.collect_ms() == held_ms + MINUTE_MS
+    rig.ask(m.DeleteGcBarrier(b"export"))
+    rig.ask(m.SetGcBarrier(b"reader", rig.timestamp_ms() << LOGICAL_BITS, 60))
+    rig.skip(DAY_MS)
+    rig.run(10_000)
+    assert (rig.collect_ms(), len(rig.ask(m.GetGcState()).barriers)) == (held_ms + MINUTE_MS, 1)
 
 
 def test_versions_get_old_although_timestamps_are_far_ahead():

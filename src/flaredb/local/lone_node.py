@@ -9,6 +9,7 @@ from pathlib import Path
 from flaredb.client.directory import layout
 from flaredb.local.certificates import LocalCertificates
 from flaredb.local.directory_lifetime import Lifetime
+from flaredb.local.directory_upkeep import DirectoryUpkeep
 from flaredb.local.ports import HOST
 from flaredb.server.door import know_owner
 from flaredb.server.observe.logs import setup_logging
@@ -40,7 +41,7 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
     """Start both, publish the address once every region has a leader, and stop both."""
     loop, stop = asyncio.get_running_loop(), asyncio.Event()
     async with contextlib.AsyncExitStack() as started:
-        pd = PdNode(settings)
+        pd = PdNode(settings, is_started_by_clients=True)
         started.push_async_callback(pd.stop)
         await pd.start()
         store = StoreNode(_store_settings(pd.address))
@@ -50,6 +51,8 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
             await asyncio.sleep(LOOK_S)
         if not layout.read_marker(Path()).has_served:
             layout.write_marker(Path())
+        upkeep = DirectoryUpkeep(pd, store)
+        started.push_async_callback(upkeep.finish)
         store.after_each_sync(lifetime.check_store)
         lifetime.serve(pd.address, lambda: loop.call_soon_threadsafe(stop.set))
         await stop.wait()

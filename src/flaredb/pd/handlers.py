@@ -138,7 +138,7 @@ class Handlers:
         self.tso = TimestampOracle(state, config.tso_save_interval_ms)
         self.gc = GcSafePoints(state)
         last_ms = self.tso.offset.unix_ms(self.tso.physical_ms) or self.bootstrapped_at_ms or 0
-        self.time = Timekeeper(clock, self.stores, self.gc, last_ms)
+        self.time = Timekeeper(clock, self.stores, self.gc, last_ms, config.is_started_by_clients)
         self.version_gaps = VersionGaps(state)
         self.backups = BackupSchedule(state, self.settings)
         self.notes: list[Note] = []
@@ -292,7 +292,7 @@ class Handlers:
             return None
         life_ms = self.settings.schedule.gc_life_time_ms
         life_ms = life_ms and max(life_ms, request.life_ms_min)
-        return self.gc.begin(life_ms, self.tso.physical_ms, self._now_ms, self.time.time_ms)
+        return self.gc.begin(life_ms, self.tso.physical_ms, self._now_ms, self.time.time_ms, request.interval_ms)
 
     # ------------------------------------------------------------ start of the cluster
 

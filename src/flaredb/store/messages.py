@@ -243,6 +243,11 @@ class RangePurged:
 
 
 @dataclass(frozen=True, slots=True)
+class LogCompactionWanted:
+    """Propose the compactions of logs that are due now, without waiting for their tick."""
+
+
+@dataclass(frozen=True, slots=True)
 class LeadersHandedOver:
     """The process is about to stop: transfer every leadership to another store, and go on serving meanwhile."""
 
@@ -286,6 +291,7 @@ Input = (
     | ClusterVersionHeard
     | SafePointRaised
     | RangePurged
+    | LogCompactionWanted
     | LeadersHandedOver
     | HeartbeatsWanted
     | AdminReceived

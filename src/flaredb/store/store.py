@@ -46,6 +46,7 @@ from flaredb.store.messages import (
     HeartbeatsWanted,
     Input,
     LeadersHandedOver,
+    LogCompactionWanted,
     OrderReceived,
     RaftReceived,
     RangePurged,
@@ -149,7 +150,7 @@ class Store(StoreState):
         heartbeat_ms = config.raftstore.raft_heartbeat_ticks * config.raftstore.raft_base_tick_interval_ms
         self._round_patience_ms = min(2 * heartbeat_ms, config.read_timeout_ms // 4)
         self._executor = ReadExecutor(engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes)
-        self._upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
+        self.upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
         self._slow_disks = SlowDisks()
         self._load()
         self.split_checks.fit_limits(len(self.peers))
@@ -203,7 +204,7 @@ class Store(StoreState):
             if self.delays.delayed:
                 release_delayed_writes(self)
             run_reads(self, self._executor, self._handled)
-            self._upkeep.run(self)
+            self.upkeep.run(self)
             if (asked := self.pd_time.take_due(self.now_ms)) is not None:
                 self.emit(asked)
         except EngineError as error:
@@ -250,7 +251,7 @@ class Store(StoreState):
             or self.syncs.is_wanted
             or self._executor.has_work()
             or self.split_checks.has_work()
-            or self._upkeep.has_work()
+            or self.upkeep.has_work()
             or self.installer.has_work()
         )
 
@@ -360,6 +361,8 @@ class Store(StoreState):
         elif isinstance(item, RangePurged):
             self._executor.purged(item.region_id, item.cf)
             self.split_checks.purged(item.region_id)
+        elif isinstance(item, LogCompactionWanted):
+            compact_logs(self)
         elif isinstance(item, LeadersHandedOver):
             self._start_leaving()
         elif isinstance(item, AdminReceived):

@@ -19,20 +19,20 @@ class Upkeep:
 
     def __init__(self, engine: Engine, next_sweep_ms: int) -> None:
         self._sweeps = Sweeps(engine, next_sweep_ms)
-        self._garbage = GarbageCollection()
+        self.garbage = GarbageCollection()
         self._recounts = Recounts(next_sweep_ms)
         self._is_scanning = False
 
     def has_work(self) -> bool:
         """True if the next step could go on. Split checks report this themselves."""
-        return self._sweeps.has_work() or self._garbage.has_work() or self._recounts.has_work() or self._is_scanning
+        return self._sweeps.has_work() or self.garbage.has_work() or self._recounts.has_work() or self._is_scanning
 
     def run(self, store: StoreState) -> None:
         """Run one slice of each. Pre: the step's batch is written."""
         if store.split_checks.has_work():
             _run_split_checks(store)
         self._sweeps.run(store)
-        self._garbage.run(store)
+        self.garbage.run(store)
         self._recounts.run(store)
         if store.followed.regions or self._is_scanning:
             keep_feeds(store)

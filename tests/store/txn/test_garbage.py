@@ -7,6 +7,7 @@ from flaredb.store.txn import garbage
 from flaredb.txn.answers import Abort
 from flaredb.txn.commands import BatchRollback
 from flaredb.txn.ranges import next_slice
+from flaredb.txn.rows import encode_key
 
 from .rig import KEY, OTHER, Rig, prewrite, write
 
@@ -100,5 +101,19 @@ def test_an_idle_region_is_read_again_if_its_versions_were_too_young() -> None:
     raise_safe_point(rig, early)
     rig.run_for(500)
     assert rig.rows(rig.leader.id, "txn-history")
+    raise_safe_point(rig, rig.take_ts())
+    rig.run_until(lambda: not rig.rows(rig.leader.id, "txn-history"))
+
+
+def test_a_pass_goes_on_where_an_earlier_process_has_left_it() -> None:
+    rig = Rig()
+    for value in (b"old", b"new"):
+        rig.put(KEY, OTHER, value=value)
+    safe_point, store = rig.take_ts(), rig.leader.store
+    store.upkeep.garbage.resume(store, garbage.Progress(safe_point, 1, encode_key(OTHER)))
+    raise_safe_point(rig, safe_point)
+    rig.run_for(2_000)
+    assert store.upkeep.garbage.progress == garbage.Progress(safe_point)
+    assert len(rig.rows(rig.leader.id, "txn-history")) == 1, "the keys before the cursor wait for the next safe point"
     raise_safe_point(rig, rig.take_ts())
     rig.run_until(lambda: not rig.rows(rig.leader.id, "txn-history"))

@@ -51,6 +51,9 @@ class PdConfig:
     id_window: int = 1_000
     """Ids reserved on disk at a time; a restart skips what is left of the window."""
 
+    is_started_by_clients: bool = False
+    """True for a database directory. A client that needs PD starts it, so none has waited for it to come back."""
+
     def validate(self) -> None:
         """Raise ConfigError for the first invalid value; the message says what to change."""
         for name in ("tso_save_interval_ms", "held_calls_max", "id_window"):

@@ -115,11 +115,14 @@ class GcSafePoints:
         if self._client_until_ms > before_ms:
             self._client_until_ms = max(self._client_until_ms, wall_ms + GO_CLIENT_LIFE_MS)
 
-    def begin(self, life_ms: int, newest_ms: int, now_ms: int, wall_ms: int) -> AdvancedSafePoint | None:
+    def begin(
+        self, life_ms: int, newest_ms: int, now_ms: int, wall_ms: int, apart_ms: int | None = None
+    ) -> AdvancedSafePoint | None:
         """Raise the txn safe point to ``life_ms`` ago if a round of garbage collection is due.
 
-        Rounds are as far apart as versions live. None is due if PD has given no timestamp since the last one;
-        ``newest_ms`` is the time of the newest. A ``life_ms`` of 0 switches them off. ``now_ms`` is monotonic.
+        Rounds are as far apart as versions live, or ``apart_ms``. None is due if PD has given no timestamp since the
+        last one; ``newest_ms`` is the time of the newest. A ``life_ms`` of 0 switches them off.
+        ``now_ms`` is monotonic.
         """
         if life_ms == _DEFAULT_LIFE_MS and _is_within(self._polled_ms, GO_CLIENT_LIFE_MS, now_ms):
             life_ms = GO_CLIENT_LIFE_MS
@@ -130,7 +133,7 @@ class GcSafePoints:
         if life_ms == 0 or is_paused or self._client_until_ms or newest_ms << LOGICAL_BITS <= self._gc:
             return None
         target = self.offset.physical_ms(wall_ms - life_ms) << LOGICAL_BITS
-        if target < max(self._gc + (interval_ms << LOGICAL_BITS), self._txn):
+        if target < max(self._gc + (min(interval_ms, apart_ms or interval_ms) << LOGICAL_BITS), self._txn):
             return None
         return self.advance_txn(target, wall_ms)
 

@@ -257,6 +257,9 @@ class BeginGc:
     life_ms_min: int = 0
     """A shorter gc-life-time counts as this."""
 
+    interval_ms: int | None = None
+    """A round is due after this time already, if that is sooner than usual."""
+
 
 @dataclass(frozen=True, slots=True)
 class SetGcBarrier:

@@ -28,7 +28,9 @@ HEARTBEAT_FRESH_MS = 25_000
 class Timekeeper:
     """Gives the stores their vote, and tells garbage collection when the time has leapt."""
 
-    def __init__(self, clock: ClusterClock | None, stores: Stores, gc: GcSafePoints, last_ms: int) -> None:
+    def __init__(
+        self, clock: ClusterClock | None, stores: Stores, gc: GcSafePoints, last_ms: int, is_started_by_clients: bool
+    ) -> None:
         """``clock``: that of the member; None: the wall clock of each step is right. ``last_ms``: the newest time on
         disk; 0: there is none."""
         self.clock = clock
@@ -40,6 +42,8 @@ class Timekeeper:
         self.wait_ms = 0
         """Above 0: ``time_ms`` is probably far in the past, and a better one should be known within this time."""
         self._last_ms = last_ms
+        self._is_excused = is_started_by_clients
+        """True until the time is first confirmed, if the time before the start has kept no client waiting."""
         self._now_ms: int | None = None
         self._unconfirmed_ms = self._next_stores_ms = 0
         self._reported_ms: dict[StoreId, int] = {}
@@ -68,8 +72,10 @@ class Timekeeper:
         is_behind = not self.is_confirmed and self.time_ms != wall_ms
         self.wait_ms = max(0, PATIENCE_MS - self._unconfirmed_ms) if is_behind else 0
         has_leapt = self.time_ms - before_ms - passed_ms > 2 * TOLERANCE_MS
-        if not is_new_cluster and (self._now_ms is None or has_leapt or passed_ms == GAP_MS_MAX):
+        was_away = self._now_ms is None or has_leapt or passed_ms == GAP_MS_MAX
+        if was_away and not (is_new_cluster or self._is_excused):
             self._gc.pause(now_ms, before_ms, self.time_ms, is_leap=was_confirmed and before_ms > 0 and has_leapt)
+        self._is_excused = self._is_excused and not self.is_confirmed
         self._now_ms = now_ms
 
     def at(self, now_ms: int) -> int:

@@ -62,14 +62,15 @@ class GcWorker:
             if self._loop.serves:
                 await self.collect()
 
-    async def collect(self) -> None:
-        """Run a round if one is due."""
+    async def collect(self, interval_ms: int | None = None) -> None:
+        """Run a round if one is due, which with ``interval_ms`` it is after that time already."""
         started_s = time.monotonic()
         try:
-            begun = await self._loop.call(m.BeginGc(LIFE_MS_MIN))
+            begun = await self._loop.call(m.BeginGc(LIFE_MS_MIN, interval_ms))
             if begun is None:
                 return
-            count = await self._finish_old_txns(begun.new)
+            is_raised = begun.new > await self._loop.call(m.GetGcSafePoint())
+            count = await self._finish_old_txns(begun.new) if is_raised else 0
             await self._loop.call(m.AdvanceGcSafePoint(begun.new))
         except m.PdError:
             return  # the cluster has no regions yet

@@ -9,6 +9,7 @@ import random
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -114,8 +115,15 @@ log = logging.getLogger(__name__)
 class PdNode:
     """One running PD. ``start`` returns when it serves."""
 
-    def __init__(self, settings: PdSettings, exit_process: Callable[[int], Any] = os._exit) -> None:
+    def __init__(
+        self,
+        settings: PdSettings,
+        exit_process: Callable[[int], Any] = os._exit,
+        *,
+        is_started_by_clients: bool = False,
+    ) -> None:
         self.settings = settings
+        self._config = replace(_core_config(settings), is_started_by_clients=is_started_by_clients)
         self.address = ""
         self._kind_urls: dict[str, str] = {}
         self.exit_status = 0
@@ -134,7 +142,7 @@ class PdNode:
         snapshots = StoreSnapshots(settings.data_path, SnapshotLimits(), SnapshotCounters())
         group = GroupConfig(settings.tick_interval_ms, settings.election_interval_ms)
         rng = random.SystemRandom()
-        member = PdMember(_core_config(settings), group, me.member_id, engine, rng, monotonic_ms(), snapshots.files)
+        member = PdMember(self._config, group, me.member_id, engine, rng, monotonic_ms(), snapshots.files)
         member.store.time.clock.machine = machine_id()
         self._closers.append(member.close)
         # PD syncs rarely, and must go on answering and forwarding calls while its disk hangs.
@@ -176,7 +184,7 @@ class PdNode:
         )
         self.loop.start()
         self._members.start()
-        worker = GcWorker(self.loop, partial(finish_old_txns, self.address, security.outgoing))
+        worker = self.gc_worker = GcWorker(self.loop, partial(finish_old_txns, self.address, security.outgoing))
         worker.start()
         self._backups.start()
         self._closers += [worker.stop, self._backups.stop]

@@ -9,6 +9,7 @@ the history, too.
 from __future__ import annotations
 
 from collections import deque
+from typing import NamedTuple
 
 from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import Request, TxnWrite
@@ -33,6 +34,16 @@ _State = tuple[RegionId, int, int]
 
 def _state_of(peer: Peer | Hibernated) -> _State:
     return peer.region.id, peer.region.epoch.version, peer.applied_index if isinstance(peer, Peer) else peer.last_index
+
+
+class Progress(NamedTuple):
+    """How far the regions were read for a safe point. They are read in the order of their ids."""
+
+    safe_point: int = 0
+    region_id: int = 0
+    """The region that is being read; 0: all were."""
+
+    cursor: bytes | None = None
 
 
 class GarbageCollection:
@@ -75,6 +86,20 @@ class GarbageCollection:
     def has_work(self) -> bool:
         """True if the next step could go on."""
         return bool(self._queue) and not self._is_held
+
+    @property
+    def progress(self) -> Progress:
+        """The place from which ``resume`` would go on."""
+        return Progress(self._safe_point, self._queue[0] if self._queue else 0, self._cursor)
+
+    def resume(self, store: StoreState, progress: Progress) -> None:
+        """Go on with the pass of an earlier process. Pre: its safe point is not above PD's; this store leads all."""
+        states = {_state_of(peer) for peer in store.peers.values()}
+        self._safe_point, self._queued = progress.safe_point, {state[:2] for state in states}
+        self._queue = deque(sorted(state[0] for state in states if 0 < progress.region_id <= state[0]))
+        self._cursor = progress.cursor if self._queue and self._queue[0] == progress.region_id else None
+        self._command = self._unchanged = None
+        self._is_held = False
 
     def run(self, store: StoreState) -> None:
         """Read one slice of the first region. Pre: the step's batch is written."""
