@@ -33,6 +33,11 @@ db = flaredb.open(sys.argv[1], timeout=300)
 {}
 db.close()
 """
+COMMAND = """
+import runpy
+sys.argv[1:] = [*{}, '--db', sys.argv[1]]
+runpy.run_module('flaredb', run_name='__main__')
+"""
 KILL_ALL = """
 from tests.local.directories import servers_of
 time.sleep(1.5)
@@ -47,10 +52,10 @@ class Programs:
         self.path, self._copy = top / "db", top / "copy"
         self._clock, self._ahead_s = clocks.WallClock(top / "clock"), 0
 
-    def run(self, code="", after_s=0, arguments=None):
+    def run(self, code="", after_s=0):
         self._ahead_s += after_s
         self._clock.set(self._ahead_s)
-        command = [sys.executable, *(arguments or ["-c", PROGRAM.format(code)]), str(self.path)]
+        command = [sys.executable, "-c", PROGRAM.format(code), str(self.path)]
         environment = os.environ | self._clock.environment
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=HANG_S)
         assert done.returncode == (-9 if "SIGKILL" in code else 0), done.stderr
@@ -133,7 +138,7 @@ def test_snapshots_watches_and_backups_reach_back_for_the_life_of_versions(progr
     assert programs.run(f"print(db.snapshot(at=datetime.fromisoformat({moment!r})).get(b'k'))") == "b'old'"
     assert programs.run(f"print(next(db.watch(b'k', after={revision!r})).value)") == "b'new'"
     place = str(tmp_path / "backups")
-    programs.run(arguments=["-m", "flaredb", "backup", "create", place, "--db"])
+    programs.run(COMMAND.format(["backup", "create", place]))
     programs.run_until(lambda: not programs.rows("txn-history"))
-    programs.run(arguments=["-m", "flaredb", "backup", "restore", place, "--as-of", moment, "--replace", "--db"])
+    programs.run(COMMAND.format(["backup", "restore", place, "--as-of", moment, "--replace"]))
     assert programs.run("print(db[b'k'])") == "b'old'"

@@ -16,6 +16,7 @@ from flaredb.model.ids import RegionId
 from flaredb.model.keys import parse_key
 from flaredb.pd.cluster.heat import MINUTES, Traffic
 from flaredb.security.tls import Tls
+from flaredb.server.kept_code import files_in
 from flaredb.server.pd.console.key_space import key_label, key_space
 from flaredb.server.pd.console.overview import Overview
 from flaredb.server.pd.console.own_pd import OwnPd
@@ -65,9 +66,9 @@ class ConsolePages:
         """The files are read once."""
         for path in ("/", CONSOLE.rstrip("/"), "/dashboard", "/dashboard/"):
             yield web.get(path, self.redirect)
-        for file in sorted(FILES.iterdir()):
-            name = "" if file.name == "index.html" else file.name
-            yield web.get(f"{CONSOLE}{name}", partial(_serve_file, file.read_bytes(), _TYPES[file.suffix]))
+        for name, content in sorted(files_in(FILES).items()):
+            path = CONSOLE if name == "index.html" else f"{CONSOLE}{name}"
+            yield web.get(path, partial(_serve_file, content, _TYPES[Path(name).suffix]))
         yield web.get(f"{CONSOLE_DATA}overview", self.overview)
         yield web.get(f"{CONSOLE_DATA}keys", self.keys)
         yield web.get(f"{CONSOLE_DATA}slow", self.slow)
