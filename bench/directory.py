@@ -1,86 +1,120 @@
-"""What a database in a directory costs: ``python -m bench directory``.
+"""A database in a directory beside sqlite3 (WAL, synchronous=FULL): ``python -m bench directory``.
 
-The time of ``open`` with a first put, and of ``close``; memory and CPU of idle servers; and single calls beside a
-cluster of one store, which has PD in a process of its own and no TLS. Linux only.
+start        from the launch of a Python program to its first get, in a new database or in one with all rows
+whole run    of that program, with its close and exit
+get, put     of a random key of 16 bytes, with a value of 100
+transaction  reads two keys and writes both
+memory       the proportional set size of the program and its servers
+
+With ``--before ../other/src``, only starts are compared, with that version of FlareDB in place of sqlite3.
+The sides take turns, and each ratio is the median of those of the rounds. Linux only.
 """
 
 from __future__ import annotations
 
 import argparse
-import asyncio
-import contextlib
+import compileall
+import json
 import os
 import statistics
+import subprocess
+import sys
 import tempfile
 import time
+from collections import defaultdict
 from pathlib import Path
 
-from bench.database import compare, single_call
-
 import flaredb
-from flaredb.local.waiting import pause
-from flaredb.testing import Cluster
+
+SOURCE = Path(flaredb.__file__).parents[1]
+WORK = Path(__file__).with_name("directory_work.py")
+OURS, SQLITE = "FlareDB", "sqlite3"
+TIMEOUT_S = 600
+
+# These import nothing but their database.
+START = """
+import flaredb, sys, time
+with flaredb.open(sys.argv[1], timeout=120) as db:
+    db.get(b"k")
+    print(time.monotonic())
+"""
+START_SQLITE = """
+import os, sqlite3, sys, time
+os.makedirs(sys.argv[1], exist_ok=True)
+db = sqlite3.connect(sys.argv[1] + "/db", isolation_level=None)
+db.execute("pragma journal_mode = wal")
+db.execute("pragma synchronous = full")
+db.execute("create table if not exists kv (k blob primary key, v blob) without rowid")
+db.execute("select v from kv where k = ?", (b"k",)).fetchone()
+print(time.monotonic())
+db.close()
+"""
+
+Figures = dict[str, tuple[float, float]]
+"""By row of the table: the median and the longest."""
 
 
-def starts(name: str, paths: list[Path]) -> None:
-    """Open and close each path."""
-    opening, closing = [], []
-    for path in paths:
-        began_s = time.perf_counter()
-        with flaredb.open(path) as db:
-            db.put(b"k", b"v")
-            opening.append((ready_s := time.perf_counter()) - began_s)
-        closing.append(time.perf_counter() - ready_s)
-    for what, times in ((f"open {name}, and put", opening), ("close", closing)):
-        print(f"{what:28}median {statistics.median(times):.2f} s, longest {max(times):.2f} s")
+def python(source: Path, *arguments: object) -> str:
+    """The output of a Python that takes FlareDB from ``source``."""
+    command = [sys.executable, "-P", *map(str, arguments)]
+    environment = os.environ | {"PYTHONPATH": str(source)}
+    return subprocess.check_output(command, env=environment, text=True, timeout=TIMEOUT_S)
 
 
-def idle(path: Path, seconds: float) -> None:
-    """Print what the servers take while nobody calls."""
-    with flaredb.open(path) as db:
-        db.put(b"k", b"v")
-        process = _process_in(path)
-        before_s = _cpu_s(process)
-        pause(seconds)
-        share = (_cpu_s(process) - before_s) / seconds
-        resident_mib = int((process / "statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
-    print(f"{'idle servers':28}{share:.1%} of a core, {resident_mib:.0f} MiB resident")
+def start(side: str, source: Path, path: Path, kind: str) -> Figures:
+    """Run one short program."""
+    began_s = time.monotonic()
+    answered_s = float(python(source, "-c", START_SQLITE if side == SQLITE else START, path))
+    start_ms, whole_ms = (answered_s - began_s) * 1000, (time.monotonic() - began_s) * 1000
+    return {f"start, {kind}, ms": (start_ms, start_ms), f"whole run, {kind}, ms": (whole_ms, whole_ms)}
 
 
-def _process_in(path: Path) -> Path:
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            if (process / "cwd").samefile(path):
-                return process
-    raise SystemExit(f"no process serves {path}")
-
-
-def _cpu_s(process: Path) -> float:
-    fields = (process / "stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-async def calls(path: Path, url: str, arguments: argparse.Namespace) -> None:
-    """Compare single calls."""
-    async with flaredb.aio.open(path) as local, flaredb.aio.open(url) as cluster:
-        for work in ("put", "get"):
-            sides = {"directory": single_call(local, work), "one store": single_call(cluster, work)}
-            for at_once in (1, 32):
-                await compare(work, sides, at_once, arguments)
+def print_table(other: str, runs: dict[str, dict[str, list[tuple[float, float]]]]) -> None:
+    """``runs``: by row and side."""
+    print(f"{'':30}{OURS:>10}{'longest':>10}{other:>10}{'longest':>10}{'ratio':>8}")
+    for row, sides in runs.items():
+        cells = [
+            figure
+            for side in (OURS, other)
+            for figure in (statistics.median(run[0] for run in sides[side]), max(run[1] for run in sides[side]))
+        ]
+        ratio = statistics.median(ours[0] / theirs[0] for ours, theirs in zip(sides[OURS], sides[other], strict=True))
+        shown = "".join(f"{figure:>10,.0f}" if figure >= 100 else f"{figure:>10.3g}" for figure in cells)
+        print(f"{row:30}{shown}{ratio:>8.2f}")
 
 
 def main(argv: list[str] | None = None) -> None:
     """Parse the options and measure."""
-    parser = argparse.ArgumentParser(prog="python -m bench directory", description=__doc__)
-    parser.add_argument("--runs", type=int, default=5, help="opens of each kind")
-    parser.add_argument("--idle", type=float, default=5.0, help="seconds")
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=0.5, help="of each side in a round")
+    parser = argparse.ArgumentParser(
+        prog="python -m bench directory", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--before", type=Path, help="the src directory of another checkout")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--starts", type=int, default=4, help="of an existing database, in a round")
+    parser.add_argument("--rows", type=int, default=100_000)
+    parser.add_argument("--seconds", type=float, default=2.0, help="of each kind of call in a round")
+    parser.add_argument("--data-dir", type=Path, help="on the disk that is to be measured")
     arguments = parser.parse_args(argv)
-    with tempfile.TemporaryDirectory() as scratch:
-        paths = [Path(scratch, str(number)) for number in range(arguments.runs)]
-        starts("a new one", paths)
-        starts("it again", paths)
-        idle(paths[0], arguments.idle)
-        with Cluster(stores=1) as cluster:
-            asyncio.run(calls(paths[0], cluster.address, arguments))
+    other = "before" if arguments.before else SQLITE
+    sources = {OURS: SOURCE, other: arguments.before.resolve() if arguments.before else SOURCE}
+    for source in set(sources.values()):
+        if not (source / "flaredb").is_dir():
+            parser.error(f"{source} has no package flaredb")
+        compileall.compile_dir(source / "flaredb", quiet=1)  # as an installation does
+    runs: dict[str, dict[str, list[tuple[float, float]]]] = defaultdict(lambda: defaultdict(list))
+
+    def note(side: str, figures: Figures) -> None:
+        for row, figure in figures.items():
+            runs[row][side].append(figure)
+
+    for number in range(arguments.rounds):
+        sides = list(sources)[:: -1 if number % 2 else 1]
+        with tempfile.TemporaryDirectory(prefix="flaredb-bench-", dir=arguments.data_dir) as scratch:
+            for side in sides:
+                note(side, start(side, sources[side], Path(scratch, side), "new"))
+            for side in () if arguments.before else sides:
+                said = python(SOURCE, WORK, side, Path(scratch, side), arguments.rows, arguments.seconds)
+                note(side, json.loads(said))
+            for side in sides * arguments.starts:
+                note(side, start(side, sources[side], Path(scratch, side), "existing"))
+    print_table(other, dict(sorted(runs.items(), key=lambda row: not row[0].startswith(("start", "whole")))))
