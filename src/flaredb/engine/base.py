@@ -26,6 +26,7 @@ from typing import ClassVar, Final, Protocol, Self
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.exits import EXIT_ENGINE_FAILED, EXIT_STATE_CORRUPT
+from flaredb.model.space import DiskSpace
 
 CF_DEFAULT: Final = "default"
 CF_LOCK: Final = "lock"
@@ -271,6 +272,10 @@ class Engine(Reader, Protocol):
 
     def pressure(self) -> Pressure:
         """The backlog of flushes and compactions; cheap enough to call several times per second."""
+        ...
+
+    def space(self) -> DiskSpace:
+        """Look at the disk, and adapt to what is left of it; cheap enough to call several times per second."""
         ...
 
     def close(self) -> None:

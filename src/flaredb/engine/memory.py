@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import repeat
 from random import Random
 from types import TracebackType
@@ -25,12 +26,25 @@ from flaredb.engine.base import (
     WriteBatch,
 )
 from flaredb.engine.memory_bulk import MemoryLoad, MemoryRangeReader
+from flaredb.model.space import DiskSpace
 
 Keep = Literal["synced", "prefix", "all"]
 """Which unsynced batches survive a crash: none, a random prefix, or all."""
 
 _OPERATION_OVERHEAD_BYTES = 8
 _FRESH_KEYS_INSERTED_ONE_BY_ONE = 8
+
+
+@dataclass(slots=True)
+class MemoryDisk:
+    """The size of the disk under an engine in memory. Rows take the bytes of their keys and values."""
+
+    capacity_bytes: int = 0
+    """0: unlimited."""
+
+    reserve_bytes: int = 0
+    foreign_bytes: int = 0
+    """What other programs have written to it."""
 
 
 class _Table:
@@ -248,7 +262,7 @@ class MemoryEngine(_TableReader):
     the sync starts and calls `sync_through` with it when the virtual time has passed.
     """
 
-    __slots__ = ("_failing", "_gone", "_path", "_synced_sequence", "_undo_log", "backlog")
+    __slots__ = ("_failing", "_gone", "_path", "_synced_sequence", "_undo_log", "backlog", "disk")
 
     def __init__(self, path: str = "memory") -> None:
         super().__init__({cf: _Table() for cf in ALL_CFS})
@@ -260,6 +274,7 @@ class MemoryEngine(_TableReader):
         self._gone = ""
         self.backlog = Pressure()
         """Result of ``pressure``; tests and the simulator set it."""
+        self.disk = MemoryDisk()
 
     @property
     def path(self) -> str:
@@ -328,8 +343,20 @@ class MemoryEngine(_TableReader):
 
     def stats(self) -> dict[str, int]:
         self._check_usable()
-        held = sum(table.size_bytes for table in self._tables.values())
-        return {**dict.fromkeys(STATS_KEYS, 0), "memtable_bytes": held}
+        return {**dict.fromkeys(STATS_KEYS, 0), "memtable_bytes": self.used_bytes}
+
+    @property
+    def used_bytes(self) -> int:
+        """Bytes of all keys and values."""
+        return sum(table.size_bytes for table in self._tables.values())
+
+    def space(self) -> DiskSpace:
+        self._check_usable()
+        disk = self.disk
+        if not disk.capacity_bytes:
+            return DiskSpace()
+        free_bytes = max(disk.capacity_bytes - disk.foreign_bytes - self.used_bytes, 0)
+        return DiskSpace(disk.capacity_bytes, free_bytes, disk.reserve_bytes, free_bytes, disk.reserve_bytes // 2)
 
     def pressure(self) -> Pressure:
         """The value of `backlog`; this engine has no backlog of its own."""
@@ -358,7 +385,7 @@ class MemoryEngine(_TableReader):
             kept = rng.randint(0, unsynced)
         self._undo_newest(unsynced - kept)
         survivor = MemoryEngine(self._path)
-        survivor._tables = self._tables
+        survivor._tables, survivor.disk = self._tables, self.disk
         survivor._synced_sequence = self._synced_sequence + kept
         self._tables = {}
         self._gone = "the engine has crashed"

@@ -119,6 +119,12 @@ class StoreStats:
     store_id: StoreId
     capacity_bytes: int = 0
     available_bytes: int = 0
+    reserve_bytes: int = 0
+    """With less available the store is full (model/space.py). 0: it does not say, as before FlareDB 0.4."""
+
+    is_full: bool = False
+    """It takes no more data. This lasts until somewhat more than the reserve is available."""
+
     used_size_bytes: int = 0
     region_count: int = 0
     start_time_s: int = 0

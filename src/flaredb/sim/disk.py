@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from random import Random
 
 from flaredb.engine.base import ALL_CFS, EngineError, Pressure
-from flaredb.engine.memory import Keep, MemoryEngine
+from flaredb.engine.memory import Keep, MemoryDisk, MemoryEngine
 from flaredb.sim.world import MS, World
 
 Rows = list[tuple[str, bytes, bytes]]
@@ -47,6 +47,10 @@ class Disk:
         self._hangs_until_us = 0
         self._hanging: Callable[[], None] | None = None
         """Finishes the sync that hangs."""
+
+    def set_size(self, capacity_bytes: int, reserve_bytes: int) -> None:
+        """Give the disk a size. Without one it never fills."""
+        self.engine.disk = MemoryDisk(capacity_bytes, reserve_bytes)
 
     def open(self) -> MemoryEngine:
         """The engine for a process that starts."""

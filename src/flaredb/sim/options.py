@@ -237,6 +237,13 @@ class SimOptions:
     sickness: int = 0
     """After the run, check service during this sickness (Sickness); 0: none."""
 
+    disk_bytes: int = 1 << 30
+    disk_spread: int = 1
+    """The disk of each store has a size between ``disk_bytes`` and so many times as much."""
+
+    reserve_bytes: int = 64 << 10
+    """What stores keep free of it."""
+
     events_max: int = 20_000_000
     step_delay_us: int = 50
     """Delay between the arrival of an input and the step that handles it."""

@@ -85,10 +85,14 @@ class SimLink:
         node = self._node
         assert node.store is not None
         self._generation.advance(self.syncs)
+        space = node.disk.engine.space()
         stats = StoreStats(
             node.store_id,
-            capacity_bytes=1 << 30,
-            available_bytes=(1 << 30) - sum(p.stats.size_bytes for p in node.store.peers.values()),
+            capacity_bytes=space.capacity_bytes,
+            available_bytes=space.available_bytes,
+            reserve_bytes=space.reserve_bytes,
+            is_full=space.spare_bytes < 0,
+            used_size_bytes=node.disk.engine.used_bytes,
             region_count=len(node.store.peers),
             health=health_of(node.store),
         )

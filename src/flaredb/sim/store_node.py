@@ -89,6 +89,9 @@ class StoreNode(Process):
         self.cluster = cluster
         self._rng = self.world.rng(self.name)
         self.disk = Disk(self.world, self.world.rng(f"{self.name}/disk"), cluster.options.disk, self.name)
+        options = cluster.options
+        factor = self.world.rng(f"{self.name}/disk size").randint(1, options.disk_spread)
+        self.disk.set_size(options.disk_bytes * factor, options.reserve_bytes)
         self.files = KeptSnapshots()
         self.clock = Clock(self.world, self._rng.randrange(1_000, 1_000_000))
         self._wall_rng = self.world.rng(f"{self.name}/wall clock")

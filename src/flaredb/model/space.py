@@ -1,0 +1,28 @@
+"""The space on a server's disk, and the reserve that writes of users must leave free (docs/adr/0064)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class DiskSpace:
+    """What an engine has found on its disk, in bytes. The default stands for a disk of unknown size."""
+
+    capacity_bytes: int = 0
+    available_bytes: int = 0
+    """Free space, with that of the ballast."""
+
+    reserve_bytes: int = 0
+    """With less available, data must not grow: the rest is for flushes, compactions, deletes and the next start."""
+
+    room_bytes: int = 1 << 62
+    """What can be written at all, if memtables are still to be flushed and the process is to start again."""
+
+    floor_bytes: int = 0
+    """With less room, a replica does not even catch up with its leader."""
+
+    @property
+    def spare_bytes(self) -> int:
+        """How much data may still grow; negative on a full disk."""
+        return self.available_bytes - self.reserve_bytes if self.capacity_bytes else self.room_bytes
