@@ -278,6 +278,10 @@ class Engine(Reader, Protocol):
         """Look at the disk, and adapt to what is left of it; cheap enough to call several times per second."""
         ...
 
+    def make_room(self, size_bytes: int = 0) -> bool:
+        """Get room for the next sync and so many bytes more. False: there is none now, and a sync might fail."""
+        ...
+
     def close(self) -> None:
         """Release the directory. Open snapshots are closed. Closing twice is allowed. Implies no sync.
 

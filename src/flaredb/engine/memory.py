@@ -356,7 +356,14 @@ class MemoryEngine(_TableReader):
         if not disk.capacity_bytes:
             return DiskSpace()
         free_bytes = max(disk.capacity_bytes - disk.foreign_bytes - self.used_bytes, 0)
-        return DiskSpace(disk.capacity_bytes, free_bytes, disk.reserve_bytes, free_bytes, disk.reserve_bytes // 2)
+        reserve_bytes = disk.reserve_bytes
+        return DiskSpace(
+            disk.capacity_bytes, free_bytes, reserve_bytes, free_bytes, reserve_bytes // 2, reserve_bytes // 16
+        )
+
+    def make_room(self, size_bytes: int = 0) -> bool:
+        disk = self.disk
+        return not disk.capacity_bytes or disk.foreign_bytes + self.used_bytes + size_bytes <= disk.capacity_bytes
 
     def pressure(self) -> Pressure:
         """The value of `backlog`; this engine has no backlog of its own."""

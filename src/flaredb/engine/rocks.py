@@ -25,13 +25,16 @@ from __future__ import annotations
 
 import os
 import threading
+import time
 from collections.abc import Sequence
+from dataclasses import replace
 from types import TracebackType
 from typing import Any, NoReturn, Self
 from weakref import WeakSet
 
 import rocksdict as rd
 
+from flaredb.engine.ballast import file_system, make_room_to_start
 from flaredb.engine.base import (
     ALL_CFS,
     CF_DEFAULT,
@@ -63,8 +66,10 @@ from flaredb.engine.rocks_range import RocksRangeReader
 from flaredb.engine.rocks_scan import ByName, Reader
 from flaredb.engine.rocks_setup import library_options
 from flaredb.engine.rocks_size import Span, size_in_range, uncompressed_bytes
+from flaredb.engine.rocks_space import RocksSpace
 from flaredb.engine.rocks_tables import Level0, Table, level0_files, tables_of
 from flaredb.model.commands import DATA_CFS
+from flaredb.model.space import DiskSpace
 
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
 _COUNTED_ROWS_MAX = 1_000
@@ -92,7 +97,11 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
     directory = os.fspath(path)
     opened: list[SyncMark | rd.Rdict] = []
     try:
+        make_room_to_start(directory)
         make_private(directory)
+        disk = file_system(directory)
+        is_short = disk.usable < options.kept_bytes(disk.capacity, disk.capacity)
+        options = replace(options.for_disk(disk.capacity), is_compaction_paused=is_short)
         clear_loading(directory)
         check_files(directory)
         mark = SyncMark(directory, options.mark_every_s)
@@ -245,6 +254,8 @@ class RocksEngine(Reader):
         "_snapshots",
         "_sync_lock",
         "_table_size_bytes",
+        "_unlimited_until_s",
+        "room",
     )
 
     def __init__(
@@ -257,6 +268,8 @@ class RocksEngine(Reader):
         self._table_size_bytes = options.sst_file_size_bytes
         self._memtables = Memtables(options)
         self._level0 = Level0()
+        self.room = RocksSpace(path, options, self._sources)
+        self._unlimited_until_s = 0.0
         self._handles = ByName((cf, database.get_column_family_handle(cf)) for cf in ALL_CFS)
         self._snapshots: WeakSet[RocksSnapshot | RocksRangeReader] = WeakSet()
         self._failure = ""
@@ -295,8 +308,10 @@ class RocksEngine(Reader):
             if ranges:
                 self._flush_before_deletion(ranges)
                 self._memtables.note_ranges(len(ranges), self._sources)
-            self._memtables.before_write(native.size_in_bytes(), self._sources)
+            size_bytes = native.size_in_bytes()
+            self._memtables.before_write(size_bytes, self._sources)
             database.write(native)
+            self.room.written_bytes += size_bytes
         except Exception as error:
             self._fail("write", error)
 
@@ -308,7 +323,8 @@ class RocksEngine(Reader):
         for cf in DATA_CFS:
             spans = [(start, end) for at, start, end in ranges if at == cf]
             if spans and _property(self._sources[cf], _MEMTABLE_ROWS[0]) >= _FLUSHED_ROWS_MIN:
-                if len(spans) > _RANGES_COUNTED_MAX or self._hold_many(cf, spans):
+                is_worth = len(spans) > _RANGES_COUNTED_MAX or self._hold_many(cf, spans)
+                if is_worth and self.room.make_room_to_compact(0):
                     self._sources[cf].flush(False)
 
     def _hold_many(self, cf: str, spans: list[tuple[bytes, bytes]]) -> bool:
@@ -360,16 +376,17 @@ class RocksEngine(Reader):
     def sync(self) -> None:
         with self._sync_lock:
             database = self._check_usable()
-            sequence = database.latest_sequence_number()
+            sequence, written_bytes = database.latest_sequence_number(), self.room.written_bytes
             try:
                 database.flush_wal(True)
+                self.room.synced_bytes = written_bytes
                 self._mark.note(sequence)
             except Exception as error:
                 self._fail("sync", error)
 
     def snapshot(self, deleted_max: int | None = None) -> RocksSnapshot:
         self._check_usable()
-        snapshot = RocksSnapshot(self, self._sources, deleted_max)
+        snapshot = RocksSnapshot(self, self._sources, self._limit(deleted_max))
         self._snapshots.add(snapshot)
         return snapshot
 
@@ -429,6 +446,16 @@ class RocksEngine(Reader):
             self._family_sum("rocksdb.estimate-pending-compaction-bytes"),
         )
 
+    def space(self) -> DiskSpace:
+        self._check_usable()
+        try:
+            return self.room.look()
+        except Exception as error:
+            self._fail("flush", error)
+
+    def make_room(self, size_bytes: int = 0) -> bool:
+        return self.room.make_room_to_sync(size_bytes)
+
     def flush(self) -> None:
         """Write all memtables to table files. For tests and tools; the engine flushes by itself."""
         self._check_usable()
@@ -441,6 +468,7 @@ class RocksEngine(Reader):
                 return
             for snapshot in list(self._snapshots):
                 snapshot.close()
+            self.room.before_close()
             self._drop_scans()
             self._handles.clear()
             self._sources.clear()
@@ -457,15 +485,27 @@ class RocksEngine(Reader):
                 problem, kind = damage or str(error), EngineCorrupted if damage else EngineFailed
             self._mark.close()
             del database  # the last reference: releases the directory even if close() failed
+            self.room.after_close()
             if problem and not failed_before:
                 raise kind(f"{self.path}: closed, but the last flush failed: {problem}")
 
     def _iterator(self, cf: str, end: bytes | None, deleted_max: int | None) -> tuple[Any, Any]:
-        bounds = _bounds(end, deleted_max)
+        bounds = _bounds(end, self._limit(deleted_max))
         return self._sources[cf].iter(bounds), bounds
+
+    def skip_deleted_rows(self, seconds: float) -> None:
+        """Let scans pass over any number of deleted rows for this time, because there is no room to purge them."""
+        self._unlimited_until_s = time.monotonic() + seconds
+
+    def _limit(self, deleted_max: int | None) -> int | None:
+        return None if self._unlimited_until_s and time.monotonic() < self._unlimited_until_s else deleted_max
 
     def _family_sum(self, name: str) -> int:
         return sum(_property(family, name) for family in self._sources.values())
+
+    def has_snapshots(self) -> bool:
+        """True if an open snapshot may keep deleted rows in the files."""
+        return _property(self._sources[CF_DEFAULT], "rocksdb.num-snapshots") > 0
 
     def tables(self, cf: str) -> list[Table]:
         """The table files of a column family."""

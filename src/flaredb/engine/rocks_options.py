@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from flaredb.lazy_dataclasses import dataclass
 
 _MIB = 1024 * 1024
+_KEPT_BYTES_MIN = 32 * _MIB
+_KEPT_ONE_IN = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +70,9 @@ class RocksOptions:
     mark_every_s: float = 1.0
     """How often the number of the last synced write is recorded (rocks_mark.py)."""
 
+    is_compaction_paused: bool = False
+    """RocksDB begins no compactions at first (rocks_space.py)."""
+
     @classmethod
     def with_memory(cls, cache_bytes: int, buffers_bytes: int) -> RocksOptions:
         """Options for a block cache and memtables of these sizes; 0: the default."""
@@ -80,6 +87,26 @@ class RocksOptions:
             memtable_filter_share=0.004 if grows else 0.0,
             wal_size_bytes_max=max(buffers_bytes, small.wal_size_bytes_max),
             level1_size_bytes=max(buffers_bytes, small.level1_size_bytes),
+        )
+
+    def kept_bytes(self, capacity_bytes: int, table_bytes: int) -> int:
+        """The part of the reserve that is for compactions, which never need more than there are table files."""
+        least_bytes = min(_KEPT_BYTES_MIN, capacity_bytes // 4)
+        needed_bytes = max(4 * self.write_buffers_size_bytes, 32 * self.sst_file_size_bytes)
+        return max(min(capacity_bytes // _KEPT_ONE_IN, needed_bytes, table_bytes * 4 // 3), least_bytes)
+
+    def for_disk(self, capacity_bytes: int) -> RocksOptions:
+        """These options with smaller files, if the reserve of such a disk is too small for their compactions."""
+        kept_bytes = max(capacity_bytes // _KEPT_ONE_IN, min(_KEPT_BYTES_MIN, capacity_bytes // 4), 4 * _MIB)
+        if not capacity_bytes:
+            return self
+        return replace(
+            self,
+            write_buffers_size_bytes=min(self.write_buffers_size_bytes, kept_bytes // 4),
+            write_buffer_size_bytes=min(self.write_buffer_size_bytes, kept_bytes // 4),
+            wal_size_bytes_max=min(self.wal_size_bytes_max, kept_bytes),
+            level1_size_bytes=min(self.level1_size_bytes, kept_bytes // 4),
+            sst_file_size_bytes=min(self.sst_file_size_bytes, kept_bytes // 32),
         )
 
     def validate(self) -> None:

@@ -21,6 +21,7 @@ _LOG_OPTIONS = """\
 [DBOptions]
   track_and_verify_wals_in_manifest=true
   manual_wal_flush=true
+  allow_fallocate=false
   avoid_unnecessary_blocking_io=true
 """
 _FILE_BUFFER_BYTES_MAX = 16 * MIB
@@ -43,7 +44,8 @@ def _options_from_file(tuning: RocksOptions, directory: str) -> tuple[Any, dict[
 
     The MANIFEST lists all synced logs that are no longer written, with their sizes. Opening the database then fails if
     such a log is missing or shorter. Otherwise a log that was cut would look like an interrupted write, and would be
-    replayed up to the cut. And a write only fills a buffer: `sync` writes it to the file. Errors: OSError.
+    replayed up to the cut. And a write only fills a buffer: `sync` writes it to the file. Files take no
+    space in advance, so what the disk shows as free is true. Errors: OSError.
     """
     with tempfile.TemporaryDirectory(dir=os.path.join(directory, LOADING_DIRECTORY)) as home:
         with open(os.path.join(home, "OPTIONS-000001"), "w", encoding="ascii") as file:
@@ -91,6 +93,8 @@ def _family_options(families: dict[str, Any], tuning: RocksOptions) -> dict[str,
 
 def _set_common(options: Any, tuning: RocksOptions) -> None:
     options.set_write_buffer_size(tuning.write_buffer_size_bytes)
+    options.set_arena_block_size(min(tuning.write_buffer_size_bytes // 8, tuning.write_buffers_size_bytes // 16, MIB))
+    options.set_disable_auto_compactions(tuning.is_compaction_paused)
     options.set_max_write_buffer_number(tuning.write_buffers_unflushed_max)
     options.set_level_compaction_dynamic_level_bytes(True)
     options.set_max_bytes_for_level_base(tuning.level1_size_bytes)

@@ -11,7 +11,7 @@ from collections.abc import Generator
 from itertools import accumulate, pairwise
 from typing import Any
 
-from flaredb.engine.base import Reader, TooManyDeleted
+from flaredb.engine.base import RangeReader, Reader, TooManyDeleted
 from flaredb.engine.rocks_size import file_numbers
 from flaredb.lazy_dataclasses import dataclass
 
@@ -141,7 +141,7 @@ def in_runs(wanted: list[Table], every: list[Table], size_bytes_max: int) -> lis
     return runs
 
 
-def room_to_compact(tables: list[Table], start: bytes, end: bytes) -> int:
+def room_to_compact(tables: list[Table], start: bytes, end: bytes | None) -> int:
     """About the most bytes that a compaction of [start, end] writes before it deletes any, if all rows are alive.
 
     It takes one level after the other, with the files that these overlap on the next. Those of level 0 go together.
@@ -152,10 +152,41 @@ def room_to_compact(tables: list[Table], start: bytes, end: bytes) -> int:
         taken = _overlapping(upper, start, end)
         if taken:
             taken = taken if taken[0].level else upper
-            below = _overlapping(lower, min(each.first_key for each in taken), max(each.last_key for each in taken))
+            below = _overlapping(lower, *_span(taken))
             most_bytes = max(most_bytes, sum(table.size_bytes for table in (*taken, *below)))
     return most_bytes
 
 
-def _overlapping(tables: list[Table], start: bytes, end: bytes) -> list[Table]:
-    return [table for table in tables if table.first_key <= end and start <= table.last_key]
+def compacted_span(tables: list[Table], start: bytes, end: bytes | None) -> tuple[bytes, bytes | None]:
+    """The keys of all files that a compaction of [start, end] may rewrite, as [start, end)."""
+    low, high = start, end
+    above: list[Table] = []
+    for level in sorted({table.level for table in tables}):
+        files = [table for table in tables if table.level == level]
+        taken = _overlapping(files, start, end)
+        if taken and not level:
+            taken = files
+        below = _overlapping(files, *_span(above)) if above else []
+        if taken or below:
+            first, last = _span(taken + below)
+            low, high = min(low, first), None if high is None else max(high, last)
+        above = taken + below
+    return low, None if high is None else high + b"\0"
+
+
+def alive_bytes(rows: RangeReader, cf: str, limit_bytes: int) -> int:
+    """More than these rows take in table files. They are counted only until that exceeds the limit."""
+    size_bytes, count = 0, 1
+    while size_bytes <= limit_bytes and (page := rows.take(cf, count)):
+        page_bytes = sum(len(key) + len(value) + _ROW_OVERHEAD_BYTES for key, value in page)
+        size_bytes += page_bytes + page_bytes // 32  # index and filter
+        count = max(min(count * _SLICE_BYTES // page_bytes, 2 * count, _SLICE_ROWS), 1)
+    return size_bytes
+
+
+def _span(tables: list[Table]) -> tuple[bytes, bytes]:
+    return min(table.first_key for table in tables), max(table.last_key for table in tables)
+
+
+def _overlapping(tables: list[Table], start: bytes, end: bytes | None) -> list[Table]:
+    return [table for table in tables if (end is None or table.first_key <= end) and start <= table.last_key]

@@ -101,6 +101,8 @@ class LongWrite:
     is_timed: bool = False
     """The operations need the time (``TIMED_FROM``)."""
 
+    is_deletion: bool = False
+
 
 @dataclass(slots=True)
 class Get:

@@ -120,6 +120,14 @@ class ServerIsBusy(RegionError):
         self.backoff_ms = backoff_ms
 
 
+class DiskFull(RegionError):
+    """The disks of these stores have no room for the write; nothing of it was applied."""
+
+    def __init__(self, store_ids: Sequence[StoreId], reason: str) -> None:
+        super().__init__(reason)
+        self.store_ids = tuple(store_ids)
+
+
 class RaftEntryTooLarge(RegionError):
     """The write does not fit a log entry; nothing of it was applied."""
 

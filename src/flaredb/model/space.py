@@ -20,7 +20,10 @@ class DiskSpace:
     """What can be written at all, if memtables are still to be flushed and the process is to start again."""
 
     floor_bytes: int = 0
-    """With less room, a replica does not even catch up with its leader."""
+    """With less room, a follower stays behind if its region can do without it."""
+
+    last_bytes: int = 0
+    """With less room, no transaction may begin to delete: the rest is for ending them, and for garbage collection."""
 
     @property
     def spare_bytes(self) -> int:

@@ -33,6 +33,7 @@ class GroupConfig:
             hibernate_regions=False,
             region_split_size_bytes=0,
             flow_control=_NEVER,
+            heeds_space=False,
         )
 
 

@@ -11,6 +11,7 @@ import re
 from pathlib import Path
 
 from flaredb import __version__
+from flaredb.engine.ballast import make_room_to_start
 from flaredb.engine.rocks_errors import make_private, raise_open_error
 from flaredb.model.errors import ConfigError
 from flaredb.wire.records import StateCorrupted
@@ -58,6 +59,7 @@ def claim_format(directory: str | os.PathLike[str], at_least: int = PLAIN_FORMAT
     Errors: those of ``check_format``.
     """
     number = max(check_format(directory), at_least)
+    make_room_to_start(directory)
     try:
         make_private(os.fspath(directory))
         _write(Path(directory, VERSION_FILE), f"format {number}\nFlareDB {__version__}\n")

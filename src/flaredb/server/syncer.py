@@ -10,6 +10,8 @@ much data any disk is slow: the thread does those syncs.
 A fast disk may become slow or stall. The thread does all syncs while the recent ones are slow, and for a while after a
 long one. If one hangs on the event loop, only the thread can still act: it reports that to ``on_blocked``.
 
+A sync for which the disk has no room is not begun, because it would fail. It waits, like one on a disk that hangs.
+
 The engine marks only some of its syncs (engine/rocks_mark.py). So when writes pause, one more sync marks the last ones.
 """
 
@@ -52,6 +54,8 @@ DISTRUST_SECONDS = 30.0
 
 LOOK_SECONDS = 0.25
 """How often the idle thread looks whether the event loop hangs in a sync."""
+
+NO_ROOM_SECONDS = 0.05
 
 _RECENT_SYNCS = 9
 _PROBE_ROUNDS = 5
@@ -104,7 +108,7 @@ class Syncer:
         """Durations of the last syncs in seconds."""
         self._wanted = 0
         self.is_busy = False
-        """The thread is running a sync."""
+        """The thread is running a sync, or one waits for room."""
         self._is_closed = False
         self._error: Exception | None = None
         self._done: Done = _ignore
@@ -126,7 +130,8 @@ class Syncer:
         if self._pause is None:
             self._await_pause()
         may_wait = (self.is_inline and not self._is_slow()) or (is_alone and self._is_fast())
-        if may_wait and size_bytes <= SMALL_BYTES and not self.is_busy and not self._distrusted_until_s:
+        may_wait = may_wait and size_bytes <= SMALL_BYTES and not self.is_busy and not self._distrusted_until_s
+        if may_wait and self._engine.make_room():
             try:
                 self._sync_inline(sequence)
             except EngineError as error:
@@ -192,7 +197,12 @@ class Syncer:
 
     def _begin(self, done: Done) -> None:
         self.is_busy = True
-        self._orders.put((self._wanted, done))
+        if self._is_closed:
+            return
+        if self._engine.make_room():
+            self._orders.put((self._wanted, done))
+        else:
+            self._loop.call_later(NO_ROOM_SECONDS, lambda: self._begin(self._done))
 
     def _serve(self) -> None:
         """Body of the thread. Results are dropped if the event loop is closed."""

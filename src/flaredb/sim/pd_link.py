@@ -85,13 +85,13 @@ class SimLink:
         node = self._node
         assert node.store is not None
         self._generation.advance(self.syncs)
-        space = node.disk.engine.space()
+        space = node.store.space.disk
         stats = StoreStats(
             node.store_id,
             capacity_bytes=space.capacity_bytes,
             available_bytes=space.available_bytes,
             reserve_bytes=space.reserve_bytes,
-            is_full=space.spare_bytes < 0,
+            is_full=node.store.space.is_full,
             used_size_bytes=node.disk.engine.used_bytes,
             region_count=len(node.store.peers),
             health=health_of(node.store),

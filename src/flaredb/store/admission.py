@@ -40,6 +40,7 @@ from flaredb.store.txn.admission import answer_as_read, collect_deletion, collec
 from flaredb.store.txn.deadlocks import waits_ended
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.watches.gap_times import date_gaps
+from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import check_room, collect_write
 from flaredb.txn.decide import ts_read
 
@@ -134,7 +135,7 @@ def _has_room_for_write(store: StoreState, request: Request, size_bytes: int) ->
             f"raftstore.max-unsynced-size = {config.raftstore.max_unsynced_size_bytes}"
         )
         _refuse_busy(store, request, "disk", reason)
-    elif store.flow.refuses(store.now_ms):
+    elif not store.space.is_full and store.flow.refuses(store.now_ms):  # a full disk has no room to compact
         reason = f"the engine of store {store.store_id} is behind: {store.flow.reason} (storage.flow-control)"
         _refuse_busy(store, request, "engine", reason, store.flow.backoff_ms)
     else:
@@ -187,6 +188,7 @@ def _queue(store: StoreState, peer: Peer, request: Request) -> None:
             request.deadline_ms = store.now_ms + store.config.read_timeout_ms
         peer.reads.add(request)
     elif isinstance(command, (Write, LongWrite)):
+        check_space(store, peer, command, command.size_bytes)
         collect_write(store.config, peer, request)
     elif isinstance(command, TxnWrite):
         check_room(store.config, peer, command.size_bytes)

@@ -110,6 +110,9 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     bulk_load_bytes_min: int = 4 * MIB
     """Snapshots of at least this size are loaded as table files, which is faster, smaller ones written in batches."""
 
+    heeds_space: bool = True
+    """False: nothing is refused because of a full disk."""
+
     def changed(self, **settings: Any) -> StoreConfig:
         """A copy with other settings, each named by its field, whichever section it is in.
 

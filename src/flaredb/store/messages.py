@@ -411,7 +411,9 @@ NOT_STUCK = "all regions have a leader and commit again"
 UNHEARD = "the silent peers have changed"
 INSTALLING = "snapshot is being installed"
 INSTALLED = "snapshot is installed"
-HEALTH_EVENTS = frozenset({SLOW, RECOVERED, STUCK, NOT_STUCK, UNHEARD, INSTALLING, INSTALLED})
+FULL = "the disk is full: this store takes no more data"
+NOT_FULL = "the disk has room again"
+HEALTH_EVENTS = frozenset({FULL, NOT_FULL, SLOW, RECOVERED, STUCK, NOT_STUCK, UNHEARD, INSTALLING, INSTALLED})
 """Events of Notes after which PD should get a store heartbeat at once."""
 
 

@@ -20,6 +20,7 @@ from flaredb.model.region import Region
 from flaredb.raft import LeaseClock
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.timekeeping import Timekeeping
+from flaredb.store.health.space import StoreSpace
 from flaredb.store.health.speed import StoreSpeed
 from flaredb.store.health.stuck import StuckReplicas
 from flaredb.store.hibernation.hibernated import Hibernated
@@ -115,6 +116,7 @@ class StoreState:
         self.liveness = StoreLiveness(config.raftstore.election_timeout_ticks_min, start_id, now_ms)
         election_ticks = config.raftstore.election_timeout_ticks_min
         self.speed = StoreSpeed(config.raftstore.raft_base_tick_interval_ms, election_ticks, now_ms)
+        self.space = StoreSpace(engine, config.heeds_space)
         self.stuck = StuckReplicas(election_ticks)
         self.features = Features()
         """What all stores of the cluster can do, according to PD."""
@@ -133,7 +135,7 @@ class StoreState:
         self.hibernation = HibernationSchedule(config, now_ms)
         self.pd_time = TimestampRequests()
         per_region = (self.syncs, self.delays, self.merges, self.dropped, self.outgoing_snapshots, self.region_views)
-        self.replicas = ReplicaTable((*per_region, self.pd_time))
+        self.replicas = ReplicaTable((*per_region, self.pd_time, self.space))
         self.peers: Mapping[RegionId, Peer | Hibernated] = self.replicas.peers
         """Every replica of this store. This and the next two are parts of ``replicas``, for reading."""
         self.awake: Mapping[RegionId, Peer] = self.replicas.awake

@@ -38,6 +38,8 @@ from flaredb.store.hibernation.sleep import (
     wake_all,
 )
 from flaredb.store.messages import (
+    FULL,
+    NOT_FULL,
     AdminReceived,
     ClockHeard,
     ClusterVersionHeard,
@@ -106,6 +108,7 @@ from flaredb.store.txn.deciding import settle
 from flaredb.store.txn.riding import end_rides
 from flaredb.store.upkeep import Upkeep
 from flaredb.store.watches.watching import close_watches, notify_watches, tend_histories, tick_watches
+from flaredb.store.writes.full_disks import withhold_responses
 from flaredb.store.writes.proposing import propose, release_delayed_writes
 from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.envelopes import RaftEnvelope
@@ -152,6 +155,7 @@ class Store(StoreState):
         self._executor = ReadExecutor(engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes)
         self.upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
         self._slow_disks = SlowDisks()
+        self._was_full = False
         self._load()
         self.split_checks.fit_limits(len(self.peers))
         if eager:
@@ -278,6 +282,12 @@ class Store(StoreState):
     def applying_snapshots(self) -> int:
         """Received snapshots whose rows are not all written yet."""
         return len(self.installer)
+
+    @property
+    def installing_bytes(self) -> int:
+        """The size of their files."""
+        files = (peer.install.file for peer in self.awake.values() if peer.install is not None)
+        return sum(file.size_bytes for file in files if file is not None)
 
     @property
     def snapshot_names(self) -> set[str]:
@@ -445,6 +455,7 @@ class Store(StoreState):
     def _tick_stores(self) -> None:
         tick_liveness(self)
         update_lease_trust(self)
+        self._tick_space()
         self.time.log_changes(self)
         wake_affected(self)
         self._slow_disks.tick(self, self.syncs.oldest_running, self.syncs.sequence)
@@ -457,10 +468,18 @@ class Store(StoreState):
             self._ticks_to_beat = self.config.raftstore.raft_heartbeat_ticks
             for beat in self.liveness.beats(self.store_id, self.now_ms):
                 self.speed.tell(beat)
+                self.space.tell(beat)
                 self.time.tell(self, beat.to_store)
                 self.outbox.put(beat)
         report_hibernated(self)
         check_membership(self)
+
+    def _tick_space(self) -> None:
+        self.space.look()
+        if self.space.is_full != self._was_full:
+            self._was_full, self._ticks_to_beat = self.space.is_full, 0
+            event, level = (FULL, "WARNING") if self._was_full else (NOT_FULL, "INFO")
+            self.note(event, level, size_bytes=self.space.disk.available_bytes, limit=self.space.disk.reserve_bytes)
 
     def _expire(self) -> None:
         """Refuse requests that have waited too long. Runs every EXPIRY_INTERVAL_MS while any request waits."""
@@ -513,6 +532,7 @@ class Store(StoreState):
                 self.syncs.await_readys(peer.region.id)
         size_bytes = batch.size_bytes
         step.write()
+        self.space.note_written(size_bytes)
         self._untrimmed_bytes += size_bytes
         if self._untrimmed_bytes > self.config.log_caches_bytes_max // 2:
             self._untrimmed_bytes = 0
@@ -560,8 +580,11 @@ class Store(StoreState):
     def _send(self) -> None:
         outbox = self.outbox
         if outbox.by_store:
+            if self.space.muted:
+                withhold_responses(self)
             for store_id, envelopes in outbox.by_store.items():
-                self.emit(SendRaft(store_id, envelopes))
+                if envelopes:
+                    self.emit(SendRaft(store_id, envelopes))
             outbox.by_store.clear()
         if outbox.snapshots:
             snapshots, outbox.snapshots = outbox.snapshots, []

@@ -51,6 +51,7 @@ MEMBERS: dict[type[errors.RegionError], tuple[str, Callable[[Any], Any]]] = {
         "server_is_busy",
         lambda error: pb.ServerIsBusy(reason=error.reason, backoff_ms=error.backoff_ms),
     ),
+    errors.DiskFull: ("disk_full", lambda error: pb.DiskFull(store_id=error.store_ids, reason=str(error))),
     errors.RaftEntryTooLarge: (
         "raft_entry_too_large",
         lambda error: pb.RaftEntryTooLarge(region_id=error.region_id, entry_size=error.entry_size_bytes),

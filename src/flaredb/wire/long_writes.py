@@ -32,6 +32,7 @@ def add_part(write: LongWrite, part: Write) -> None:
         keys += (write.lowest_key, write.highest_key)
     write.lowest_key, write.highest_key = min(keys), max(keys)
     write.is_timed = operations[0][0] >= TIMED_FROM
+    write.is_deletion = operations[0][0] == DELETE
     write.count += len(operations)
     write.size_bytes += part.size_bytes
     encoded = _encode(operations)

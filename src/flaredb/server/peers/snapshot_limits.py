@@ -28,9 +28,6 @@ class SnapshotLimits:
     bytes_per_second: int = 100 * MIB
     """server.snap-io-max-bytes-per-sec; 0: no limit."""
 
-    free_bytes_min: int = 64 * MIB
-    """Free disk space that must remain after the snapshot's file is written and its data installed."""
-
     dial_timeout_ms: int = 3_000
     answer_timeout_ms: int = 10_000
     """Time for the snapshot's head to arrive, and for the response to it once it is the snapshot's turn."""

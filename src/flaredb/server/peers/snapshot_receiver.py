@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -63,10 +62,12 @@ class SnapshotReceiver:
         counters: SnapshotCounters,
         rows_check: Callable[[RaftEnvelope], ChunkCheck],
         installing: Callable[[], int] = lambda: 0,
+        make_room: Callable[[RegionId, int, int], str | None] = lambda *_: None,
     ) -> None:
         """``refusal`` returns why the store core refuses a snapshot, or None. ``rows_check`` makes a function that is
         called with each chunk of one snapshot in order, in a thread; it raises StateCorrupted. ``installing`` counts
-        the received snapshots that are not installed yet.
+        the received snapshots that are not installed yet. ``make_room`` gets the region, the size of its snapshot and
+        that of the others being received, and returns why the disk has no room, or None.
         """
         self._store_id = store_id
         self._files = files
@@ -77,6 +78,8 @@ class SnapshotReceiver:
         self._counters = counters
         self._rows_check = rows_check
         self._installing = installing
+        self._make_room = make_room
+        self._coming_bytes = 0
         self._queue = asyncio.Lock()
         """Held by the first of the snapshots that wait."""
         self._background = Background(log)
@@ -108,10 +111,12 @@ class SnapshotReceiver:
                 raise SnapshotRefused(reason)
             region_id, mine = head.envelope.region_id, (head.envelope.message.term, stream)
             self._receiving[region_id] = mine
+            self._coming_bytes += head.size_bytes
             try:
                 async with asyncio.timeout(self._limits.seconds_max(head.size_bytes)):
                     await self._receive(from_store, head, stream)
             finally:
+                self._coming_bytes -= head.size_bytes
                 if self._receiving.get(region_id) is mine:
                     del self._receiving[region_id]
             await stream.close(CLOSE_FLUSH_MS)
@@ -146,16 +151,8 @@ class SnapshotReceiver:
         term, stream = self._receiving.get(region_id, (-1, None))
         if head.envelope.message.term <= term:
             return f"store {self._store_id} is receiving a snapshot of region {region_id} already"
-        free_bytes = shutil.disk_usage(self._files.directory).free
-        # The data is stored twice until the file is deleted: in the file and in the engine.
-        wanted_bytes = 2 * head.size_bytes + self._limits.free_bytes_min
-        if free_bytes < wanted_bytes:
-            return (
-                f"store {self._store_id} has {free_bytes} bytes free, a snapshot of {head.size_bytes} bytes needs "
-                f"{wanted_bytes}"
-            )
         try:
-            refusal = self._refusal(head.envelope)
+            refusal = self._refusal(head.envelope) or self._make_room(region_id, head.size_bytes, self._coming_bytes)
         except StateCorrupted as error:
             return f"the snapshot does not say which region it is of: {error}"
         if refusal is None and stream is not None:

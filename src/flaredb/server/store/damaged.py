@@ -13,6 +13,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from flaredb.engine.ballast import Ballast
 from flaredb.model.ids import RegionId
 from flaredb.model.region import has_majority
 from flaredb.server.observe.logs import log_event
@@ -70,6 +71,7 @@ def set_aside(data_dir: str) -> None:
     directory = Path(data_dir)
     if not (directory / MARK).exists():
         return
+    Ballast(directory).shrink(0)
     target = directory / f"{ASIDE}{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}"
     target.mkdir(mode=0o700, exist_ok=True)
     # The mark goes last: an interrupted move is finished by the next start.

@@ -10,7 +10,6 @@ import asyncio
 import logging
 import os
 import random
-import shutil
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -121,7 +120,6 @@ class StoreNode:
         self._is_stopping = False
         self._flush_answers: Callable[[], None] = lambda: None
         self._started_s = int(time.time())
-        self._disk = (0, 0)
         self._closers: list[Callable[[], Any]] = []
         """Functions that undo ``start``, called last first. They may be coroutine functions."""
 
@@ -454,7 +452,7 @@ class StoreNode:
         return with_split_sizes(self._stats(), self.loop.store)
 
     def _stats(self) -> StoreStats:
-        disk = self._disk_usage()
+        space = self.loop.store.space
         assert self._engine is not None
         engine = self._engine.stats()
         used = sum(engine.get(name, 0) for name in ("sst_bytes", "memtable_bytes", "wal_bytes"))
@@ -462,8 +460,10 @@ class StoreNode:
         now_s = int(time.time())
         return StoreStats(
             store_id=self.store_id,
-            capacity_bytes=disk[0],
-            available_bytes=disk[1],
+            capacity_bytes=space.disk.capacity_bytes,
+            available_bytes=space.disk.available_bytes,
+            reserve_bytes=space.disk.reserve_bytes,
+            is_full=space.is_full,
             used_size_bytes=used,
             region_count=len(self.loop.store.peers),
             start_time_s=self._started_s,
@@ -476,16 +476,6 @@ class StoreNode:
             interval_end_s=now_s,
             health=health_of(self.loop.store),
         )
-
-    def _disk_usage(self) -> tuple[int, int]:
-        """Total and free bytes of the disk; the last known values if they cannot be read."""
-        try:
-            usage = shutil.disk_usage(self.settings.storage.data_dir)
-        except OSError as error:
-            log_event(log, logging.WARNING, "the free space of the disk cannot be read", error=str(error))
-        else:
-            self._disk = (usage.total, usage.free)
-        return self._disk
 
     def measure(self) -> list[Metric]:
         """status_port.Sources: what is measured at a scrape only."""

@@ -8,18 +8,26 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import shutil
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing, suppress
 
 from flaredb.engine.base import ALL_CFS, EngineClosed, EngineCorrupted, EngineError
 from flaredb.engine.rocks import RocksEngine
-from flaredb.engine.rocks_tables import Table, deleted_ends, in_runs, is_wasteful, room_to_compact
+from flaredb.engine.rocks_space import FILES_BYTES
+from flaredb.engine.rocks_tables import (
+    Table,
+    alive_bytes,
+    compacted_span,
+    deleted_ends,
+    in_runs,
+    is_wasteful,
+    room_to_compact,
+)
 from flaredb.model.limits import MIB
 from flaredb.rpc.background import Background
-from flaredb.server.observe.logs import log_event
+from flaredb.server.observe.logs import log_event, once_per
 from flaredb.store.messages import ReadFailed
 from flaredb.wire.admin import Compaction
 
@@ -46,8 +54,8 @@ BUSY_WASTE_SHARE_MIN = 0.1
 RUN_BYTES_MAX = 128 * MIB
 """Files in one compaction. Scans that need a purge, and the end of the process, wait for it."""
 
-FREE_BYTES_MIN = 32 * MIB
-"""Left to the store's writes. A compaction or flush that fills the disk would stop the store, after each start anew."""
+HURRY = 10
+"""While the disk is full or nearly so, all pauses are so many times shorter, and any waste is enough."""
 
 LOG_BYTES_MIN = 16 * MIB
 LOG_CALM_SECONDS = 30.0
@@ -76,6 +84,8 @@ class Reclaimer:
         self._written_s = 0.0
         """When a look last found that something was written."""
         self._reading_s = 0.0
+        self._hurry = 1
+        self._complaints = once_per(60)
         self._is_forced = False
         self._lacking_bytes = 0
         """Room that the last forced compaction lacked."""
@@ -103,15 +113,21 @@ class Reclaimer:
         seen_bytes, calm_s, is_due = -1, 0.0, True
         looks_left, held_looks, looks_max = 0, 1, int(PAUSE_SECONDS_MAX / self._look_s)
         while True:
-            await asyncio.sleep(self._look_s)
+            look_s = self._look_s / self._hurry
+            await asyncio.sleep(look_s)
             looks_left -= 1
+            space = self._engine.space()
+            hurry = HURRY if space.spare_bytes < space.reserve_bytes // 2 else 1
+            if hurry > self._hurry:
+                is_due, looks_left = True, 0
+            self._hurry = hurry
             log_bytes = self._engine.stats()["wal_bytes"]
-            calm_s = calm_s + self._look_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
+            calm_s = calm_s + look_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
             if log_bytes != seen_bytes:
                 is_due, seen_bytes, self._written_s = True, log_bytes, time.monotonic()
             if self._is_forced:
                 continue
-            if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN and self._room_bytes() > 0:
+            if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN and self._make_room(0):
                 await self._flush()
             if not is_due or (looks_left > 0 and (held_looks > 1 or not await self._has_work(calm_s > 0))):
                 continue
@@ -120,7 +136,7 @@ class Reclaimer:
             is_outdated = any(counted_s < self._written_s for _, counted_s in self._alive.values())
             is_due = bool(worked_bytes) or is_outdated or not calm_s
             is_held = freed_bytes * 10 < worked_bytes  # a snapshot, such as a backup's, still needs the rows
-            held_looks = min(2 * held_looks, looks_max) if is_held else 1
+            held_looks = min(2 * held_looks, looks_max // self._hurry) if is_held else 1
             reading_looks = int(PAUSE_PER_READING * self._reading_s / self._look_s)
             looks_left = held_looks if worked_bytes else min(reading_looks, looks_max)
 
@@ -145,30 +161,39 @@ class Reclaimer:
         wasteful = [table for table in every if await self._is_wasteful(table)]
         before_bytes = _size_bytes(every)
         least = CALM_WASTE_BYTES_MIN if is_calm else max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * before_bytes)
-        if _size_bytes(wasteful) < least:
+        if _size_bytes(wasteful) < (least if self._hurry == 1 else 1):
             self._put_off_bytes = _size_bytes(wasteful)
             return 0, 0
         freed_bytes = left = 0
-        for run in in_runs(wasteful, every, min(RUN_BYTES_MAX, self._room_bytes() // 4)):
+        for run in in_runs(wasteful, every, self._run_bytes()):
             began_s = time.monotonic()
             cf, start, end = run[0].cf, run[0].first_key, max(table.last_key for table in run)
             now = self._engine.tables(cf)
             if not {table.name for table in run}.isdisjoint(table.name for table in now):
-                if room_to_compact(now, start, end) > self._room_bytes():
+                if await self._compact_if_room(cf, start, end):
                     left += len(run)
                 else:
-                    await self._purge(cf, start, end)
                     freed_bytes += max(_size_bytes(now) - _size_bytes(self._engine.tables(cf)), 0)
             await asyncio.sleep(time.monotonic() - began_s)
         if left:
-            log_event(log, logging.WARNING, "the disk is too full to compact files with deleted rows", count=left)
+            self._complaints.log(log, logging.WARNING, "the disk is too full to compact files with deleted rows", count=left)
         if count := len(wasteful) - left:
             log_event(log, logging.INFO, "space of deleted rows freed", count=count, size_bytes=freed_bytes)
         return _size_bytes(wasteful), freed_bytes
 
     def _room_bytes(self) -> int:
-        """What a compaction may take of the disk, after the flush with which it begins."""
-        return shutil.disk_usage(self._engine.path).free - self._engine.stats()["memtable_bytes"] - FREE_BYTES_MIN
+        """What a compaction may take of the disk, after the flush with which it begins. Only that of a full store
+        may take nearly all, because no new data comes meanwhile."""
+        space = self._engine.space()
+        return space.room_bytes - FILES_BYTES - (space.last_bytes if space.spare_bytes < 0 else space.floor_bytes)
+
+    def _make_room(self, size_bytes: int) -> bool:
+        return size_bytes <= self._room_bytes() and self._engine.room.make_room_to_compact(size_bytes)
+
+    def _run_bytes(self) -> int:
+        """So few files at a time that their compaction does not make the store full."""
+        spare_bytes = self._engine.space().spare_bytes
+        return min(RUN_BYTES_MAX, (spare_bytes if spare_bytes >= 0 else self._room_bytes()) // 4)
 
     async def _tables(self) -> list[Table]:
         every: list[Table] = []
@@ -183,7 +208,7 @@ class Reclaimer:
         with suppress(EngineCorrupted):  # the checks of replicas deal with damage
             ends = deleted_ends(self._engine, table)
             known_ends, counted_s = self._alive.get(table.name, (0, 0.0))
-            is_outdated = counted_s < min(self._written_s, time.monotonic() - RECOUNT_SECONDS)
+            is_outdated = counted_s < min(self._written_s, time.monotonic() - RECOUNT_SECONDS / self._hurry)
             if ends != known_ends or is_outdated:
                 self._alive.pop(table.name, None)
             if ends and table.name not in self._alive:
@@ -213,7 +238,7 @@ class Reclaimer:
     async def _compact_all(self) -> None:
         """Rewrite all files, range by range. Those without room are tried again after the others have made some."""
         try:
-            self._lacking_bytes = max(-self._room_bytes(), 0)
+            self._lacking_bytes = 0 if self._make_room(0) else max(-self._room_bytes(), 1)
             if self._lacking_bytes:
                 return
             await self._flush()
@@ -233,19 +258,26 @@ class Reclaimer:
         if not tables:
             return []
         deepest = max(table.level for table in tables)
-        run_bytes = min(RUN_BYTES_MAX, self._room_bytes() // 4)
-        runs = in_runs([table for table in tables if table.level == deepest], tables, run_bytes)
+        runs = in_runs([table for table in tables if table.level == deepest], tables, self._run_bytes())
         starts = sorted({b"", *(run[0].first_key for run in runs[1:])})  # files on level 0 may begin alike
         return list(zip(starts, [*starts[1:], None], strict=True))
 
     async def _compact_if_room(self, cf: str, start: bytes, end: bytes | None) -> int:
         """Returns 0, or the bytes that the disk lacks."""
-        tables = self._engine.tables(cf)
-        last_key = max((table.last_key for table in tables), default=start) if end is None else end
-        lacking_bytes = max(room_to_compact(tables, start, last_key) - self._room_bytes(), 0)
-        if not lacking_bytes:
-            await self._purge(cf, start, end)
-        return lacking_bytes
+        tables, room_bytes = self._engine.tables(cf), self._room_bytes()
+        needed_bytes = room_to_compact(tables, start, end)
+        if needed_bytes > room_bytes > 0 and not self._engine.has_snapshots():
+            # Deleted rows are not written again, unless a snapshot shows them.
+            with closing(self._engine.range_reader(*compacted_span(tables, start, end))) as rows:
+                counting = self._thread.submit(alive_bytes, rows, cf, room_bytes)
+                try:
+                    needed_bytes = min(await asyncio.wrap_future(counting), needed_bytes)
+                finally:
+                    wait([counting])  # also at a stop, the thread must be done before the reader is closed
+        if not self._make_room(needed_bytes):
+            return max(room_to_compact(tables, start, end) - self._room_bytes(), 1)
+        await self._purge(cf, start, end)
+        return 0
 
     async def _flush(self) -> None:
         for cf in ALL_CFS:

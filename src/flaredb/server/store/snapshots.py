@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
-from flaredb.model.ids import ClusterId, StoreId
+from flaredb.model.ids import ClusterId, RegionId, StoreId
 from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
 from flaredb.server.observe.logs import log_event
@@ -20,6 +20,7 @@ from flaredb.server.peers.snapshot_sender import SnapshotSender
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.store.messages import Input
 from flaredb.store.store import Store
+from flaredb.store.writes.full_disks import refusal_of_snapshot
 
 SNAPSHOT_DIRECTORY = "snap"
 """Name of the directory in the data directory."""
@@ -65,6 +66,7 @@ class StoreSnapshots:
             self._counters,
             check_rows,
             lambda: store.applying_snapshots,
+            self._make_room,
         )
         self._sweep(0.0)
         self._background.keep_up("sweeping snapshot files", self._keep_sweeping)
@@ -74,6 +76,14 @@ class StoreSnapshots:
         if self._background:
             await self._background.stop()
             await asyncio.gather(self.sender.stop(), self.receiver.stop())
+
+    def _make_room(self, region_id: RegionId, size_bytes: int, coming_bytes: int) -> str | None:
+        store = self._store
+        coming_bytes += store.installing_bytes
+        refusal = refusal_of_snapshot(store, region_id, size_bytes, coming_bytes)
+        if refusal is None and not store.engine.make_room(2 * (size_bytes + coming_bytes)):
+            return f"the disk has no room for a snapshot of {size_bytes} bytes"
+        return refusal
 
     async def _keep_sweeping(self) -> None:
         while True:

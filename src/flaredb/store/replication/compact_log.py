@@ -48,6 +48,32 @@ def _is_too_long(config: StoreConfig, peer: Peer) -> bool:
     )
 
 
+def index_for_space(store: StoreState, peer: Peer) -> int:
+    """Last index to drop because of a disk that is short of space; 0: none.
+
+    The log is not kept for a silent replica if this disk needs the space. Nor is it for one on a full store if a
+    snapshot is smaller: that replica has no room for what was written, and so would never learn that it is deleted.
+    """
+    disk, storage = store.space.disk, peer.storage
+    is_large = storage.log_size_bytes > max(disk.spare_bytes // 2, disk.reserve_bytes // 8)
+    if not peer.is_leader or not (is_large or store.space.is_any_full):
+        return 0
+    is_small = peer.stats.size_bytes <= max(storage.log_size_bytes, store.config.bulk_load_bytes_min)
+    index, has_given_up = peer.synced_applied_index, False
+    for meta in peer.region.peers:
+        progress = peer.node.progress.get(meta.id)
+        if progress is None or meta.id == peer.meta.id or progress.matched >= peer.synced_applied_index:
+            continue
+        is_silent = store.now_ms - peer.contacts.silent_since(meta.id, store.now_ms) >= store.speed.election_ms
+        if progress.state is ProgressState.Snapshot:
+            index = min(index, progress.pending_snapshot)
+        elif is_silent and (is_large or (is_small and store.space.says_full(meta.store_id))):
+            has_given_up |= progress.matched >= storage.apply_state.truncated_index
+        else:
+            index = min(index, progress.matched)
+    return index if (is_large or has_given_up) and index > storage.apply_state.truncated_index else 0
+
+
 def propose_compact_log(config: StoreConfig, peer: Peer) -> bool:
     """Propose a compaction if this peer leads and enough entries can be dropped. True if proposed."""
     if not peer.is_leader or not is_compactable(config, peer):
@@ -62,6 +88,10 @@ def compact_logs(store: StoreState) -> None:
     """Propose the compactions that are due, and trim the log caches."""
     for peer in store.awake.values():
         if propose_compact_log(store.config, peer):
+            store.touched.add(peer.region.id)
+        elif index := index_for_space(store, peer):
+            with contextlib.suppress(ProposalDropped):
+                peer.node.propose(b"", encode_compact_log(index))
             store.touched.add(peer.region.id)
     trim_log_caches(store)
 

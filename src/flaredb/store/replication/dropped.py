@@ -17,7 +17,7 @@ class DroppedMessages:
         self.refused = 0
         """Messages that no working store sends, or that contradict what is stored here."""
         self.appends = 0
-        """Append messages that were dropped because too much waits for the disk."""
+        """Append messages that were dropped because too much waits for the disk, or it is full."""
         self._doubted_until_ms: dict[RegionId, int] = {}
 
     def count_refused(self) -> None:

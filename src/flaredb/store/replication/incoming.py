@@ -31,6 +31,7 @@ from flaredb.store.snapshots.filling import NOTICE, on_notice
 from flaredb.store.snapshots.install import accept_snapshot
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deadlocks import on_waits
+from flaredb.store.writes.full_disks import drops_append
 from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_region
@@ -53,6 +54,7 @@ def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
         envelope = envelope.expanded()
     elif type(envelope) is Beat:
         if envelope.region_id == NO_REGION:
+            store.space.hear(envelope)
             if store.speed.hear(envelope):
                 store.liveness.came_back(envelope.from_store)
             if store.liveness.heard_beat(envelope, store.now_ms):
@@ -145,6 +147,9 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
         return
     if store.syncs.unsynced_bytes > store.config.raftstore.max_unsynced_size_bytes and _brings_entries(message):
         # As if the network had lost it: its leader sends it again, one at a time, until the disk has caught up.
+        store.dropped.count_append()
+        return
+    if store.space.is_full and _brings_entries(message) and drops_append(store, peer, message):
         store.dropped.count_append()
         return
     if message.msg_type is _TIMEOUT_NOW and (peer.install is not None or steps_aside(store, peer.region)):

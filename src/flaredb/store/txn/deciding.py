@@ -17,9 +17,10 @@ from flaredb.model.commands import (
     TxnDelete,
     TxnWrite,
 )
-from flaredb.model.errors import RaftEntryTooLarge, ServerIsBusy, StaleCommand
+from flaredb.model.errors import RaftEntryTooLarge, RegionError, ServerIsBusy, StaleCommand
 from flaredb.model.limits import ENTRY_ROOM_BYTES
 from flaredb.store.admission import hold
+from flaredb.store.checks import LeaderUnknown
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.proposals import Proposal
@@ -31,6 +32,7 @@ from flaredb.store.txn.referring import refers, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.riding import wait_for_ride
 from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_way
+from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
 from flaredb.txn.answers import PessimisticRollbackAnswer, ResolveLockAnswer
 from flaredb.txn.commands import PessimisticLock, PessimisticRollback, Prewrite, RangeCommand, ResolveLock
@@ -158,9 +160,28 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         if txns.drop_request(pending):
             store.answer(pending.request, RaftEntryTooLarge(peer.region.id, size_bytes, size_bytes_max))
         return 0
+    if not _has_space(store, peer, txns, pending, size_bytes):
+        return 0
     pending.operations, pending.reads_wait_from = decision.operations, decision.blocks_reads_from
     _set_answer(pending.request, decision.answer)
     return size_bytes
+
+
+def _has_space(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending, size_bytes: int) -> bool:
+    """False if the command is refused, or waits for another leader. A repeated one writes nothing, and so is not."""
+    command = pending.request.command
+    assert isinstance(command, TxnWrite)
+    try:
+        check_space(store, peer, command, size_bytes)
+    except LeaderUnknown as error:
+        if txns.drop_request(pending):
+            hold(store, peer.parked, pending.request, error)
+    except RegionError as error:
+        if txns.drop_request(pending):
+            store.answer(pending.request, error)
+    else:
+        return True
+    return False
 
 
 def _must_await_pd(store: StoreState, peer: Peer, pending: Pending) -> bool:

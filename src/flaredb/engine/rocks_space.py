@@ -1,0 +1,155 @@
+"""Keeps RocksDB from meeting a full disk, after which it could not go on (docs/adr/0064).
+
+The disk must always have room for a flush of the memtables, and the ballast for another one at the next start. The
+ballast has a further part to work with: it is given up piece by piece, right before it is needed, so that a program
+that goes on filling the disk gets little of it. Use all of this on the engine's own thread.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from flaredb.engine.ballast import START_BYTES, Ballast, file_system, log_bytes
+from flaredb.engine.rocks_options import RocksOptions
+from flaredb.model.commands import DATA_CFS
+from flaredb.model.limits import KIB
+from flaredb.model.space import DiskSpace
+
+WORK_BYTES_MIN = 256 * KIB
+"""The ballast's part to work with is this, and a quarter of the table files."""
+
+SYNC_BYTES = 32 * KIB
+"""What a sync may need beyond its data: whole blocks, and lines of the MANIFEST."""
+
+FILES_BYTES = 128 * KIB
+"""What a flush or compaction may need beyond its rows."""
+
+OVERSIZED_SECONDS = 30.0
+"""A ballast that is far too large shrinks only after this time, because memtables fill again."""
+
+
+class RocksSpace:
+    """The space of one engine."""
+
+    def __init__(self, path: str, options: RocksOptions, families: Mapping[str, Any]) -> None:
+        self._path = path
+        self._options = options
+        self._families = families
+        self._ballast = Ballast(path)
+        self._filters_bytes = int(options.memtable_filter_share * options.write_buffer_size_bytes)
+        self._is_paused = options.is_compaction_paused
+        self._fitting_s = 0.0
+        """When the ballast was last found to be not far too large."""
+        self._memtable_bytes = 0
+        self._work_bytes = 0
+        """As of the last look; 0 before the first."""
+        self._flushed_bytes = 0
+        self.written_bytes = 0
+        self.synced_bytes = 0
+        """These three count the bytes of all batches."""
+
+    def look(self) -> DiskSpace:
+        """Measure, and adapt ballast, log and compactions to what is found. Errors: those of the library."""
+        disk = file_system(self._path)
+        if not disk.capacity:
+            return DiskSpace()
+        memtable_bytes = self._memtable_bytes = self._unflushed_bytes()
+        table_bytes = self._total("rocksdb.live-sst-files-size")
+        kept_bytes = self._options.kept_bytes(disk.capacity, table_bytes)
+        work_bytes = self._work_bytes = WORK_BYTES_MIN + min(table_bytes // 4, kept_bytes // 2)
+        owed_bytes = START_BYTES + 2 * memtable_bytes
+        space = DiskSpace(
+            capacity_bytes=disk.capacity,
+            available_bytes=disk.free + self._ballast.size_bytes,
+            reserve_bytes=kept_bytes + work_bytes + owed_bytes,
+            room_bytes=disk.usable + self._ballast.size_bytes - owed_bytes,
+            floor_bytes=kept_bytes // 2 + work_bytes,
+            last_bytes=work_bytes // 4,
+        )
+        if space.spare_bytes >= 0:
+            self._fit_ballast(owed_bytes + work_bytes)
+        else:
+            most_bytes = disk.usable + self._ballast.size_bytes - SYNC_BYTES
+            self._ballast.grow(min(START_BYTES + memtable_bytes, most_bytes))
+        self._drop_log(space)
+        self._pace_compactions(disk.usable - memtable_bytes, compaction_bytes(kept_bytes, table_bytes))
+        return space
+
+    def make_room(self, size_bytes: int, kept_bytes: int | None = None) -> bool:
+        """Let so much be free, with the help of the ballast. False if that would leave too little for a start."""
+        lacking_bytes = size_bytes - file_system(self._path).usable
+        if lacking_bytes <= 0:
+            return True
+        kept_bytes = START_BYTES + self._memtable_bytes if kept_bytes is None else kept_bytes
+        if self._ballast.size_bytes - lacking_bytes < kept_bytes:
+            return False
+        self._ballast.shrink(self._ballast.size_bytes - lacking_bytes)
+        return True
+
+    def make_room_to_sync(self, more_bytes: int) -> bool:
+        """As ``make_room``, for what was written since the last sync and so much more."""
+        return self.make_room(self.written_bytes - self.synced_bytes + more_bytes + SYNC_BYTES)
+
+    def make_room_to_compact(self, size_bytes: int) -> bool:
+        """As ``make_room``, for a flush and then a compaction that writes so much."""
+        self._memtable_bytes = self._unflushed_bytes()
+        unsynced_bytes = self.written_bytes - self.synced_bytes
+        return self.make_room(unsynced_bytes + self._memtable_bytes + size_bytes + FILES_BYTES)
+
+    def before_close(self) -> None:
+        """Make room for the last flush."""
+        self.make_room(self._unflushed_bytes() + self.written_bytes - self.synced_bytes + FILES_BYTES, START_BYTES)
+
+    def after_close(self) -> None:
+        """Leave the ballast that the next start needs, unless this process has never looked at the disk."""
+        if self._work_bytes:
+            wanted_bytes = START_BYTES + self._work_bytes + min(self._memtable_bytes, log_bytes(self._path))
+            self._ballast.shrink(wanted_bytes)
+            self._ballast.grow(min(wanted_bytes, self._ballast.size_bytes + file_system(self._path).usable))
+
+    def _fit_ballast(self, wanted_bytes: int) -> None:
+        ballast, now_s = self._ballast, time.monotonic()
+        if ballast.size_bytes < wanted_bytes:
+            ballast.grow(wanted_bytes + wanted_bytes // 8)
+        elif ballast.size_bytes > 2 * wanted_bytes and now_s < self._fitting_s + OVERSIZED_SECONDS:
+            return
+        elif ballast.size_bytes > 2 * wanted_bytes:
+            ballast.shrink(wanted_bytes)
+        self._fitting_s = now_s
+
+    def _drop_log(self, space: DiskSpace) -> None:
+        """Flush all families, so that the write-ahead log is deleted, if it takes more than is left for data."""
+        logged_bytes = self.written_bytes - self._flushed_bytes
+        if logged_bytes + 2 * self._memtable_bytes <= space.spare_bytes or logged_bytes < self._work_bytes // 4:
+            return
+        if self._total("rocksdb.num-immutable-mem-table"):
+            self.make_room_to_compact(0)
+        elif self.make_room_to_compact(0):
+            self._flushed_bytes = self.written_bytes
+            for family in self._families.values():
+                family.flush(False)
+
+    def _pace_compactions(self, free_bytes: int, needed_bytes: int) -> None:
+        """RocksDB begins compactions without looking at the disk. So it must not while the largest would not fit."""
+        is_paused = free_bytes < (needed_bytes * 5 // 4 if self._is_paused else needed_bytes)
+        if is_paused == self._is_paused:
+            return
+        self._is_paused = is_paused
+        for family in self._families.values():
+            with suppress(Exception):  # it is in force even if the library cannot write its file of options
+                family.set_options({"disable_auto_compactions": "true" if is_paused else "false"})
+
+    def _unflushed_bytes(self) -> int:
+        sizes = ((cf, each.property_int_value("rocksdb.cur-size-all-mem-tables")) for cf, each in self._families.items())
+        return sum(max((size or 0) - (self._filters_bytes if cf in DATA_CFS else 0), 0) for cf, size in sizes)
+
+    def _total(self, name: str) -> int:
+        return sum(family.property_int_value(name) or 0 for family in self._families.values())
+
+
+def compaction_bytes(kept_bytes: int, table_bytes: int) -> int:
+    """The most that a compaction of RocksDB's own choice writes, about."""
+    return min(kept_bytes * 3 // 4, table_bytes) + FILES_BYTES

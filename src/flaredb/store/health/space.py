@@ -1,0 +1,79 @@
+"""How much space this store has, and which other stores say that they are full. writes/full_disks.py acts on it."""
+
+from __future__ import annotations
+
+from flaredb.engine.base import Engine
+from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.space import DiskSpace
+from flaredb.wire.envelopes import Beat
+
+WRITE_FACTOR = 4
+"""A write is a log entry and a row, each first in the write-ahead log and then in a table file."""
+
+RESUME_SHARE = 8
+"""A full store takes data again once it has this fraction of its reserve to spare."""
+
+
+class StoreSpace:
+    """The engine is asked at each tick, and in between whenever the writes since may have used up what was left."""
+
+    __slots__ = ("_credit_bytes", "_engine", "_full_stores", "_heeds", "disk", "is_full", "muted")
+
+    def __init__(self, engine: Engine, heeds: bool) -> None:
+        """``heeds``: False if the store is to refuse nothing, whatever the engine finds."""
+        self._engine = engine
+        self._heeds = heeds
+        self._credit_bytes = 0
+        self._full_stores: set[StoreId] = set()
+        self.disk = DiskSpace()
+        self.is_full = False
+        self.muted: dict[RegionId, int] = {}
+        """Regions whose entries are not taken, and until when their leaders get no responses to heartbeats."""
+        self.look()
+
+    def look(self) -> None:
+        """Ask the engine. Errors: EngineFailed."""
+        disk = self._engine.space()
+        self.disk = disk if self._heeds else DiskSpace()
+        self.is_full = self.disk.spare_bytes < (self.disk.reserve_bytes // RESUME_SHARE if self.is_full else 0)
+        self._credit_bytes = (self.disk.room_bytes if self.is_full else self.disk.spare_bytes) // 2
+        if not self.is_full:
+            self.muted.clear()
+
+    def note_written(self, size_bytes: int) -> None:
+        """Count a batch. Errors: EngineFailed."""
+        self._credit_bytes -= WRITE_FACTOR * size_bytes
+        if self._credit_bytes < 0 and size_bytes:
+            self.look()
+
+    def fits(self, size_bytes: int, left_bytes: int) -> bool:
+        """True if writes of this size leave so much room."""
+        return WRITE_FACTOR * size_bytes + left_bytes <= self.disk.room_bytes
+
+    def tell(self, beat: Beat) -> None:
+        """Put into a heartbeat of this store whether it is full."""
+        beat.is_answer = self.is_full
+
+    def hear(self, beat: Beat) -> None:
+        """Take that from the heartbeat of another store. Those before version 0.4 never seem full."""
+        if beat.is_answer:
+            self._full_stores.add(beat.from_store)
+        elif self._full_stores:
+            self._full_stores.discard(beat.from_store)
+
+    def says_full(self, store_id: StoreId) -> bool:
+        """True if another store was full at its last heartbeat."""
+        return store_id in self._full_stores
+
+    @property
+    def is_any_full(self) -> bool:
+        """True if this store or another one is full."""
+        return self.is_full or bool(self._full_stores)
+
+    def mute(self, region_id: RegionId, until_ms: int) -> None:
+        """Withhold a region's responses to heartbeats."""
+        self.muted[region_id] = until_ms
+
+    def forget(self, region_id: RegionId) -> None:
+        """The replica is gone, or responds again."""
+        self.muted.pop(region_id, None)
