@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from flaredb.errors import ConfigError as ConfigError
     from flaredb.errors import ConflictError as ConflictError
     from flaredb.errors import ConnectionError as ConnectionError
+    from flaredb.errors import DiskFullError as DiskFullError
     from flaredb.errors import FlareDBError as FlareDBError
     from flaredb.errors import LimitError as LimitError
     from flaredb.errors import RequestRefusedError as RequestRefusedError
@@ -70,6 +71,7 @@ _HOMES = {
     "ConfigError": "flaredb.errors",
     "ConflictError": "flaredb.errors",
     "ConnectionError": "flaredb.errors",
+    "DiskFullError": "flaredb.errors",
     "FlareDBError": "flaredb.errors",
     "LimitError": "flaredb.errors",
     "RequestRefusedError": "flaredb.errors",

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
+from functools import cache
 from typing import NamedTuple
 
 from flaredb.model.limits import KIB, MIB
@@ -45,9 +46,19 @@ def file_system(path: str | os.PathLike[str]) -> FileSystem:
         if capacity and (found.f_bfree == found.f_bavail or os.geteuid()):
             return FileSystem(capacity, free, free)
         if capacity:
-            kept = min(capacity // 40, _EXT4_KEPT_BYTES_MAX)  # not even root gets these
+            kept = _kept_from_root(os.stat(path).st_dev, capacity, found.f_frsize)
             return FileSystem(capacity, free, max(free, found.f_bfree * found.f_frsize - kept))
     return FileSystem(0, _UNKNOWN_BYTES, _UNKNOWN_BYTES)
+
+
+@cache
+def _kept_from_root(device: int, capacity_bytes: int, block_bytes: int) -> int:
+    """The free space of ext4 that not even root gets; an estimate if Linux does not tell."""
+    with suppress(OSError, ValueError):
+        name = os.path.basename(os.readlink(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}"))
+        with open(f"/sys/fs/ext4/{name}/reserved_clusters", encoding="ascii") as clusters:
+            return int(clusters.read()) * block_bytes
+    return min(capacity_bytes // 40, _EXT4_KEPT_BYTES_MAX)
 
 
 class Ballast:
@@ -112,7 +123,8 @@ def make_room_to_start(directory: str | os.PathLike[str]) -> None:
     """Give up as much of a directory's ballast as a start lacks. Call it before anything is written."""
     ballast = Ballast(directory)
     ballast.drop_if_sparse()
-    if ballast.size_bytes:
-        lacking_bytes = 2 * START_BYTES + log_bytes(directory) - file_system(directory).usable
-        if lacking_bytes > 0:
-            ballast.shrink(ballast.size_bytes - lacking_bytes)
+    lacking_bytes = 2 * START_BYTES + log_bytes(directory) - file_system(directory).usable
+    if lacking_bytes > 0 and ballast.size_bytes:
+        ballast.shrink(ballast.size_bytes - lacking_bytes)
+        with suppress(OSError):  # RocksDB's messages, which it would replace anyway
+            os.truncate(os.path.join(directory, "LOG"), 0)

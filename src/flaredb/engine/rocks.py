@@ -468,7 +468,7 @@ class RocksEngine(Reader):
                 return
             for snapshot in list(self._snapshots):
                 snapshot.close()
-            self.room.before_close()
+            self.room.make_room_to_compact(0)
             self._drop_scans()
             self._handles.clear()
             self._sources.clear()

@@ -1,4 +1,4 @@
-"""Keeps RocksDB from meeting a full disk, after which it could not go on (docs/adr/0064).
+"""Keeps RocksDB from meeting a full disk, after which it could not go on (docs/adr/0065).
 
 The disk must always have room for a flush of the memtables, and the ballast for another one at the next start. The
 ballast has a further part to work with: it is given up piece by piece, right before it is needed, so that a program
@@ -7,6 +7,7 @@ that goes on filling the disk gets little of it. Use all of this on the engine's
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -19,13 +20,15 @@ from flaredb.model.limits import KIB
 from flaredb.model.space import DiskSpace
 
 WORK_BYTES_MIN = 256 * KIB
-"""The ballast's part to work with is this, and a quarter of the table files."""
+"""The ballast's part to work with is this, and an eighth of the table files."""
 
 SYNC_BYTES = 32 * KIB
 """What a sync may need beyond its data: whole blocks, and lines of the MANIFEST."""
 
 FILES_BYTES = 128 * KIB
 """What a flush or compaction may need beyond its rows."""
+
+_FLUSHED_BYTES_MIN = 128 * KIB
 
 OVERSIZED_SECONDS = 30.0
 """A ballast that is far too large shrinks only after this time, because memtables fill again."""
@@ -36,11 +39,13 @@ class RocksSpace:
 
     def __init__(self, path: str, options: RocksOptions, families: Mapping[str, Any]) -> None:
         self._path = path
+        self._shown_path = os.path.abspath(path)
         self._options = options
         self._families = families
         self._ballast = Ballast(path)
         self._filters_bytes = int(options.memtable_filter_share * options.write_buffer_size_bytes)
-        self._is_paused = options.is_compaction_paused
+        self.is_paused = options.is_compaction_paused
+        """True while RocksDB may begin no compactions."""
         self._fitting_s = 0.0
         """When the ballast was last found to be not far too large."""
         self._memtable_bytes = 0
@@ -59,7 +64,7 @@ class RocksSpace:
         memtable_bytes = self._memtable_bytes = self._unflushed_bytes()
         table_bytes = self._total("rocksdb.live-sst-files-size")
         kept_bytes = self._options.kept_bytes(disk.capacity, table_bytes)
-        work_bytes = self._work_bytes = WORK_BYTES_MIN + min(table_bytes // 4, kept_bytes // 2)
+        work_bytes = self._work_bytes = WORK_BYTES_MIN + min(table_bytes // 8, kept_bytes // 2)
         owed_bytes = START_BYTES + 2 * memtable_bytes
         space = DiskSpace(
             capacity_bytes=disk.capacity,
@@ -68,6 +73,7 @@ class RocksSpace:
             room_bytes=disk.usable + self._ballast.size_bytes - owed_bytes,
             floor_bytes=kept_bytes // 2 + work_bytes,
             last_bytes=work_bytes // 4,
+            path=self._shown_path,
         )
         if space.spare_bytes >= 0:
             self._fit_ballast(owed_bytes + work_bytes)
@@ -97,11 +103,8 @@ class RocksSpace:
         """As ``make_room``, for a flush and then a compaction that writes so much."""
         self._memtable_bytes = self._unflushed_bytes()
         unsynced_bytes = self.written_bytes - self.synced_bytes
-        return self.make_room(unsynced_bytes + self._memtable_bytes + size_bytes + FILES_BYTES)
-
-    def before_close(self) -> None:
-        """Make room for the last flush."""
-        self.make_room(self._unflushed_bytes() + self.written_bytes - self.synced_bytes + FILES_BYTES, START_BYTES)
+        needed_bytes = unsynced_bytes + self._memtable_bytes + size_bytes + FILES_BYTES
+        return self.make_room(needed_bytes, START_BYTES - FILES_BYTES)  # a start needs less after that
 
     def after_close(self) -> None:
         """Leave the ballast that the next start needs, unless this process has never looked at the disk."""
@@ -121,9 +124,10 @@ class RocksSpace:
         self._fitting_s = now_s
 
     def _drop_log(self, space: DiskSpace) -> None:
-        """Flush all families, so that the write-ahead log is deleted, if it takes more than is left for data."""
+        """Flush all families, so that the write-ahead log is deleted, if they take more than is left for data."""
         logged_bytes = self.written_bytes - self._flushed_bytes
-        if logged_bytes + 2 * self._memtable_bytes <= space.spare_bytes or logged_bytes < self._work_bytes // 4:
+        taken_bytes = logged_bytes + 2 * self._memtable_bytes
+        if taken_bytes <= space.spare_bytes or taken_bytes < max(min(self._work_bytes, space.room_bytes) // 2, _FLUSHED_BYTES_MIN):
             return
         if self._total("rocksdb.num-immutable-mem-table"):
             self.make_room_to_compact(0)
@@ -134,10 +138,10 @@ class RocksSpace:
 
     def _pace_compactions(self, free_bytes: int, needed_bytes: int) -> None:
         """RocksDB begins compactions without looking at the disk. So it must not while the largest would not fit."""
-        is_paused = free_bytes < (needed_bytes * 5 // 4 if self._is_paused else needed_bytes)
-        if is_paused == self._is_paused:
+        is_paused = free_bytes < (needed_bytes * 5 // 4 if self.is_paused else needed_bytes)
+        if is_paused == self.is_paused:
             return
-        self._is_paused = is_paused
+        self.is_paused = is_paused
         for family in self._families.values():
             with suppress(Exception):  # it is in force even if the library cannot write its file of options
                 family.set_options({"disable_auto_compactions": "true" if is_paused else "false"})

@@ -144,14 +144,13 @@ def in_runs(wanted: list[Table], every: list[Table], size_bytes_max: int) -> lis
 def room_to_compact(tables: list[Table], start: bytes, end: bytes | None) -> int:
     """About the most bytes that a compaction of [start, end] writes before it deletes any, if all rows are alive.
 
-    It takes one level after the other, with the files that these overlap on the next. Those of level 0 go together.
+    It takes one level after the other, with the files that these overlap on the next.
     """
     levels = [[table for table in tables if table.level == at] for at in sorted({table.level for table in tables})]
     most_bytes = 0
     for upper, lower in pairwise([*levels, []]):
-        taken = _overlapping(upper, start, end)
+        taken = _taken(upper, start, end)
         if taken:
-            taken = taken if taken[0].level else upper
             below = _overlapping(lower, *_span(taken))
             most_bytes = max(most_bytes, sum(table.size_bytes for table in (*taken, *below)))
     return most_bytes
@@ -163,9 +162,7 @@ def compacted_span(tables: list[Table], start: bytes, end: bytes | None) -> tupl
     above: list[Table] = []
     for level in sorted({table.level for table in tables}):
         files = [table for table in tables if table.level == level]
-        taken = _overlapping(files, start, end)
-        if taken and not level:
-            taken = files
+        taken = _taken(files, start, end)
         below = _overlapping(files, *_span(above)) if above else []
         if taken or below:
             first, last = _span(taken + below)
@@ -182,6 +179,14 @@ def alive_bytes(rows: RangeReader, cf: str, limit_bytes: int) -> int:
         size_bytes += page_bytes + page_bytes // 32  # index and filter
         count = max(min(count * _SLICE_BYTES // page_bytes, 2 * count, _SLICE_ROWS), 1)
     return size_bytes
+
+
+def _taken(level: list[Table], start: bytes, end: bytes | None) -> list[Table]:
+    """The files of a level that a compaction of [start, end] takes: on level 0 also those that overlap these."""
+    taken = _overlapping(level, start, end)
+    while taken and not taken[0].level and len(more := _overlapping(level, *_span(taken))) > len(taken):
+        taken = more
+    return taken
 
 
 def _span(tables: list[Table]) -> tuple[bytes, bytes]:

@@ -15,6 +15,7 @@ from flaredb.local.ports import HOST
 from flaredb.local.processes import Child, ChildFailed, Processes
 from flaredb.local.waiting import pause
 from flaredb.security.tls import Tls, TlsFiles
+from flaredb.server.settings.memory import budget_of_each
 from flaredb.server.settings.toml_file import dump_toml, merge
 
 if TYPE_CHECKING:
@@ -90,7 +91,8 @@ class LocalCluster:
         self.plan = plan
         self.directory = directory
         self._processes = processes
-        self._common_tables = merge(QUICK_STORE, store_tables or {})
+        memory = {"memory-usage-limit": budget_of_each(0, max(len(plan.stores), 1))}
+        self._common_tables = merge(merge(QUICK_STORE, memory), store_tables or {})
         self.pds = [self._make_pd(index) for index in range(len(plan.pds))]
         self.stores: list[StoreProcess] = []
         for ports in plan.stores:

@@ -19,6 +19,7 @@ from typing import NoReturn
 from flaredb.client.directory import layout
 from flaredb.client.directory.launch import BUSY
 from flaredb.client.directory.locks import SERVERS, Locks, without_locks
+from flaredb.engine.ballast import make_room_to_start
 from flaredb.local.directory_lifetime import STOP_S, Lifetime, end
 from flaredb.local.renewal import renewing_certificates
 from flaredb.local.waiting import wait_until
@@ -48,6 +49,8 @@ def main() -> NoReturn:
     try:
         _take_servers_lock(locks)
         lifetime.begin()
+        for part in PARTS:
+            make_room_to_start(part)
         _rotate_log()
         _check_whole()
         _check_mount()

@@ -1,8 +1,8 @@
-"""The space on a server's disk, and the reserve that writes of users must leave free (docs/adr/0064)."""
+"""The space on a server's disk, and the reserve that writes of users must leave free (docs/adr/0065)."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from flaredb.lazy_dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +24,14 @@ class DiskSpace:
 
     last_bytes: int = 0
     """With less room, no transaction may begin to delete: the rest is for ending them, and for garbage collection."""
+
+    path: str = ""
+    """The data directory, for messages."""
+
+    @property
+    def is_short(self) -> bool:
+        """True if the disk is full or nearly so. Space is then freed in a hurry."""
+        return self.spare_bytes < self.reserve_bytes
 
     @property
     def spare_bytes(self) -> int:

@@ -443,6 +443,8 @@ class Store(StoreState):
             self._next_gc_ms = self.now_ms + self.config.raftstore.raft_log_gc_tick_interval_ms
             compact_logs(self)
             tend_histories(self)
+        elif self.space.disk.is_short and self._ticks_to_beat == 1:
+            compact_logs(self)
         if self.watches.count:
             tick_watches(self)
         if self.now_ms >= self._next_split_check_ms:

@@ -57,7 +57,7 @@ RULES: dict[Cause, Rule] = {
     Cause.PROPOSAL_IN_MERGING_MODE: Rule(Where.SAME, *_MISS),
     Cause.DATA_IS_NOT_READY: Rule(Where.SAME, *_MISS),
     Cause.REGION_NOT_INITIALIZED: Rule(Where.NEXT, 2, 1_000),
-    Cause.DISK_FULL: Rule(Where.SAME, 500, 5_000),
+    Cause.DISK_FULL: Rule(Where.SAME, 0, 0, ends=True),
     Cause.RECOVERY_IN_PROGRESS: Rule(Where.ASK_PD, 100, 1_000),
     Cause.FLASHBACK_IN_PROGRESS: Rule(Where.SAME, 0, 0, ends=True),
     Cause.FLASHBACK_NOT_PREPARED: Rule(Where.SAME, 0, 0, ends=True),

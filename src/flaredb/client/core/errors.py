@@ -89,6 +89,15 @@ class TtlNotEnabledError(NotSupportedError):
     """The server does not support values that expire. Nothing was applied."""
 
 
+class DiskFullError(ClientError):
+    """The disks have no room for the write; the text names them. Nothing was applied.
+
+    Reads and deletes go on. The write succeeds again once data was deleted or space was added.
+    """
+
+    retryable = True
+
+
 class WatchLostError(ClientError):
     """Changes are missing from a watch: it was interrupted for too long, was too slow, or too much changed at once.
 

@@ -22,6 +22,7 @@ from flaredb.client.core.errors import (
     ClientError,
     ClusterChangedError,
     ConnectionError,
+    DiskFullError,
     NotSupportedError,
     RequestRefusedError,
     TimeoutError,
@@ -400,4 +401,7 @@ def _fatal(cause: Cause, outcome: Failure, key: bytes, region_id: int) -> Client
         error.args = (f"{outcome.message or error} (server setting raftstore.raft-entry-max-size)",)
         error.region_id = region_id
         return error
+    if cause is Cause.DISK_FULL:
+        text = f"{outcome.message or 'a disk is full'}; nothing was written: delete data, or add space"
+        return DiskFullError(text, key=key, region_id=region_id)
     return RequestRefusedError(f"the region refuses: {outcome.message}", key=key, region_id=region_id)

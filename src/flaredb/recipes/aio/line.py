@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from flaredb.client.clock import now_s
-from flaredb.errors import ClientError, ConnectionError
+from flaredb.errors import ClientError, ConnectionError, DiskFullError
 from flaredb.recipes.aio.calls import POLL_S, Alarm, seconds_until
 from flaredb.recipes.aio.tasks import Db, Event, is_set_within, whole
 
@@ -53,7 +53,7 @@ class Line:
         """Call ``attempt`` whenever it is this waiter's turn and a place may be free, until it returns something.
 
         None after ``timeout`` seconds, or soon after ``stop`` is set. Errors: a ClientError that no repetition can
-        cure. ConnectionError with ``never_connected``: after ``timeout``, or without one at once.
+        cure; DiskFullError. ConnectionError with ``never_connected``: after ``timeout``, or without one at once.
         """
         due_s = None if timeout is None else now_s() + timeout
         stop = stop or Event()
@@ -68,7 +68,8 @@ class Line:
                 except ClientError as error:
                     if isinstance(error, ConnectionError) and error.never_connected:
                         unreached = error
-                    if not (error.retryable or error.undetermined) or (unreached and due_s is None):
+                    is_final = isinstance(error, DiskFullError) or not (error.retryable or error.undetermined)
+                    if is_final or (unreached and due_s is None):
                         raise
                     if not is_logged:
                         log.warning("waiting for a lease, but the cluster does not answer: %s", error)

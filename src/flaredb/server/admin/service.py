@@ -8,7 +8,7 @@ from typing import Any
 
 from flaredb.engine.base import Engine
 from flaredb.model.commands import DELETE_RANGE, PUT, TXN_CFS, Request, Scan, TxnDelete, Write
-from flaredb.model.errors import RegionError, UndeterminedResult
+from flaredb.model.errors import DiskFull, RegionError, UndeterminedResult
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.security.rights import Right
 from flaredb.server.admin.backup import BackupSession
@@ -103,7 +103,7 @@ class AdminService:
             self._referrals.run(lambda referee: referee.hear(result), lambda error: self._resume(slot, result, error))
         elif isinstance(result, RegionError):
             # Callers repeat what failed because the region was moved or split, but not what this store refuses to do.
-            may_repeat = result.retryable or isinstance(result, UndeterminedResult)
+            may_repeat = isinstance(result, UndeterminedResult) or (result.retryable and type(result) is not DiskFull)
             slot.fail(Status.UNAVAILABLE if may_repeat else Status.FAILED_PRECONDITION, str(result))
         else:
             slot.answer(encode(result))

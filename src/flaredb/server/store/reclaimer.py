@@ -116,8 +116,7 @@ class Reclaimer:
             look_s = self._look_s / self._hurry
             await asyncio.sleep(look_s)
             looks_left -= 1
-            space = self._engine.space()
-            hurry = HURRY if space.spare_bytes < space.reserve_bytes // 2 else 1
+            hurry = HURRY if self._engine.space().is_short else 1
             if hurry > self._hurry:
                 is_due, looks_left = True, 0
             self._hurry = hurry
@@ -158,7 +157,9 @@ class Reclaimer:
         names = {table.name for table in every}
         self._alive = {name: verdict for name, verdict in self._alive.items() if name in names}
         self._spared, self._put_off_bytes = [], 0
-        wasteful = [table for table in every if await self._is_wasteful(table)]
+        # While RocksDB compacts nothing, it does not drop the old values of the rows in new files either.
+        is_paused = self._engine.room.is_paused
+        wasteful = [table for table in every if (is_paused and not table.level) or await self._is_wasteful(table)]
         before_bytes = _size_bytes(every)
         least = CALM_WASTE_BYTES_MIN if is_calm else max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * before_bytes)
         if _size_bytes(wasteful) < (least if self._hurry == 1 else 1):
@@ -185,7 +186,7 @@ class Reclaimer:
         """What a compaction may take of the disk, after the flush with which it begins. Only that of a full store
         may take nearly all, because no new data comes meanwhile."""
         space = self._engine.space()
-        return space.room_bytes - FILES_BYTES - (space.last_bytes if space.spare_bytes < 0 else space.floor_bytes)
+        return space.room_bytes - FILES_BYTES - (0 if space.spare_bytes < 0 else space.floor_bytes)
 
     def _make_room(self, size_bytes: int) -> bool:
         return size_bytes <= self._room_bytes() and self._engine.room.make_room_to_compact(size_bytes)

@@ -17,7 +17,7 @@ RESUME_SHARE = 8
 class StoreSpace:
     """The engine is asked at each tick, and in between whenever the writes since may have used up what was left."""
 
-    __slots__ = ("_credit_bytes", "_engine", "_full_stores", "_heeds", "disk", "is_full", "muted")
+    __slots__ = ("_credit_bytes", "_engine", "_full_stores", "_heeds", "disk", "is_full", "muted", "peak_bytes")
 
     def __init__(self, engine: Engine, heeds: bool) -> None:
         """``heeds``: False if the store is to refuse nothing, whatever the engine finds."""
@@ -27,6 +27,8 @@ class StoreSpace:
         self._full_stores: set[StoreId] = set()
         self.disk = DiskSpace()
         self.is_full = False
+        self.peak_bytes = 0
+        """The most room that there was since the store is full."""
         self.muted: dict[RegionId, int] = {}
         """Regions whose entries are not taken, and until when their leaders get no responses to heartbeats."""
         self.look()
@@ -37,6 +39,7 @@ class StoreSpace:
         self.disk = disk if self._heeds else DiskSpace()
         self.is_full = self.disk.spare_bytes < (self.disk.reserve_bytes // RESUME_SHARE if self.is_full else 0)
         self._credit_bytes = (self.disk.room_bytes if self.is_full else self.disk.spare_bytes) // 2
+        self.peak_bytes = max(self.peak_bytes, disk.room_bytes) if self.is_full else 0
         if not self.is_full:
             self.muted.clear()
 

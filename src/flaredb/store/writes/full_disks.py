@@ -1,4 +1,4 @@
-"""What a store does about full disks, its own and those of others (docs/adr/0064).
+"""What a store does about full disks, its own and those of others (docs/adr/0065).
 
 A region takes new data while a majority of its voters is on stores that are not full. Its leader then leaves a full
 store, and a follower there stays behind once it has used half of its reserve. Without such a majority the leader
@@ -83,7 +83,9 @@ def check_space(store: StoreState, peer: Peer, command: Write | LongWrite | TxnW
     if not space.is_any_full and space.fits(store.waiting_write_bytes + size_bytes, disk.floor_bytes):
         return
     need, region = need_of(command), peer.region
-    left_bytes = {Need.GROWS: disk.floor_bytes // 2, Need.BEGINS: disk.last_bytes, Need.ENDS: 0}[need]
+    # Until its garbage is collected, a transaction that deletes takes space. The collection needs some, too.
+    begins_bytes = max(disk.last_bytes, min(space.peak_bytes // 2, disk.floor_bytes // 2))
+    left_bytes = {Need.GROWS: disk.floor_bytes // 2, Need.BEGINS: begins_bytes, Need.ENDS: 0}[need]
     fits = space.fits(size_bytes, left_bytes)
     if not fits or (space.is_full and need is Need.GROWS):
         roomy = _roomy_stores(store, region) - {store.store_id}
@@ -104,11 +106,13 @@ def _refusal(store: StoreState, region: Region, size_bytes: int, need: Need) -> 
         names = ", ".join(map(str, full))
         where = f"the disk of store {names} is full" if len(full) == 1 else f"the disks of stores {names} are full"
         return DiskFull(full, f"{where}, and region {region.id} has no majority on others")
-    sizes = f"{_size(disk.available_bytes)} of {_size(disk.capacity_bytes)} are left at {store.engine.path}"
+    sizes = f"{_size(disk.available_bytes)} of {_size(disk.capacity_bytes)} are left at {disk.path}"
     if store.space.is_full and need is Need.GROWS:
         reason = f"is full: {sizes}, and {_size(disk.reserve_bytes)} are its reserve"
     else:
         reason = f"is too full for a write of {size_bytes} bytes: {sizes}"
+        if need is Need.BEGINS:
+            reason += ". What transactions have deleted takes space until gc-life-time has passed"
     return DiskFull(sorted({*full, store.store_id}), f"the disk of store {store.store_id} {reason}")
 
 
