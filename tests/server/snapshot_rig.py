@@ -69,6 +69,7 @@ class SnapshotRig:
     refusal: Callable[[RaftEnvelope], str | None] = lambda envelope: None
     rows_check: Callable[[RaftEnvelope], ChunkCheck] = lambda envelope: lambda chunk: None
     """Most chunks here are no rows."""
+    lack_of_room: str | None = None
     address: str = ""
 
     def __post_init__(self) -> None:
@@ -87,6 +88,7 @@ class SnapshotRig:
             Pace(self.limits.bytes_per_second),
             self.got,
             lambda envelope: self.rows_check(envelope),
+            make_room=lambda *_: self.lack_of_room,
         )
         self.envelopes: list[RaftEnvelope] = []
         self.server = PeerServer(

@@ -11,11 +11,12 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from flaredb.engine.base import CF_META, EngineCorrupted, EngineError
-from flaredb.engine.memory import MemoryEngine
+from flaredb.engine.memory import MemoryDisk, MemoryEngine
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.server import syncer
@@ -320,3 +321,22 @@ async def test_the_thread_syncs_while_a_disk_that_was_fast_is_slow(threaded, slo
     assert await last_is_on_the_loop([0.0001, 0.005, 0.005])
     assert not await last_is_on_the_loop(slow_s)
     assert await last_is_on_the_loop([0.0001, 0.005, 0.005])
+
+
+@pytest.mark.parametrize("inline", [False, True])
+async def test_a_sync_without_room_is_not_begun_and_waits(inline):
+    engine, outcomes, asked = MemoryEngine(), [], []
+    engine.disk = MemoryDisk(capacity_bytes=100, foreign_bytes=100)
+    batch = engine.batch()
+    batch.put("default", b"k", b"v")
+    engine.write(batch)
+    syncer, make_room = Syncer(engine, inline, Timeline()), MemoryEngine.make_room
+    try:
+        with patch.object(MemoryEngine, "make_room", lambda self: asked.append(1) or make_room(self)):
+            syncer.sync(1, outcomes.append, outcomes.append)
+            await eventually(lambda: len(asked) > 2)
+        assert (outcomes, engine.synced_sequence) == ([], 0)
+        engine.disk.foreign_bytes = 0
+        await eventually(lambda: outcomes == [1])
+    finally:
+        syncer.close()

@@ -52,6 +52,7 @@ from flaredb.store.messages import (
     TimestampGranted,
 )
 from flaredb.store.store import Store
+from flaredb.store.writes.full_disks import refusal_of_snapshot
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 
@@ -227,6 +228,7 @@ class Cluster:
         receiver = self.nodes[effect.to_store]
         chunks = cut_chunks(effect)
         arrives = receiver.alive and not self.drop(envelope) and receiver.store.snapshot_refusal(envelope) is None
+        arrives = arrives and not refusal_of_snapshot(receiver.store, envelope.region_id, sum(map(len, chunks)))
         if arrives:
             receiver.inbox.append(SnapshotReceived(envelope, receiver.files.save(chunks)))
         node.inbox.append(SnapshotSent(envelope.region_id, envelope.to_peer, arrives))

@@ -358,7 +358,13 @@ class MemoryEngine(_TableReader):
         free_bytes = max(disk.capacity_bytes - disk.foreign_bytes - self.used_bytes, 0)
         reserve_bytes = disk.reserve_bytes
         return DiskSpace(
-            disk.capacity_bytes, free_bytes, reserve_bytes, free_bytes, reserve_bytes // 2, reserve_bytes // 16, self._path
+            disk.capacity_bytes,
+            free_bytes,
+            reserve_bytes,
+            free_bytes,
+            reserve_bytes // 2,
+            reserve_bytes // 16,
+            self._path,
         )
 
     def make_room(self, size_bytes: int = 0) -> bool:

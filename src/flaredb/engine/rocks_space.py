@@ -72,7 +72,7 @@ class RocksSpace:
             reserve_bytes=kept_bytes + work_bytes + owed_bytes,
             room_bytes=disk.usable + self._ballast.size_bytes - owed_bytes,
             floor_bytes=kept_bytes // 2 + work_bytes,
-            last_bytes=work_bytes // 4,
+            last_bytes=work_bytes // 2,
             path=self._shown_path,
         )
         if space.spare_bytes >= 0:
@@ -127,7 +127,9 @@ class RocksSpace:
         """Flush all families, so that the write-ahead log is deleted, if they take more than is left for data."""
         logged_bytes = self.written_bytes - self._flushed_bytes
         taken_bytes = logged_bytes + 2 * self._memtable_bytes
-        if taken_bytes <= space.spare_bytes or taken_bytes < max(min(self._work_bytes, space.room_bytes) // 2, _FLUSHED_BYTES_MIN):
+        if taken_bytes <= space.spare_bytes or taken_bytes < max(
+            min(self._work_bytes, space.room_bytes) // 2, _FLUSHED_BYTES_MIN
+        ):
             return
         if self._total("rocksdb.num-immutable-mem-table"):
             self.make_room_to_compact(0)
@@ -147,7 +149,9 @@ class RocksSpace:
                 family.set_options({"disable_auto_compactions": "true" if is_paused else "false"})
 
     def _unflushed_bytes(self) -> int:
-        sizes = ((cf, each.property_int_value("rocksdb.cur-size-all-mem-tables")) for cf, each in self._families.items())
+        sizes = (
+            (cf, each.property_int_value("rocksdb.cur-size-all-mem-tables")) for cf, each in self._families.items()
+        )
         return sum(max((size or 0) - (self._filters_bytes if cf in DATA_CFS else 0), 0) for cf, size in sizes)
 
     def _total(self, name: str) -> int:

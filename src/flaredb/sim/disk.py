@@ -10,6 +10,9 @@ from flaredb.engine.base import ALL_CFS, EngineError, Pressure
 from flaredb.engine.memory import Keep, MemoryDisk, MemoryEngine
 from flaredb.sim.world import MS, World
 
+NO_ROOM_US = 50 * MS
+"""A sync waits for room, as in server/syncer.py."""
+
 Rows = list[tuple[str, bytes, bytes]]
 """(column family, key, value)"""
 
@@ -39,6 +42,8 @@ class Disk:
         self._name = name
         self.engine = MemoryEngine(name)
         self.is_full = False
+        self.has_overflowed = False
+        """A sync has had to wait for room."""
         self.next_sync_fails = False
         """The next sync fails, unless the process ends before."""
         self._incarnation = 0
@@ -51,6 +56,12 @@ class Disk:
     def set_size(self, capacity_bytes: int, reserve_bytes: int) -> None:
         """Give the disk a size. Without one it never fills."""
         self.engine.disk = MemoryDisk(capacity_bytes, reserve_bytes)
+
+    def fill_up_to(self, free_bytes: int | None) -> None:
+        """Let another program take all but so much of the disk; None: it deletes what it has written."""
+        disk = self.engine.disk
+        left_bytes = disk.capacity_bytes - self.engine.used_bytes
+        disk.foreign_bytes = 0 if free_bytes is None else max(left_bytes - free_bytes, 0)
 
     def open(self) -> MemoryEngine:
         """The engine for a process that starts."""
@@ -84,6 +95,7 @@ class Disk:
     def mend(self) -> None:
         """Repair the disk: remove all faults that have not occurred yet."""
         self.make_room()
+        self.fill_up_to(None)
         self.hang(0)
         self.next_sync_fails = False
         self.speed = DiskSpeed()
@@ -130,6 +142,10 @@ class Disk:
                 return
             if self._world.now_us < self._hangs_until_us:
                 self._hanging = finish
+                return
+            if not self.engine.make_room():
+                self.has_overflowed = True
+                self._world.after(NO_ROOM_US, finish)
                 return
             self._is_busy = False
             if self.next_sync_fails:

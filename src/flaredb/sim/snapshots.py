@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from flaredb.sim.world import MS, SECOND, Action
 from flaredb.store.messages import SendSnapshot, SnapshotReceived, SnapshotSent
+from flaredb.store.writes.full_disks import refusal_of_snapshot
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import decode_envelopes, encode_envelopes
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
@@ -115,7 +116,9 @@ class SnapshotCarrier:
         network = self._cluster.network
         if target.store is None or target.is_paused or network.is_cut(source.name, target.name):
             return False
-        refusal = target.store.snapshot_refusal(envelope)
+        refusal = target.store.snapshot_refusal(envelope) or refusal_of_snapshot(
+            target.store, envelope.region_id, sum(map(len, chunks)), target.store.installing_bytes
+        )
         if refusal is not None or self._rng.random() < network.weather.loss:
             self._cluster.world.trace(target.name, "refuses", f"r{envelope.region_id} {refusal or 'lost'}")
             return False

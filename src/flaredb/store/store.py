@@ -534,7 +534,7 @@ class Store(StoreState):
                 self.syncs.await_readys(peer.region.id)
         size_bytes = batch.size_bytes
         step.write()
-        self.space.note_written(size_bytes)
+        self.space.note_written()
         self._untrimmed_bytes += size_bytes
         if self._untrimmed_bytes > self.config.log_caches_bytes_max // 2:
             self._untrimmed_bytes = 0

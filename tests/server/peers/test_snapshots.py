@@ -123,7 +123,8 @@ async def test_a_snapshot_of_an_unreadable_region_is_refused_not_fatal(rig: Snap
 
 
 async def test_a_full_disk_is_refused_before_anything_is_sent(tmp_path: Path) -> None:
-    async with snapshot_rig(tmp_path, SnapshotLimits(free_bytes_min=1 << 62)) as rig:
+    async with snapshot_rig(tmp_path) as rig:
+        rig.lack_of_room = "the disk is too full"
         source = rig.send(Source(CHUNKS))
         await eventually(lambda: rig.outcomes)
         assert (rig.outcomes, source.made, rig.on_disk()) == ([False], 0, [])

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from itertools import pairwise
 from random import Random
 from types import SimpleNamespace
 
 import pytest
 
-from flaredb.engine.base import CF_DEFAULT
+from flaredb.engine.base import CF_DEFAULT, TooManyDeleted
 from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
+from flaredb.engine.rocks_space import FILES_BYTES
 from flaredb.engine.rocks_tables import Table, room_to_compact
 from flaredb.model.limits import MIB
 from flaredb.server.store import reclaimer as reclaimer_module
-from flaredb.server.store.reclaimer import FREE_BYTES_MIN, Reclaimer
+from flaredb.server.store.purger import Purger
+from flaredb.server.store.reclaimer import Reclaimer
+from flaredb.store.messages import PurgeRange, RangePurged
+from tests.engine.small_disk import SmallDisk
 from tests.server.pd_rig import until
 
 KEYS = [b"%04d" % number for number in range(400)]
@@ -179,6 +182,18 @@ def purges(engine, monkeypatch):
     return asked
 
 
+@pytest.fixture
+def disk(tmp_path, monkeypatch):
+    return SmallDisk(monkeypatch, tmp_path, 256 * MIB)
+
+
+def leave_room(disk, engine, room_bytes):
+    """Fill the disk, so that a compaction may write so much."""
+    engine.sync()
+    disk.fill(8 * MIB)
+    disk.foreign_bytes += engine.space().room_bytes - FILES_BYTES - room_bytes
+
+
 async def look_once(engine):
     reclaimer = Reclaimer(engine, pytest.fail)
     try:
@@ -187,15 +202,37 @@ async def look_once(engine):
         await reclaimer.stop()
 
 
-async def test_no_compaction_begins_that_could_fill_the_disk(engine, purges, monkeypatch):
-    """That would stop the store, and again after each restart."""
+async def test_no_compaction_begins_that_could_fill_the_disk(engine, purges, disk):
+    """That would stop the store."""
     delete(engine, KEYS[::2] + [table.first_key for table in engine.tables(CF_DEFAULT)])
-    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=MIB))
+    leave_room(disk, engine, MIB // 16)
     await look_once(engine)
     assert not purges
-    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=100 * MIB))
+    disk.foreign_bytes = 0
     await look_once(engine)
     assert engine.stats()["sst_bytes"] < 5 * MIB
+
+
+async def test_deleted_rows_need_no_room_unless_a_snapshot_shows_them(engine, purges, disk):
+    with engine.snapshot():
+        delete(engine, span=(b"", None))
+        leave_room(disk, engine, MIB // 16)
+        await look_once(engine)
+        assert not [span for span in purges if span[1] < KEYS[-60]]
+    await look_once(engine)
+    assert engine.stats()["sst_bytes"] < MIB
+
+
+async def test_scans_pass_over_deleted_rows_if_there_is_no_room_to_purge_them(engine, purges, disk):
+    delete(engine, [b"0000/%d" % number for number in range(100)])
+    with pytest.raises(TooManyDeleted):
+        list(engine.scan(CF_DEFAULT, b"0000/", None, limit=1, deleted_max=10))
+    leave_room(disk, engine, 0)
+    outcomes = []
+    with closing(Purger(engine, outcomes.append)) as purger:
+        purger.purge(PurgeRange(1, CF_DEFAULT, b"", None))
+    assert (outcomes, purges) == ([RangePurged(1, CF_DEFAULT)], [])
+    assert next(engine.scan(CF_DEFAULT, b"0000/", None, limit=1, deleted_max=10))[0] == KEYS[1]
 
 
 async def forced(engine):
@@ -209,18 +246,18 @@ async def forced(engine):
         await reclaimer.stop()
 
 
-@pytest.mark.parametrize("room_bytes", [-MIB, MIB // 2], ids=["not even for a flush", "not for a file"])
-async def test_a_forced_compaction_does_not_fill_the_disk_and_says_so(engine, purges, monkeypatch, room_bytes):
+@pytest.mark.parametrize("room_bytes", [-MIB // 8, MIB // 2], ids=["not even for a flush", "not for a file"])
+async def test_a_forced_compaction_does_not_fill_the_disk_and_says_so(engine, purges, disk, room_bytes):
     tables = engine.tables(CF_DEFAULT)
-    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=FREE_BYTES_MIN + room_bytes))
-    assert MIB // 2 < (await forced(engine)).lacking_bytes < 4 * MIB
+    leave_room(disk, engine, room_bytes)
+    assert MIB // 16 < (await forced(engine)).lacking_bytes < 4 * MIB
     assert set(tables[:-1]) <= set(engine.tables(CF_DEFAULT))
     assert bool(purges) == (room_bytes > 0)
 
 
-async def test_a_forced_compaction_goes_file_by_file_on_a_nearly_full_disk(engine, purges, monkeypatch):
+async def test_a_forced_compaction_goes_file_by_file_on_a_nearly_full_disk(engine, purges, disk):
     tables = engine.tables(CF_DEFAULT)
-    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=FREE_BYTES_MIN + 4 * MIB))
+    leave_room(disk, engine, 4 * MIB)
     assert not (await forced(engine)).lacking_bytes
     assert set(tables).isdisjoint(engine.tables(CF_DEFAULT))
     assert sum(end != b"" for _, _, end in purges) == len(tables)
@@ -230,9 +267,9 @@ async def test_a_forced_compaction_without_room_ends_if_files_begin_with_the_sam
     """Files on level 0 do, if a row is written again and again."""
     engine, looks = open_rocks(tmp_path, RocksOptions(level0_compaction_trigger_files=8)), iter(range(200))
 
-    def disk_usage(_path):
+    def room_bytes(_self):
         assert next(looks, None) is not None, "it goes on for ever, and the store does nothing else"
-        return SimpleNamespace(free=FREE_BYTES_MIN + MIB // 2)
+        return MIB // 8
 
     try:
         for _ in range(4):
@@ -240,7 +277,7 @@ async def test_a_forced_compaction_without_room_ends_if_files_begin_with_the_sam
             batch.put(CF_DEFAULT, b"hot", Random(1).randbytes(MIB // 4))
             engine.write(batch)
             engine.flush()
-        monkeypatch.setattr(shutil, "disk_usage", disk_usage)
+        monkeypatch.setattr(Reclaimer, "_room_bytes", room_bytes)
         assert (await forced(engine)).lacking_bytes
         assert next(looks, None) is not None
     finally:

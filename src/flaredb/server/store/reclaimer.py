@@ -177,7 +177,9 @@ class Reclaimer:
                     freed_bytes += max(_size_bytes(now) - _size_bytes(self._engine.tables(cf)), 0)
             await asyncio.sleep(time.monotonic() - began_s)
         if left:
-            self._complaints.log(log, logging.WARNING, "the disk is too full to compact files with deleted rows", count=left)
+            self._complaints.log(
+                log, logging.WARNING, "the disk is too full to compact files with deleted rows", count=left
+            )
         if count := len(wasteful) - left:
             log_event(log, logging.INFO, "space of deleted rows freed", count=count, size_bytes=freed_bytes)
         return _size_bytes(wasteful), freed_bytes

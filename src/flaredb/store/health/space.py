@@ -15,9 +15,12 @@ RESUME_SHARE = 8
 
 
 class StoreSpace:
-    """The engine is asked at each tick, and in between whenever the writes since may have used up what was left."""
+    """The engine is asked at each tick, and so often in between that the ballast has room for what was written since.
 
-    __slots__ = ("_credit_bytes", "_engine", "_full_stores", "_heeds", "disk", "is_full", "muted", "peak_bytes")
+    So it does no harm if another program fills the disk at once.
+    """
+
+    __slots__ = ("_credit_bytes", "_engine", "_full_stores", "_heeds", "disk", "is_full", "muted", "taken_bytes")
 
     def __init__(self, engine: Engine, heeds: bool) -> None:
         """``heeds``: False if the store is to refuse nothing, whatever the engine finds."""
@@ -27,8 +30,8 @@ class StoreSpace:
         self._full_stores: set[StoreId] = set()
         self.disk = DiskSpace()
         self.is_full = False
-        self.peak_bytes = 0
-        """The most room that there was since the store is full."""
+        self.taken_bytes = 0
+        """Entries of other leaders that this step has taken, and not written yet."""
         self.muted: dict[RegionId, int] = {}
         """Regions whose entries are not taken, and until when their leaders get no responses to heartbeats."""
         self.look()
@@ -38,16 +41,29 @@ class StoreSpace:
         disk = self._engine.space()
         self.disk = disk if self._heeds else DiskSpace()
         self.is_full = self.disk.spare_bytes < (self.disk.reserve_bytes // RESUME_SHARE if self.is_full else 0)
-        self._credit_bytes = (self.disk.room_bytes if self.is_full else self.disk.spare_bytes) // 2
-        self.peak_bytes = max(self.peak_bytes, disk.room_bytes) if self.is_full else 0
+        self._credit_bytes = self.disk.last_bytes // WRITE_FACTOR if self.disk.capacity_bytes else self.disk.room_bytes
         if not self.is_full:
             self.muted.clear()
 
-    def note_written(self, size_bytes: int) -> None:
-        """Count a batch. Errors: EngineFailed."""
-        self._credit_bytes -= WRITE_FACTOR * size_bytes
-        if self._credit_bytes < 0 and size_bytes:
+    def expect(self, size_bytes: int) -> None:
+        """Count a write, before it is judged. Errors: EngineFailed."""
+        self._credit_bytes -= size_bytes
+        if self._credit_bytes < 0:
             self.look()
+
+    def is_roomy_for(self, size_bytes: int) -> bool:
+        """Count entries of another leader. True if they can be taken without a closer look."""
+        self.expect(size_bytes)
+        self.taken_bytes += size_bytes
+        return self.fits(self.taken_bytes, self.disk.floor_bytes)
+
+    def note_dropped(self, size_bytes: int) -> None:
+        """Entries that were counted are not taken."""
+        self.taken_bytes -= size_bytes
+
+    def note_written(self) -> None:
+        """The step's batch is written."""
+        self.taken_bytes = 0
 
     def fits(self, size_bytes: int, left_bytes: int) -> bool:
         """True if writes of this size leave so much room."""

@@ -16,6 +16,9 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.wire.entries import encode_compact_log
 
+FULL_DISK_ENTRIES_MIN = 4
+"""So many entries are worth a compaction while a replica is on a full store. The compaction itself is one."""
+
 
 def compactable_index(config: StoreConfig, peer: Peer) -> int:
     """Last index that can be dropped: what all replicas have, or more if the log exceeds its limits."""
@@ -71,7 +74,9 @@ def index_for_space(store: StoreState, peer: Peer) -> int:
             has_given_up |= progress.matched >= storage.apply_state.truncated_index
         else:
             index = min(index, progress.matched)
-    return index if (is_large or has_given_up) and index > storage.apply_state.truncated_index else 0
+    is_any_full = store.space.is_full or any(store.space.says_full(meta.store_id) for meta in peer.region.peers)
+    count_min = 1 if is_large or has_given_up else FULL_DISK_ENTRIES_MIN if is_any_full else index + 1
+    return index if index - storage.apply_state.truncated_index >= count_min else 0
 
 
 def propose_compact_log(config: StoreConfig, peer: Peer) -> bool:

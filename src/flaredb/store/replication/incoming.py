@@ -149,7 +149,7 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
         # As if the network had lost it: its leader sends it again, one at a time, until the disk has caught up.
         store.dropped.count_append()
         return
-    if store.space.is_full and _brings_entries(message) and drops_append(store, peer, message):
+    if _brings_entries(message) and drops_append(store, peer, message):
         store.dropped.count_append()
         return
     if message.msg_type is _TIMEOUT_NOW and (peer.install is not None or steps_aside(store, peer.region)):

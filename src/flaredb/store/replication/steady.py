@@ -53,10 +53,11 @@ def _take_append(store: StoreState, peer: Peer, flat: Flat) -> bool:
     config = store.config
     if len(flat.entries) != 1 or store.syncs.unsynced_bytes > config.raftstore.max_unsynced_size_bytes:
         return False
-    if store.space.is_full:
-        return False
     kind, term, index, data, context = flat.entries[0]
     if kind is not _NORMAL or context or not 0 < term == flat.term == flat.log_term or not 1 < index == flat.index + 1:
+        return False
+    if not store.space.is_roomy_for(len(data)):
+        store.space.note_dropped(len(data))
         return False
     try:
         check_received(data)

@@ -79,17 +79,16 @@ def check_space(store: StoreState, peer: Peer, command: Write | LongWrite | TxnW
 
     Pre: the replica leads, and the write is counted as waiting. Errors: DiskFull, ServerIsBusy, LeaderUnknown.
     """
+    store.space.expect(size_bytes)
     space, disk = store.space, store.space.disk
     if not space.is_any_full and space.fits(store.waiting_write_bytes + size_bytes, disk.floor_bytes):
         return
     need, region = need_of(command), peer.region
-    # Until its garbage is collected, a transaction that deletes takes space. The collection needs some, too.
-    begins_bytes = max(disk.last_bytes, min(space.peak_bytes // 2, disk.floor_bytes // 2))
-    left_bytes = {Need.GROWS: disk.floor_bytes // 2, Need.BEGINS: begins_bytes, Need.ENDS: 0}[need]
+    left_bytes = {Need.GROWS: disk.floor_bytes // 2, Need.BEGINS: disk.last_bytes, Need.ENDS: 0}[need]
     fits = space.fits(size_bytes, left_bytes)
     if not fits or (space.is_full and need is Need.GROWS):
         roomy = _roomy_stores(store, region) - {store.store_id}
-        if has_majority(region, roomy):
+        if space.is_full and has_majority(region, roomy):
             if not peer.node.is_transferring:
                 transfer_leader(peer, [meta for meta in region.peers if meta.store_id in roomy])
             raise LeaderUnknown(region.id, None)
@@ -141,16 +140,19 @@ def _is_away(store: StoreState, other: StoreId) -> bool:
 
 
 def drops_append(store: StoreState, peer: Peer, message: Message) -> bool:
-    """True if a follower on a full store does not take these entries."""
+    """True if a follower has no room for these entries."""
     space = store.space
     size_bytes = sum(len(entry.data) for entry in message.entries)
-    if space.fits(size_bytes, space.disk.floor_bytes):
+    if space.is_roomy_for(size_bytes):
         return False
     is_committed = message.entries[-1].index <= message.commit
     can_stay_behind = _can_do_without(store, peer.region, is_committed)
-    if space.fits(size_bytes, 0) and not (can_stay_behind and any(map(_grows, message.entries))):
+    if space.fits(space.taken_bytes, 0) and not (
+        can_stay_behind and space.is_full and any(map(_grows, message.entries))
+    ):
         return False
-    if can_stay_behind:
+    space.note_dropped(size_bytes)
+    if can_stay_behind and space.is_full:
         space.mute(peer.region.id, store.now_ms + MUTE_ELECTIONS * store.speed.election_ms)
     return True
 

@@ -1,0 +1,129 @@
+"""The ballast and the reserve of the RocksDB engine, on a faked small disk."""
+
+from __future__ import annotations
+
+import os
+from random import Random
+
+import pytest
+
+from flaredb.engine.ballast import BALLAST_FILE, START_BYTES
+from flaredb.engine.base import CF_DEFAULT
+from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks_options import RocksOptions
+from flaredb.model.limits import GIB, KIB, MIB
+from tests.engine.small_disk import SmallDisk
+
+
+@pytest.fixture
+def disk(tmp_path, monkeypatch):
+    return SmallDisk(monkeypatch, tmp_path, 128 * MIB)
+
+
+@pytest.fixture
+def engine(disk):
+    engine = open_rocks(disk.directory)
+    yield engine
+    engine.close()
+
+
+def write(engine, size_bytes, key=b"k"):
+    batch = engine.batch()
+    batch.put(CF_DEFAULT, key, Random(key).randbytes(size_bytes))
+    engine.write(batch)
+
+
+def ballast_bytes(disk):
+    return (disk.directory / BALLAST_FILE).stat().st_size
+
+
+def test_the_ballast_follows_the_data(disk, engine):
+    engine.space()
+    assert START_BYTES < ballast_bytes(disk) < MIB
+    for number in range(16):
+        write(engine, MIB, b"%d" % number)
+    engine.flush()
+    engine.space()
+    assert 2 * MIB < ballast_bytes(disk) < 4 * MIB
+    batch = engine.batch()
+    batch.delete_range(CF_DEFAULT, b"", None)
+    engine.write(batch)
+    engine.purge(CF_DEFAULT, b"", None)
+    engine.space()
+    engine.close()
+    assert ballast_bytes(disk) < MIB
+
+
+def test_a_tool_that_only_opens_the_engine_makes_no_ballast(disk, engine):
+    engine.close()
+    assert not (disk.directory / BALLAST_FILE).exists()
+
+
+def test_syncs_get_the_ballast_piece_by_piece_but_not_the_part_for_the_next_start(disk, engine):
+    engine.space()
+    whole_bytes, syncs = ballast_bytes(disk), 0
+    disk.fill()
+    assert engine.space().spare_bytes < 0 < engine.space().room_bytes
+    while engine.make_room():
+        assert disk.free_bytes < 64 * KIB or not syncs
+        engine.sync()
+        disk.fill()
+        write(engine, 100, b"%d" % syncs)
+        syncs += 1
+    assert syncs >= 4
+    assert START_BYTES <= ballast_bytes(disk) < whole_bytes
+
+
+def test_starts_on_a_disk_without_a_free_byte_fit_and_leave_ballast_for_the_next(disk, engine):
+    write(engine, 1_000)
+    engine.space()
+    engine.close()
+    for _ in range(4):
+        disk.fill()
+        again = open_rocks(disk.directory)
+        try:
+            assert disk.free_bytes > 0
+            assert again.get(CF_DEFAULT, b"k")
+            assert again.space().room_bytes > 0
+        finally:
+            again.close()
+        assert ballast_bytes(disk) >= START_BYTES
+
+
+def test_a_copy_of_the_ballast_that_takes_no_space_is_made_anew(disk, engine):
+    engine.close()
+    with (disk.directory / BALLAST_FILE).open("wb") as ballast:
+        ballast.truncate(64 * MIB)
+    open_rocks(disk.directory).close()
+    assert ballast_bytes(disk) == 0
+
+
+def test_rocksdb_compacts_only_while_that_fits(disk, engine):
+    for _ in range(3):
+        write(engine, MIB)
+        engine.flush()
+    disk.fill(MIB)
+    engine.space()
+    for _ in range(3):
+        write(engine, 10)
+        engine.flush()
+    assert len(engine.tables(CF_DEFAULT)) == 6
+    disk.foreign_bytes = 0
+    engine.space()
+    assert not engine.room.is_paused
+
+
+def test_a_file_system_without_sizes_is_never_full(engine, monkeypatch):
+    monkeypatch.setattr(os, "statvfs", lambda _path: os.statvfs_result([0] * 10))
+    assert engine.space().spare_bytes > GIB
+    assert engine.make_room(GIB)
+
+
+@pytest.mark.parametrize(
+    ("capacity_bytes", "table_bytes", "kept_bytes"),
+    [(16 * MIB, 0, 4 * MIB), (500 * GIB, MIB, 32 * MIB), (5 * GIB, 4 * GIB, 256 * MIB), (500 * GIB, GIB, 512 * MIB)],
+)
+def test_the_reserve_follows_the_disk_and_the_data(capacity_bytes, table_bytes, kept_bytes):
+    options = RocksOptions().for_disk(capacity_bytes)
+    options.validate()
+    assert options.kept_bytes(capacity_bytes, table_bytes) == kept_bytes

@@ -1,0 +1,133 @@
+"""What stores refuse on full disks, and what they do not."""
+
+from __future__ import annotations
+
+import pytest
+
+from flaredb.engine.memory import MemoryDisk
+from flaredb.model.commands import COMPARE_AND_SWAP, DELETE, DELETE_RANGE, MODIFY, LongWrite, TxnWrite, Write
+from flaredb.model.errors import DiskFull, NotLeader
+from flaredb.model.limits import KIB, MIB
+from flaredb.model.modify import Action
+from flaredb.model.orders import TransferLeader
+from flaredb.store.messages import FULL, NOT_FULL
+from flaredb.store.writes.full_disks import refusal_of_snapshot
+from flaredb.txn.commands import BatchRollback, Mutation, Op, Prewrite
+from flaredb.wire.long_writes import add_part
+from tests.store.harness import put
+from tests.store.txn.rig import KEY, Rig, commit, lock, prewrite
+
+RESERVE = 128 * KIB
+
+
+def fill(rig, *nodes, left_bytes=RESERVE - KIB):
+    for node in nodes:
+        node.engine.disk = MemoryDisk(MIB, RESERVE, MIB - node.engine.used_bytes - left_bytes)
+    rig.run_for(300)
+
+
+def followers(rig):
+    return [node for node in rig.nodes.values() if node is not rig.leader]
+
+
+def long_write(*operations):
+    write = LongWrite()
+    add_part(write, Write(list(operations), 10))
+    return write
+
+
+@pytest.fixture
+def rig():
+    return Rig()
+
+
+@pytest.mark.parametrize("is_leader_full", [False, True])
+def test_new_data_is_refused_while_a_majority_is_full(rig, is_leader_full):
+    full = [rig.leader, followers(rig)[0]] if is_leader_full else followers(rig)
+    fill(rig, *full)
+    for command in (
+        put(b"k", b"v"),
+        long_write(*put(b"k", b"v").operations),
+        Write([(COMPARE_AND_SWAP, 0, b"k", None, b"v")], 2),
+        Write([(MODIFY, 0, b"k", Action.APPEND, b"v", 0)], 2),
+        prewrite(rig.take_ts(), KEY),
+    ):
+        error = rig.do(command)
+        assert isinstance(error, DiskFull)
+        assert error.store_ids == tuple(sorted(node.id for node in full))
+    assert not rig.rows(rig.leader.id)
+    full[0].engine.disk = MemoryDisk()
+    rig.run_for(300)
+    assert rig.do(put(b"k", b"v")) is None
+    assert [note.event for note in full[0].notes if note.event in (FULL, NOT_FULL)] == [FULL, NOT_FULL]
+
+
+@pytest.mark.parametrize("left_bytes", [RESERVE - KIB, RESERVE // 4])
+def test_deletes_and_the_ends_of_transactions_go_on(rig, left_bytes):
+    rig.do(put(b"k", b"v"))
+    rig.put(b"old")
+    begun, given_up = rig.take_ts(), rig.take_ts()
+    rig.do(prewrite(begun, KEY))
+    rig.do(prewrite(given_up, b"other"))
+    fill(rig, *rig.nodes.values(), left_bytes=left_bytes)
+    assert not rig.do(prewrite(begun, KEY)).errors
+    assert rig.do(commit(begun, rig.take_ts(), KEY)).error is None
+    assert rig.do(TxnWrite(BatchRollback([b"other"], given_up), 5)).error is None
+    assert not rig.do(lock(rig.take_ts(), b"locked")).errors
+    ts = rig.take_ts()
+    assert not rig.do(TxnWrite(Prewrite([Mutation(Op.DELETE, b"old")], b"old", ts, 3_000), 3)).errors
+    assert rig.do(commit(ts, rig.take_ts(), b"old")).error is None
+    assert rig.do(Write([(COMPARE_AND_SWAP, 0, b"k", b"v", None)], 2)).succeeded
+    for command in (
+        Write([(DELETE, 0, b"k")], 1),
+        long_write((DELETE, 0, b"k")),
+        Write([(DELETE_RANGE, 0, b"", b"")], 0),
+    ):
+        assert rig.do(command) is None
+    assert (rig.read(KEY), rig.read(b"old")) == (b"v", None)
+
+
+@pytest.mark.parametrize("is_raw", [False, True])
+def test_a_full_leader_hands_over_to_a_store_with_room_and_gets_no_leader_back(rig, is_raw):
+    full = rig.leader
+    fill(rig, full)
+    error = rig.do(put(b"k", b"v") if is_raw else prewrite(rig.take_ts(), KEY))
+    assert isinstance(error, NotLeader)
+    rig.leader = rig.await_leader(1)
+    assert error.leader.store_id == rig.leader.id != full.id
+    rig.order(1, TransferLeader((rig.region.peer_on(full.id),)))
+    rig.run_for(300)
+    assert rig.do(put(b"k", b"v")) is None
+
+
+def test_a_full_follower_stays_behind_is_sent_little_and_still_learns_of_a_delete(rig):
+    full = followers(rig)[0]
+    fill(rig, full)
+    for number in range(100):
+        assert rig.do(put(b"%d" % number, bytes(2 * KIB))) is None
+    assert full.engine.space().room_bytes > RESERVE // 4
+    rig.run_for(500)
+    del rig.sent[:]
+    rig.run_for(2_000)
+    assert sum(bool(each.message.entries) for each in rig.sent if each.to_store == full.id) < 5
+    assert refusal_of_snapshot(full.store, rig.region.id, 200 * KIB) is not None
+    assert rig.do(Write([(DELETE_RANGE, 0, b"", b"")], 0)) is None
+    rig.run_until(lambda: not rig.rows(full.id), 30_000)
+
+
+def test_a_follower_that_is_needed_takes_a_delete_behind_other_entries(rig):
+    full, other = followers(rig)
+    fill(rig, full, left_bytes=RESERVE // 4)
+    assert rig.do(put(b"k", b"v")) is None
+    rig.crash(other.id)
+    rig.run_for(3_000)
+    rig.leader = rig.await_leader(1)
+    assert isinstance(rig.do(put(b"k", b"w")), DiskFull)
+    assert rig.do(Write([(DELETE, 0, b"k")], 1)) is None
+
+
+def test_a_write_that_would_overfill_the_disk_is_refused_before_the_next_tick(rig):
+    fill(rig, *rig.nodes.values(), left_bytes=4 * RESERVE)
+    for node in rig.nodes.values():
+        node.engine.disk.foreign_bytes += 3 * RESERVE + KIB
+    assert isinstance(rig.do(put(b"k", bytes(64 * KIB))), DiskFull)
