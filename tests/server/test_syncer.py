@@ -48,6 +48,9 @@ class SlowEngine:
         if self.error is not None:
             raise self.error
 
+    def make_room(self) -> bool:
+        return True
+
     def let_one_end(self) -> None:
         self._may_end.release()
 

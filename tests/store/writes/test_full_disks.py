@@ -130,4 +130,6 @@ def test_a_write_that_would_overfill_the_disk_is_refused_before_the_next_tick(ri
     fill(rig, *rig.nodes.values(), left_bytes=4 * RESERVE)
     for node in rig.nodes.values():
         node.engine.disk.foreign_bytes += 3 * RESERVE + KIB
+    assert isinstance(rig.do(put(b"k", bytes(64 * KIB))), NotLeader)
+    rig.leader = rig.await_leader(1)
     assert isinstance(rig.do(put(b"k", bytes(64 * KIB))), DiskFull)
