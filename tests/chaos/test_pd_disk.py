@@ -1,4 +1,4 @@
-"""PD's disk is full, fails or becomes read-only: PD stops and says why, and goes on afterwards."""
+"""PD's disk fails or becomes read-only: PD stops and says why, and goes on afterwards. On a full one it serves."""
 
 from __future__ import annotations
 
@@ -25,10 +25,6 @@ Trouble = Callable[[LoopDisk, int], AbstractContextManager[None]]
 """Trouble with a disk until the end of the block; the number is the id of the process that uses it."""
 
 
-def full(disk: LoopDisk, _pid: int) -> AbstractContextManager[None]:
-    return disk.full()
-
-
 def failing(_disk: LoopDisk, pid: int) -> AbstractContextManager[None]:
     return syncs.injected(pid, syncs.FAILING)
 
@@ -43,7 +39,7 @@ def read_only(disk: LoopDisk, _pid: int) -> Iterator[None]:
 
 @pytest.mark.parametrize(
     ("trouble", "reason"),
-    [(full, "No space left on device"), (failing, "Input/output error"), (read_only, "Read-only file system")],
+    [(failing, "Input/output error"), (read_only, "Read-only file system")],
 )
 def test_pd_stops_and_goes_on(trouble: Trouble, reason: str, tmp_path: Path) -> None:
     needs.skip_without(*NEEDS, *syncs.NEEDS)
@@ -66,6 +62,21 @@ def test_pd_stops_and_goes_on(trouble: Trouble, reason: str, tmp_path: Path) -> 
         cluster.restart_pd()
         with db.snapshot() as snapshot:
             assert snapshot.ts > before
+
+
+def test_pd_serves_and_starts_on_a_full_disk(tmp_path: Path) -> None:
+    needs.skip_without(*NEEDS)
+    with (
+        LoopDisk(tmp_path / "pd", 64 << 20) as disk,
+        Cluster(1, directory=tmp_path) as cluster,
+        cluster.connect(options=ClientOptions(timeout_ms=60_000)) as db,
+        disk.full(),
+    ):
+        for number in range(3):
+            db.run_transaction(lambda txn: txn.put(b"k", b"%d" % number), timeout=60)  # noqa: B023
+            assert cluster._running().pd.is_running()
+            cluster.kill_pd()
+            cluster.restart_pd()
 
 
 def test_pd_with_a_slow_disk_goes_on() -> None:

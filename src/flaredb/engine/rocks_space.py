@@ -97,7 +97,9 @@ class RocksSpace:
 
     def make_room_to_sync(self, more_bytes: int) -> bool:
         """As ``make_room``, for what was written since the last sync and so much more."""
-        return self.make_room(self.written_bytes - self.synced_bytes + more_bytes + SYNC_BYTES)
+        needed_bytes = self.written_bytes - self.synced_bytes + more_bytes + SYNC_BYTES
+        # A large ballast gives a little more, which PD needs if it shares the disk.
+        return self.make_room(needed_bytes + min(self._work_bytes // 64, FILES_BYTES)) or self.make_room(needed_bytes)
 
     def make_room_to_compact(self, size_bytes: int) -> bool:
         """As ``make_room``, for a flush and then a compaction that writes so much."""
