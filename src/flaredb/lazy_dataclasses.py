@@ -86,6 +86,7 @@ else:
         """The standard decorator, for classes with slots whose fields are all ordinary arguments of ``__init__``."""
 
         def decorate(plain):
+            plain.__doc__ = plain.__doc__ or plain.__name__  # else it is made from a signature, which is slow
             cls = dataclasses.dataclass(plain, init=False, repr=False, eq=False, slots=True)
             fields = dataclasses.fields(cls)
             if not slots or any(not each.init or each.kw_only or each.hash is not None for each in fields):

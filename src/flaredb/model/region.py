@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Container
-from dataclasses import dataclass
 from enum import IntEnum
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
 
 
@@ -27,7 +28,7 @@ class Peer:
     role: PeerRole = PeerRole.VOTER
 
 
-@dataclass(frozen=True, slots=True, order=True)
+@dataclasses.dataclass(frozen=True, slots=True, order=True)
 class RegionEpoch:
     """Two counters that only grow: ``version`` with splits, ``conf_ver`` with membership changes (wire facts 4.6)."""
 

@@ -38,24 +38,24 @@ _PARSERS: dict[str, tuple[str, Callable[[str], int], str]] = {
 
 
 def build(
-    kind: type[AnySection], table: Mapping[str, Any], prefix: str = "", known_paths: Sequence[str] = ()
+    kind: type[AnySection], table: Mapping[str, Any], prefix: str = "", root: type[Section] | None = None
 ) -> AnySection:
     """Build a section from a TOML table; missing keys keep their defaults.
 
-    ``prefix`` and ``known_paths`` serve the recursion: the path so far, and every path of the whole file.
+    ``prefix`` and ``root`` serve the recursion: the path so far, and the section that is the whole file.
 
     Errors: ConfigError for an unknown key (with its full path and the nearest known one) and for a value that does not
     fit (with key, value and what is allowed).
     """
     fields = {toml_key(info.name): info for info in _fields(kind)}
-    known_paths = known_paths or _paths(kind)
+    root = root or kind
     values: dict[str, Any] = {}
     for key, value in table.items():
         path = prefix + key
         if key not in fields:
-            raise ConfigError(_unknown_key(path, [prefix + known for known in fields], known_paths))
+            raise ConfigError(_unknown_key(path, [prefix + known for known in fields], _paths(root)))
         info = fields[key]
-        values[info.name] = _value(path, info.name, info.type, value, known_paths)
+        values[info.name] = _value(path, info.name, info.type, value, root)
     return kind(**values)
 
 
@@ -87,11 +87,11 @@ def toml_key(field_name: str) -> str:
     return field_name.removesuffix("_ms").removesuffix("_bytes").replace("_", "-")
 
 
-def _value(path: str, name: str, kind: Any, value: Any, known_paths: Sequence[str]) -> Any:
+def _value(path: str, name: str, kind: Any, value: Any, root: type[Section]) -> Any:
     if isinstance(kind, type) and issubclass(kind, Section):
         if not isinstance(value, Mapping):
             raise ConfigError(f"{path} is a section: write [{path}] and its keys below it")
-        return build(kind, value, path + ".", known_paths)
+        return build(kind, value, path + ".", root)
     return convert(path, name, kind, value)
 
 

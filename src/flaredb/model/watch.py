@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import ClassVar
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import FORCED_CONF_VER_STEP, RegionEpoch
 
 Position = tuple[int, int, int]

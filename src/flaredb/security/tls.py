@@ -131,6 +131,7 @@ def _times(files: TlsFiles) -> tuple[Any, ...]:
     return tuple(found)
 
 
+@lru_cache(maxsize=1)  # PD and the store of a directory have the same files
 def _load(files: TlsFiles, times: tuple[Any, ...]) -> _Loaded:
     if not files.ca:
         raise ConfigError("TLS needs the certificate of the CA too")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import importlib
 from typing import TYPE_CHECKING
 
 from flaredb.client.directory.use import Directory, wait
@@ -11,6 +12,9 @@ if TYPE_CHECKING:
     from flaredb.client.core.limits import ClientOptions
     from flaredb.client.database.isolation import Isolation
     from flaredb.client.database.sync_database import Database
+
+_FOR_FIRST_CALL = ("flaredb.client.txn.performer", "encodings.idna")
+"""They would be imported then, and now there is time."""
 
 
 def open_directory(path: str, isolation: Isolation, options: ClientOptions) -> Database:
@@ -22,6 +26,8 @@ def open_directory(path: str, isolation: Isolation, options: ClientOptions) -> D
             from flaredb.client.directory.sync_database import DirectoryDatabase
 
             db = DirectoryDatabase(directory, isolation, options)
+            for name in _FOR_FIRST_CALL:
+                importlib.import_module(name)
             wait(starting)
     except BaseException:
         directory.abandon()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -26,6 +25,8 @@ def read_toml(path: Path) -> dict[str, Any]:
 
     Errors: ConfigError for a file that cannot be read or is not TOML; the message names the file and the line.
     """
+    import tomllib  # here, because the servers of a directory read no file
+
     text = _read_text(path)
     try:
         tables = None if _LONG_KEY.search(text) else tomllib.loads(text)
