@@ -22,7 +22,7 @@ from tests.tidy.sources import ROOT
 
 DOCUMENTS = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 SHOWN_BY = "shown by "
-LOOKS = re.compile(r"flaredb (status|ctl why .*|ctl (store|region))")
+LOOKS = re.compile(r"flaredb (status|ctl why .*|ctl (store|region|member leader show))")
 """What these show of a cluster that has just started, or changed, may take PD a moment to hear."""
 
 SETTLE_S = 45.0

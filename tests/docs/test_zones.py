@@ -1,0 +1,35 @@
+"""Follows the part on three zones of docs/operations.md, with a cluster of its own."""
+
+from __future__ import annotations
+
+import pytest
+
+from flaredb.local.waiting import wait_until
+from flaredb.status.pd_http import Pd
+from tests.docs.blocks import blocks_of
+from tests.docs.shell import Shell
+from tests.docs.test_blocks import SETTLE_S, run_block
+from tests.tidy.sources import ROOT
+
+
+def leading_zones(shell):
+    pd = Pd(shell.run("echo $pd")[1][0])
+    zones = {store.id: store.labels["zone"] for store in pd.stores()}
+    return {zones.get(region.leader_store_id) for region in pd.regions()}
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_three_zones(tmp_path):
+    blocks = [block for block in blocks_of(ROOT / "docs/operations.md") if block.how.endswith("docs/test_zones.py")]
+    start, prefer, outage, drain = blocks
+    shell = Shell(tmp_path)
+    try:
+        run_block(shell, start)
+        for block in (prefer, outage):
+            run_block(shell, block)
+            assert wait_until(lambda: leading_zones(shell) == {"a"}, SETTLE_S)
+        assert "hello" in shell.run("flaredb kv get greeting")[1][0]
+        run_block(shell, drain)
+    finally:
+        shell.close()
