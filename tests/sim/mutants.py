@@ -63,7 +63,7 @@ class Mutant:
 
     def options(self, seed: int) -> SimOptions:
         """The options of a seed that looks for this bug."""
-        return self.shape(draw(seed, self.seconds))
+        return self.shape(replace(draw(seed, self.seconds), zones=0, zone_outage=False))
 
     @contextmanager
     def installed(self) -> Iterator[None]:

@@ -35,6 +35,7 @@ from flaredb.sim.wall_clocks import WallClocks, machine_of
 from flaredb.sim.watcher import SimWatcher
 from flaredb.sim.workload import ClientKind, SimClient, cold_key, key
 from flaredb.sim.world import MS, Violation, World
+from flaredb.sim.zones import Zones
 from flaredb.store.messages import Fatal, RaftReceived, RequestsReceived, StoreReached, StoreUnreached
 from flaredb.store.store import Store
 from flaredb.txn.doubts import InDoubt
@@ -57,6 +58,7 @@ class SimCluster:
         self.expiry = ExpiryHistory(self)
         self.drift = Drift(self)
         self.wall_clocks = WallClocks(self)
+        self.zones = Zones(self)
         self.pd = PdGroup(self)
         self.pd_clients = PdClients(self)
         self.gc = SimGcWorker(self)
@@ -184,7 +186,7 @@ class SimCluster:
             answer(NO_ANSWER)
 
         def restart() -> None:
-            if not node.is_up and node in self.stores:
+            if not node.is_up and node in self.stores and not self.zones.is_powerless(node.name):
                 node.start()
 
         self.world.after(self._downtime_us(), restart)
@@ -195,7 +197,7 @@ class SimCluster:
         self.invariants.after_pd_death()
 
         def restart() -> None:
-            if node.member is None:
+            if node.member is None and not self.zones.is_powerless(node.name):
                 node.start()
 
         self.world.after(self._downtime_us(), restart)

@@ -76,6 +76,8 @@ class Nemesis:
             self._repeat("stall", faults.stall_ms, self._stall, self._stalls)
         if faults.pressure_ms:
             self._repeat("pressure", faults.pressure_ms, self._fall_behind, self._pressure)
+        if faults.zone_ms:
+            self._repeat("zone", faults.zone_ms, self.cluster.zones.strike, self.world.rng("nemesis/zones"))
         if faults.upgrade_ms:
             timings = self.world.rng("nemesis/upgrades")
             self._repeat("upgrade", faults.upgrade_ms, self.cluster.upgrades.upgrade_one, timings)
@@ -85,6 +87,7 @@ class Nemesis:
         self._is_over = True
         self.ended_us = self.world.now_us
         self.cluster.network.heal_all()
+        self.cluster.zones.recover()
         for node in self.cluster.stores:
             node.aim = None
             node.pause(0)

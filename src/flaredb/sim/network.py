@@ -39,12 +39,14 @@ class Network:
         self._cut: set[tuple[str, str]] = set()
         self._slow: dict[tuple[str, str], int] = {}
         self._last_arrival_us: dict[tuple[str, str], int] = {}
+        self.isolated: set[str] = set()
+        """Processes that reach only each other."""
         self.sent = 0
         self.lost = 0
 
     def is_cut(self, source: str, target: str) -> bool:
         """True if no message arrives in this direction."""
-        return (source, target) in self._cut
+        return (source, target) in self._cut or (source in self.isolated) != (target in self.isolated)
 
     def cut(self, source: str, target: str) -> None:
         """Lose all messages in this direction."""
@@ -69,7 +71,7 @@ class Network:
         """Send a message between stores. False if the sender notices that it is lost, because the link is cut."""
         self.sent += 1
         weather, rng = self.weather, self._rng
-        if (source, target) in self._cut:
+        if self.is_cut(source, target):
             self.lost += 1
             return False
         if weather.loss and rng.random() < weather.loss:
@@ -84,7 +86,7 @@ class Network:
         """Send a request or an answer of a connection. It may be lost, but is never duplicated."""
         self.sent += 1
         weather, rng = self.weather, self._rng
-        if (source, target) in self._cut or (weather.loss and rng.random() < weather.loss / 4):
+        if self.is_cut(source, target) or (weather.loss and rng.random() < weather.loss / 4):
             self.lost += 1
             return
         self._world.after(self._delay_us(source, target), arrive)

@@ -108,6 +108,9 @@ class Faults:
     upgrade_ms: int = 0
     """Stores begin with an older release's version, and one of them is restarted with the next (upgrades.py)."""
 
+    zone_ms: int = 0
+    """A whole zone loses its power, or its network (zones.py)."""
+
     restart_ms_max: int = 3_000
     """Longest time until a process that ended is restarted."""
 
@@ -248,6 +251,12 @@ class SimOptions:
     step_delay_us: int = 50
     """Delay between the arrival of an input and the step that handles it."""
 
+    zones: int = 0
+    """Number of zones that the stores and PD's members are in; 0: they have no labels."""
+
+    zone_outage: bool = False
+    """After the run, check service while a zone fails and returns (zone_outage.py)."""
+
     weather: Weather = field(default_factory=Weather)
     disk: DiskSpeed = field(default_factory=DiskSpeed)
     faults: Faults = field(default_factory=Faults)
@@ -257,9 +266,10 @@ class SimOptions:
         """One line for people."""
         raftstore = self.store.raftstore
         reads = "lease" if raftstore.reads_by_lease else "read-index"
+        zones = f" in {self.zones} zones" if self.zones else ""
         elections = f"{raftstore.election_timeout_ticks_min}-{raftstore.election_timeout_ticks_max}"
         return (
-            f"{self.pd_members} PD, {self.stores} stores, {self.regions} regions, reads by {reads}, "
+            f"{self.pd_members} PD, {self.stores} stores{zones}, {self.regions} regions, reads by {reads}, "
             f"tick {raftstore.raft_base_tick_interval_ms} ms, election {elections} ticks, "
             f"split at {self.store.coprocessor.max_size_bytes} bytes, "
             f"faults: {', '.join(self.faults.names()) or 'none'}"
@@ -324,6 +334,7 @@ def draw(seed: int, seconds: int = 60) -> SimOptions:
     _merge(Random(f"{seed}/merges"), options)
     _sicken(Random(f"{seed}/sickness"), options)
     _upgrade(Random(f"{seed}/upgrades"), options.faults)
+    _add_zones(Random(f"{seed}/zones"), options)
     return options
 
 
@@ -414,6 +425,17 @@ def _sicken(rng: Random, options: SimOptions) -> None:
         options.faults.stall_ms = rng.choice((3_000, 8_000))
     if rng.random() < 1 / 4:
         options.sickness = rng.choice(list(Sickness)).value
+
+
+def _add_zones(rng: Random, options: SimOptions) -> None:
+    """Give a third of the seeds zones, most of them with leader-zones, and check a zone's loss in an eighth of all."""
+    options.zone_outage = rng.random() < 1 / 8
+    if rng.random() < 1 / 3:
+        options.zones = rng.choice((2, 3, 3, 3, 4))
+        schedule = structs.replace(options.pd.schedule, leader_zones=rng.choice(((), ("a",), ("b",), ("b", "c"))))
+        options.pd = replace(options.pd, schedule=schedule)
+        if len(options.faults.names()) > MOVES_ONLY + bool(options.faults.merge_ms):
+            options.faults.zone_ms = rng.choice((4_000, 12_000))
 
 
 def _upgrade(rng: Random, faults: Faults) -> None:

@@ -60,10 +60,11 @@ class SimLink:
             return
         heartbeat_ms = node.cluster.options.store_heartbeat_ms
         version = node.cluster.upgrades.version_of(node)
+        labels = node.cluster.zones.labels_of(node.name)
         self._link = PdLink(
             self.pd,
             self._driver,
-            StoreMeta(store_id, f"{node.name}:20160", f"{node.name}:20170", version=version),
+            StoreMeta(store_id, f"{node.name}:20160", f"{node.name}:20170", version=version, labels=labels),
             self._report_stats,
             node.submit,
             has_regions=node.store.is_started,

@@ -13,7 +13,7 @@ from flaredb.pd.cluster.messages import Note as PdNote
 from flaredb.pd.cluster.schedule_messages import SendOrder
 from flaredb.pd.core import PdCore
 from flaredb.pd_member.member import PdMember
-from flaredb.pd_member.messages import Effect, Input
+from flaredb.pd_member.messages import Effect, Input, PutMember
 from flaredb.pd_member.start import begin_alone, begin_with, read_local_member
 from flaredb.sim.disk import Disk
 from flaredb.sim.mover import show_step
@@ -21,7 +21,7 @@ from flaredb.sim.pd_wire import answer_over_wire, order_over_wire
 from flaredb.sim.process import Process
 from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.sim.wall_clocks import machine_of
-from flaredb.sim.world import Clock
+from flaredb.sim.world import MS, Clock
 from flaredb.store.messages import (
     CheckRegion,
     Fatal,
@@ -38,6 +38,8 @@ from flaredb.wire.pd_members import MemberRecord
 if TYPE_CHECKING:
     from flaredb.sim.cluster import SimCluster
     from flaredb.sim.pd_group import PdGroup
+
+TELL_MS = 1_000
 
 
 class PdNode(Process):
@@ -75,6 +77,16 @@ class PdNode(Process):
             return
         self.group.invariants.after_start(self, self.member.store)  # type: ignore[arg-type]
         self._schedule(0)
+        if self.cluster.options.zones:
+            self._tell_labels()
+
+    def _tell_labels(self) -> None:
+        """Send this member's record to the leader until it is known, as the server does."""
+        member = self.member
+        if member is not None and not any(known.labels for known in member.members() if known.id == member.me.id):
+            call: Any = PutMember(member.me)
+            self.group.call(self.name, call, lambda _answer: None, TELL_MS)
+            self.later(TELL_MS * MS, self._tell_labels)
 
     def _open(self) -> PdMember:
         engine = self.disk.open()
@@ -87,7 +99,8 @@ class PdNode(Process):
         member = PdMember(config, times, me.member_id, engine, self._rng, self.clock.now_ms(), self.files)
         member.store.time.clock.machine = machine_of(self.name)
         self.files.sweep(member.store.snapshot_names)
-        member.me = MemberRecord(me.member_id, self.name, f"http://{self.name}:2380", (f"http://{self.name}:2379",))
+        url, labels = f"http://{self.name}", self.cluster.zones.labels_of(self.name)
+        member.me = MemberRecord(me.member_id, self.name, f"{url}:2380", (f"{url}:2379",), labels=labels)
         return member
 
     def die(self, keep: Keep, why: str) -> None:

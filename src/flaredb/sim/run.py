@@ -18,6 +18,7 @@ from flaredb.sim.options import Sickness, SimOptions
 from flaredb.sim.sickness import SickRun
 from flaredb.sim.transactions import check_transactions
 from flaredb.sim.world import SECOND, Sink, Violation, World
+from flaredb.sim.zone_outage import ZoneOutage
 
 FORM_SECONDS = 60
 ENOUGH_SECONDS = 180
@@ -90,6 +91,8 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
             _run_phases(cluster, nemesis)
             if options.sickness:
                 SickRun(options.seed, Sickness(options.sickness), sink).run()
+            if options.zone_outage:
+                ZoneOutage(options.seed, sink).run()
     except Violation as violation:
         report.failure = str(violation)
     except Exception as error:
@@ -147,6 +150,7 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     cluster.upgrades.finish()
     convergence = Convergence(cluster)
     convergence.run()
+    cluster.zones.await_placement()
     cluster.database_clients.check()
     cluster.database_watchers.check()
     check_transactions(cluster)

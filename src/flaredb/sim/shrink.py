@@ -22,6 +22,7 @@ _WORDS = 5
 
 FAULTS = (
     "power_cut_ms",
+    "zone_ms",
     "upgrade_ms",
     "stall_ms",
     "wrong_clock_ms",
@@ -141,7 +142,7 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
     for name in FAULTS:
         if getattr(options.faults, name):
             yield seconds, (f"faults.{name}=0",)
-    for name in ("splits_min", "moves_min", "sickness"):
+    for name in ("splits_min", "moves_min", "sickness", "zone_outage", "zones"):
         if getattr(options, name):
             yield seconds, (f"{name}=0",)
     for stores in (1, 2, 3, 4):
