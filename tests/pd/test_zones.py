@@ -165,16 +165,17 @@ def test_scatter_a_drain_and_an_eviction_keep_leaders_in_their_zone():
     assert cluster.leaders()[3] == len(cluster.peers_on(3))
 
 
-def test_leaders_stay_away_from_a_slow_store_and_return_once_it_has_settled():
+@pytest.mark.parametrize(("teller", "health"), [(1, StoreHealth(is_slow=True)), (2, StoreHealth(unheard_stores=(1,)))])
+def test_leaders_stay_away_from_a_sick_store_and_return_once_it_has_settled(teller, health):
     cluster = zoned("abc", regions=1, leader_zones=("a",))
-    cluster.stores[1].fields["health"] = StoreHealth(is_slow=True)
+    cluster.stores[teller].fields["health"] = health
     cluster.run(2_000)
     (made,) = cluster.regions.values()
     cluster.ask(AddOperator(TransferLeaderOp(made.region.id, 2)))
     cluster.run(30_000)
     assert leading(cluster) == {"b": 1}
     assert "outside the leader-zones" in cluster.ask(Why(region_id=made.region.id))
-    del cluster.stores[1].fields["health"]
+    del cluster.stores[teller].fields["health"]
     assert 9_000 <= cluster.run_until(lambda: leading(cluster) == {"a": 1}) <= 13_000
 
 

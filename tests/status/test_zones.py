@@ -43,7 +43,7 @@ FIVE = (1, 2, 3, 4, 5)
         (zoned("ab-", (1, 2, 3)), 0, "every region may need zone a or b.", "flaredb ctl store label 3 zone=NAME"),
         (zoned("abc", (1, 2, 3), pd="aab"), 0, "Survives no zone failure: PD needs zone a.", "one member in each"),
         (zoned("abc", (1, 2, 3), pd="b"), 0, "PD needs zone b.", "one member in each"),
-        (zoned("abc", (1, 2, 3), pd="---"), 0, "PD may need zone a, b and c.", "--labels zone=NAME"),
+        (zoned("abc", (1, 2, 3), pd="---"), 0, "PD may need zones a, b and c.", "--labels zone=NAME"),
         (with_store(WELL, 4, is_slow=True), 0, "region 2 needs zone b or c.", "slow"),
         (with_store(WELL, 2, reach=Reach.GONE), 0, "every region needs zone a or c.", ""),
         (replace(WELL, regions=(region(1, 1, 2, 3, voters_before=(1, 2, 4)),)), 0, "needs zone a.", ""),

@@ -141,4 +141,4 @@ def _named(kind: str, domains: Iterable[str], conjunction: str) -> str:
     names = sorted(domains)
     if len(names) > NAMED_MAX:
         names[NAMED_MAX - 1 :] = [f"{len(names) - NAMED_MAX + 1} others"]
-    return f"{kind} {listed(names, conjunction)}"
+    return f"{kind}{'s' if conjunction == 'and' and len(names) > 1 else ''} {listed(names, conjunction)}"

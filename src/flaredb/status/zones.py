@@ -54,7 +54,7 @@ def _pd_notes(facts: ClusterFacts) -> Iterator[str]:
         bare = [member.name for member, zone in zip(members, zones, strict=True) if not zone]
         yield f"No zone is known for {listed(bare)} of PD: start each member with --labels zone=NAME."
     elif members and failures_survived(zones, len(members)) < 1:
-        yield "PD survives the loss of a zone with one member in each of three zones: flaredb pd --join adds one."
+        yield "PD needs one member in each of three zones: flaredb pd --join URL --labels zone=NAME adds one."
 
 
 def _leader_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
@@ -106,7 +106,9 @@ def member_removal_warning(facts: ClusterFacts, name: str) -> str:
     for kind in KINDS:
         after, before = (failures_survived(sound_members(at, facts.stores, kind), len(at)) for at in (left, members))
         levels[kind] = (max(0, after), before)
-    losses = [_survives(after, before, kind) for kind, (after, before) in levels.items() if after < before]
+    losses = [_survives(after, before, kind) for kind, (after, before) in levels.items() if 0 < after < before]
+    if lost := [f"a {kind}" for kind, (after, before) in levels.items() if after == 0 < before]:
+        losses.append(f"no longer survives the failure of {listed(lost, 'or')}")
     return f"Without member {name}, PD {', and '.join(losses)}." if losses and left else ""
 
 

@@ -196,3 +196,11 @@ async def test_settings_and_schedulers(served: Served) -> None:
     assert ["labels", "zone=east"] in (await served.done("store 2")).rows
     assert (await served.run("why region 999")).code == 1
     assert (await served.done("why key hex:3030")).out.startswith("Region ")
+
+
+async def test_a_drain_of_the_last_store_of_a_zone_warns_and_goes_on(served: Served) -> None:
+    for store_id, zone in enumerate("aabc", 1):
+        await served.done(f"store label {store_id} zone={zone}")
+    ran = await served.done("store delete 4")
+    assert ran.err == "flaredb: warning: Without store 4, the cluster no longer survives the failure of a zone.\n"
+    assert "Offline" in ran.out

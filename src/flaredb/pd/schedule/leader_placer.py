@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.filters import (
     BALANCE_TARGET,
     LEADER_SOURCE,
@@ -53,8 +54,11 @@ class LeaderPlacer:
         """Note the stores that cannot lead, and begin a round if one is due. Call it about once a second."""
         view = self._view
         if view.config.leader_zones:
-            unfit = (store.meta.id for store in view.stores if refusal(LEADER_TARGET, view, store))
-            self._unfit_at_ms |= dict.fromkeys(unfit, view.now_ms)
+            for store in view.stores:
+                if refusal(LEADER_TARGET, view, store):
+                    self._unfit_at_ms[store.meta.id] = view.now_ms
+                elif view.tally(store.meta.id).leaders:  # one that is cut off itself leads nothing
+                    self._unfit_at_ms |= dict.fromkeys(_unheard_by(store), view.now_ms)
         if not self._queue and self._next_round_ms <= view.now_ms:
             self._begin_round()
 
@@ -114,9 +118,7 @@ class LeaderPlacer:
         source = view.store(record.leader.store_id) if record.leader else None
         if source is None or not self._fault(source.meta.id):
             return None
-        # A store notices much sooner than PD that another one is gone.
-        unheard = source.stats.health.unheard_stores if source.stats is not None else ()
-        must_leave = has_reject_label(source)
+        unheard, must_leave = _unheard_by(source), has_reject_label(source)
         if not must_leave and self._returns.wait_ms(record.region.id, view.now_ms):
             return None
 
@@ -135,3 +137,8 @@ class LeaderPlacer:
             and view.now_ms - self._unfit_at_ms.get(store_id, -SETTLE_MS) >= SETTLE_MS
             and not leader_target_refusal(view, store_id, BALANCE_TARGET)
         )
+
+
+def _unheard_by(store: StoreRecord) -> tuple[StoreId, ...]:
+    """A store notices much sooner than PD that another one is gone."""
+    return store.stats.health.unheard_stores if store.stats is not None else ()
