@@ -34,7 +34,7 @@ TIMEOUT_S = 600
 # These import nothing but their database.
 START = """
 import flaredb, sys, time
-with flaredb.open(sys.argv[1], timeout=120) as db:
+with flaredb.open(sys.argv[1]) as db:
     db.get(b"k")
     print(time.monotonic())
 """

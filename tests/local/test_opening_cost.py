@@ -17,11 +17,11 @@ from flaredb.security.rights import Owner
 from tests.patience import HANG_S
 
 REPORT = """
-import dataclasses, json, sys
+import json, sys
 def report():
     own = [module for name, module in list(sys.modules.items()) if name.startswith("flaredb")]
     kinds = [kind for module in own for kind in vars(module).values() if isinstance(kind, type)]
-    eager = {kind for kind in kinds if dataclasses.is_dataclass(kind) and kind.__dataclass_params__.init}
+    eager = {kind for kind in kinds if getattr(vars(kind).get("__dataclass_params__"), "init", False)}
     return json.dumps({"modules": [*sys.modules], "own": len(own), "dataclasses": len(eager)})
 """
 PROGRAM = f"""{REPORT}
@@ -32,8 +32,8 @@ def noted(*given):
     print(report())
     begin(*given)
 launch.Launch.__init__ = noted
-with flaredb.open(sys.argv[1], timeout=300) as db:
-    db.put(b"k", b"v")
+with flaredb.open(sys.argv[1]) as db:
+    db.put(b"k", b"v", timeout=300)
     print(report())
 """
 SERVERS = f"""{REPORT}
@@ -64,7 +64,7 @@ def test_opening_loads_no_more_than_it_did(tmp_path):
     launching, program = map(json.loads, done.stdout.splitlines())
     servers = json.loads((tmp_path / "reports").read_text().splitlines()[-1])
     for report, modules_max, dataclasses_max, unwanted in (
-        (launching, 36, 10, {"asyncio", "ssl", "google.protobuf", "msgspec"}),
+        (launching, 25, 0, {"dataclasses", "asyncio", "ssl", "google.protobuf", "msgspec"}),
         (program, 185, 25, {"cryptography", "aiohttp", "rocksdict"}),
         (servers, 580, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.driver"}),
     ):

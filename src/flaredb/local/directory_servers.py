@@ -57,6 +57,8 @@ def main() -> NoReturn:
         for part in PARTS:
             _lock_data(locks, part)
         gc.disable()
+        import flaredb.pd_member.member  # noqa: F401  # after it, the starter has loaded its client, and a core is free
+
         with renewing_certificates():
             from flaredb.local.lone_node import serve
 

@@ -6,11 +6,12 @@ Broken invariants are asserts instead, and a failed disk is the store's Fatal ef
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.model.keys import format_key, format_range
-from flaredb.model.region import Peer, Region
+
+if TYPE_CHECKING:
+    from flaredb.model.region import Peer, Region
 
 
 class FlareDBError(Exception):
@@ -69,6 +70,8 @@ class KeyNotInRegion(RegionError):
     """The key lies outside the region that the request names."""
 
     def __init__(self, key: bytes, region: Region) -> None:
+        from flaredb.model.keys import format_key, format_range  # the launch of a directory does not wait for it
+
         bounds = format_range(region.start_key, region.end_key)
         super().__init__(f"key {format_key(key)} is not in region {region.id} {bounds}")
         self.key = key

@@ -18,7 +18,6 @@ The engine marks only some of its syncs (engine/rocks_mark.py). So when writes p
 from __future__ import annotations
 
 import asyncio
-import statistics
 import time
 from collections import deque
 from collections.abc import Callable
@@ -71,7 +70,7 @@ def measure_sync_seconds(engine: Engine) -> float:
         engine.write(batch)
         engine.sync()
         samples.append(time.perf_counter() - started)
-    return statistics.median(samples)
+    return sorted(samples)[len(samples) // 2]
 
 
 Done = Callable[[int], None]

@@ -13,7 +13,6 @@ from __future__ import annotations
 import builtins
 
 from flaredb.model.errors import FlareDBError
-from flaredb.model.keys import format_key
 
 KEY_BYTES_SHOWN = 48
 
@@ -210,4 +209,6 @@ def partial_write(cause: ClientError, what_was_done: str) -> PartialWriteError:
 
 def shown(key: bytes) -> str:
     """A key for an error's text, shortened."""
+    from flaredb.model.keys import format_key  # the launch of a directory does not wait for it
+
     return format_key(key) if len(key) <= KEY_BYTES_SHOWN else f"{format_key(key[:KEY_BYTES_SHOWN])}..."

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import os
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Unpack, overload
 
-from flaredb.client.core.limits import ClientOptions, check_timeout
 from flaredb.client.database.isolation import Isolation, is_serializable
 from flaredb.client.directory.naming import path_of
 from flaredb.model.errors import ConfigError
 
 if TYPE_CHECKING:
+    from flaredb.client.core.limits import ClientOptions
     from flaredb.client.database.sync_database import Database
     from flaredb.client.sync_typed import TypedDatabase
     from flaredb.codecs import Codec, Name
@@ -84,7 +83,13 @@ def open(
     from flaredb.client.directory.sync_opening import open_directory
 
     is_serializable(isolation)  # wrong arguments make no directory
-    options = options or ClientOptions()
     if ca or cert or key:
         raise ConfigError(f"the directory {path} has certificates of its own: leave out ca, cert and key")
-    return open_directory(path, isolation, replace(options, timeout_ms=check_timeout(timeout, options)))
+    if timeout is not None:
+        from dataclasses import replace
+
+        from flaredb.client.core.limits import ClientOptions, check_timeout
+
+        options = options or ClientOptions()
+        options = replace(options, timeout_ms=check_timeout(timeout, options))
+    return open_directory(path, isolation, options)

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
-from flaredb.client.core.address import URL_VARIABLE
-from flaredb.client.core.limits import ClientOptions, DefaultEndpoints
 from flaredb.model.errors import ConfigError
+
+if TYPE_CHECKING:
+    from flaredb.client.core.limits import ClientOptions
 
 _WITH_PORT = re.compile(r"[^/\\]+:\d+/?(\?.*)?|[^/\\]+:\d+,[^/\\]*")
 _LIKE_HOSTS = re.compile(r"localhost|[\d.]+\.\d+|[^/]*[,:][^/]*")
@@ -25,15 +27,14 @@ def path_of(given: object, options: ClientOptions | None = None) -> str | None:
 
     Errors: ConfigError for text that could be either, because a wrong guess would put data in the wrong place.
     """
-    if given is None and (options is None or isinstance(options.endpoints, DefaultEndpoints)):
-        named = os.environ.get(URL_VARIABLE, "")
-        return named if is_spelled_as_path(named) else None
+    if given is None:
+        return _path_in_environment(options)
     if isinstance(given, os.PathLike):
         path = os.fsdecode(given)
         if _URL_AS_PATH.match(path):
             raise ConfigError(f"{path} looks like a URL that was made a path: pass a URL as a str")
         return path
-    if given is not None and (isinstance(given, bytes) or not isinstance(given, Iterable)):
+    if isinstance(given, bytes) or not isinstance(given, Iterable):
         raise TypeError(f"a database is named by a path or a URL, as a str or Path, not by {type(given).__name__}")
     if not isinstance(given, str):
         return None
@@ -53,3 +54,12 @@ def path_of(given: object, options: ClientOptions | None = None) -> str | None:
             f"{given!r} could be a path or an address: write ./{given} for a directory, or flaredb://HOST for a cluster"
         )
     return given
+
+
+def _path_in_environment(options: ClientOptions | None) -> str | None:
+    from flaredb.client.core.address import URL_VARIABLE  # a launch by path does not wait for these
+    from flaredb.client.core.limits import DefaultEndpoints
+
+    named = os.environ.get(URL_VARIABLE, "")
+    is_asked = options is None or isinstance(options.endpoints, DefaultEndpoints)
+    return named if is_asked and is_spelled_as_path(named) else None

@@ -17,15 +17,16 @@ _FOR_FIRST_CALL = ("flaredb.client.txn.performer", "encodings.idna")
 """They would be imported then, and now there is time."""
 
 
-def open_directory(path: str, isolation: Isolation, options: ClientOptions) -> Database:
+def open_directory(path: str, isolation: Isolation, options: ClientOptions | None) -> Database:
     """The database, once its servers serve. Errors: ConfigError; ConnectionError if they cannot be started."""
     directory, db = Directory(path), None
     try:
         with contextlib.closing(directory.starting()) as starting:
             next(starting, None)
+            from flaredb.client.core.limits import ClientOptions
             from flaredb.client.directory.sync_database import DirectoryDatabase
 
-            db = DirectoryDatabase(directory, isolation, options)
+            db = DirectoryDatabase(directory, isolation, options or ClientOptions())
             for name in _FOR_FIRST_CALL:
                 importlib.import_module(name)
             wait(starting)

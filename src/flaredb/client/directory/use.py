@@ -11,12 +11,11 @@ import fcntl
 import os
 import time
 from collections.abc import Generator, Iterator
-from dataclasses import replace
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from flaredb.client.clock import now_s
 from flaredb.client.core.errors import ClusterChangedError, ConnectionError
-from flaredb.client.core.limits import ClientOptions
 from flaredb.client.directory import layout
 from flaredb.client.directory.descriptors import Descriptor
 from flaredb.client.directory.launch import BUSY, Launch, reap
@@ -24,9 +23,12 @@ from flaredb.client.directory.locks import USERS, Locks
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.model.pd_errors import PdAbsent, PdClusterMismatch
 
+if TYPE_CHECKING:
+    from flaredb.client.core.limits import ClientOptions
+
 Waiting = Generator[None, None, None]
 
-POLL_S_MIN, POLL_S_MAX = 0.005, 0.05
+POLL_S_MIN, POLL_S_MAX = 0.002, 0.05
 START_S = 120.0
 """After a crash, the store first reads its write-ahead log."""
 
@@ -72,6 +74,8 @@ class Directory:
 
     def client_options(self, options: ClientOptions) -> ClientOptions:
         """``options`` for a client that follows the servers over restarts, and starts them if they have ended."""
+        from dataclasses import replace
+
         from flaredb.rpc.pd_leader import AdvisedEndpoints, MovingEndpoints  # a launch need not wait for asyncio
 
         files = self.certificates
