@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Any
 
 from flaredb.engine.ballast import START_BYTES, Ballast, file_system, log_bytes
+from flaredb.engine.base import CF_DEFAULT
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.limits import KIB
@@ -75,13 +76,10 @@ class RocksSpace:
             last_bytes=work_bytes // 2,
             path=self._shown_path,
         )
-        if space.spare_bytes >= 0:
-            self._fit_ballast(owed_bytes + work_bytes)
-        else:
-            most_bytes = disk.usable + self._ballast.size_bytes - SYNC_BYTES
-            self._ballast.grow(min(START_BYTES + memtable_bytes, most_bytes))
+        compaction_bytes = min(kept_bytes * 3 // 4, table_bytes) + FILES_BYTES
+        self._fit_ballast(space, owed_bytes + work_bytes, disk.usable, compaction_bytes)
         self._drop_log(space)
-        self._pace_compactions(disk.usable - memtable_bytes, compaction_bytes(kept_bytes, table_bytes))
+        self._pace_compactions(disk.usable - memtable_bytes, compaction_bytes)
         return space
 
     def make_room(self, size_bytes: int, kept_bytes: int | None = None) -> bool:
@@ -115,15 +113,32 @@ class RocksSpace:
             self._ballast.shrink(wanted_bytes)
             self._ballast.grow(min(wanted_bytes, self._ballast.size_bytes + file_system(self._path).usable))
 
-    def _fit_ballast(self, wanted_bytes: int) -> None:
+    def _fit_ballast(self, space: DiskSpace, wanted_bytes: int, free_bytes: int, compaction_bytes: int) -> None:
         ballast, now_s = self._ballast, time.monotonic()
-        if ballast.size_bytes < wanted_bytes:
-            ballast.grow(wanted_bytes + wanted_bytes // 8)
-        elif ballast.size_bytes > 2 * wanted_bytes and now_s < self._fitting_s + OVERSIZED_SECONDS:
-            return
-        elif ballast.size_bytes > 2 * wanted_bytes:
-            ballast.shrink(wanted_bytes)
-        self._fitting_s = now_s
+        if ballast.size_bytes <= 2 * wanted_bytes:
+            self._fitting_s = now_s
+        if not space.is_short:
+            if ballast.size_bytes < wanted_bytes:
+                ballast.grow(wanted_bytes + wanted_bytes // 8)
+            elif now_s >= self._fitting_s + OVERSIZED_SECONDS:
+                ballast.shrink(wanted_bytes)
+            if free_bytes >= space.reserve_bytes:
+                return
+        # What RocksDB's threads are writing must find free space: they cannot ask for the ballast.
+        busy_bytes, least_bytes = SYNC_BYTES, START_BYTES + self._memtable_bytes
+        if self._families[CF_DEFAULT].property_int_value("rocksdb.num-running-compactions"):
+            busy_bytes += compaction_bytes
+        if self._total("rocksdb.num-immutable-mem-table"):
+            busy_bytes += self._memtable_bytes + FILES_BYTES
+            least_bytes = START_BYTES
+        most_bytes = file_system(self._path).usable + ballast.size_bytes - busy_bytes
+        if busy_bytes > SYNC_BYTES and most_bytes < ballast.size_bytes:
+            ballast.shrink(max(most_bytes, least_bytes))
+        elif space.spare_bytes >= 0:
+            ballast.grow(min(wanted_bytes, most_bytes))
+        else:
+            ballast.grow(min(START_BYTES + self._memtable_bytes, most_bytes))
+        ballast.shrink(wanted_bytes + wanted_bytes // 8)
 
     def _drop_log(self, space: DiskSpace) -> None:
         """Flush all families, so that the write-ahead log is deleted, if they take more than is left for data."""
@@ -133,9 +148,7 @@ class RocksSpace:
             min(self._work_bytes, space.room_bytes) // 2, _FLUSHED_BYTES_MIN
         ):
             return
-        if self._total("rocksdb.num-immutable-mem-table"):
-            self.make_room_to_compact(0)
-        elif self.make_room_to_compact(0):
+        if not self._total("rocksdb.num-immutable-mem-table") and self.make_room_to_compact(0):
             self._flushed_bytes = self.written_bytes
             for family in self._families.values():
                 family.flush(False)
@@ -158,8 +171,3 @@ class RocksSpace:
 
     def _total(self, name: str) -> int:
         return sum(family.property_int_value(name) or 0 for family in self._families.values())
-
-
-def compaction_bytes(kept_bytes: int, table_bytes: int) -> int:
-    """The most that a compaction of RocksDB's own choice writes, about."""
-    return min(kept_bytes * 3 // 4, table_bytes) + FILES_BYTES

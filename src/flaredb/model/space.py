@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from flaredb.lazy_dataclasses import dataclass
 
+TOO_FULL = "is too full for a snapshot"
+"""Part of a refusal that may be repeated every second for days, and so is logged rarely."""
+
 
 @dataclass(frozen=True, slots=True)
 class DiskSpace:

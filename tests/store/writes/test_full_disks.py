@@ -126,6 +126,24 @@ def test_a_follower_that_is_needed_takes_a_delete_behind_other_entries(rig):
     assert rig.do(Write([(DELETE, 0, b"k")], 1)) is None
 
 
+def test_a_store_that_has_room_but_not_for_its_snapshot_makes_no_majority(rig):
+    full, behind = followers(rig)
+    rig.drop = lambda envelope: behind.id in (envelope.from_store, envelope.to_store) and envelope.region_id
+    for number in range(40):
+        rig.do(put(b"%d" % number, bytes(4 * KIB)))
+    rig.leader.engine.disk = MemoryDisk(MIB, 4 * RESERVE)  # short of space, so it drops the log
+    rig.run_for(2_000)
+    rig.leader.engine.disk = MemoryDisk()
+    fill(rig, behind, left_bytes=2 * RESERVE)
+    rig.drop = lambda _envelope: False
+    fill(rig, full, left_bytes=RESERVE // 4)
+    rig.run_for(2_000)
+    rig.leader = rig.await_leader(1)
+    assert rig.do(put(b"k", b"v")).store_ids == (full.id,)
+    ts = rig.take_ts()
+    assert not rig.do(TxnWrite(Prewrite([Mutation(Op.DELETE, b"old")], b"old", ts, 3_000), 3)).errors
+
+
 def test_a_write_that_would_overfill_the_disk_is_refused_before_the_next_tick(rig):
     fill(rig, *rig.nodes.values(), left_bytes=4 * RESERVE)
     for node in rig.nodes.values():

@@ -14,8 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
-from flaredb.server.observe.logs import log_event
+from flaredb.server.observe.logs import log_event, once_per
 from flaredb.server.observe.peer_counters import SnapshotCounters
 from flaredb.server.peers.frame_stream import Frame, FrameStream
 from flaredb.server.peers.snapshot_files import DiskSnapshotFiles, SnapshotFile, SnapshotWriter
@@ -80,6 +81,7 @@ class SnapshotReceiver:
         self._installing = installing
         self._make_room = make_room
         self._coming_bytes = 0
+        self._complaints = once_per(60)
         self._queue = asyncio.Lock()
         """Held by the first of the snapshots that wait."""
         self._background = Background(log)
@@ -169,13 +171,21 @@ class SnapshotReceiver:
         writer = self._files.create(head.envelope.region_id, index)
         try:
             await stream.write([encode_frame(FrameKind.SNAPSHOT_GO_AHEAD)])
-            file = None
+            file, received_bytes, expected_bytes = None, 0, head.size_bytes
             while file is None:
                 async with asyncio.timeout(self._limits.stall_timeout_ms / 1000):
                     frames = await stream.read()
                 size_bytes = sum(len(body) for _, body in frames)
                 self._counters.bytes_received += size_bytes
                 await self._pace.take(size_bytes)
+                received_bytes += size_bytes
+                if received_bytes > expected_bytes:  # the size in the head is an estimate
+                    expected_bytes = received_bytes + received_bytes // 8
+                    others_bytes = self._coming_bytes - head.size_bytes
+                    # Half of what has come is on the disk already, of the two copies that a snapshot takes.
+                    wanted_bytes = expected_bytes - received_bytes // 2
+                    if refusal := self._make_room(head.envelope.region_id, wanted_bytes, others_bytes):
+                        raise FrameError(refusal)
                 file = await loop.run_in_executor(thread, _write, writer, check, frames)
         finally:
             # In the same thread, so that it runs after a write that is still running. Does nothing after ``finish``.
@@ -206,7 +216,8 @@ class SnapshotReceiver:
         else:
             self._counters.receive_failed += 1
         level = logging.INFO if is_early else logging.WARNING
-        log_event(log, level, "a snapshot was not received", store_id=from_store, reason=reason)
+        tell = self._complaints.log if TOO_FULL in reason else log_event
+        tell(log, level, "a snapshot was not received", store_id=from_store, reason=reason)
         with suppress(FrameError):
             await stream.write([encode_frame(FrameKind.REFUSAL, reason.encode()[:REFUSAL_BYTES_MAX])])
             await stream.close(CLOSE_FLUSH_MS)

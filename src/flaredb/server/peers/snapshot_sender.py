@@ -18,10 +18,11 @@ from threading import Event
 from flaredb.engine.base import EngineClosed, EngineError
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.limits import MIB
+from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
 from flaredb.security.dialling import connect
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.server.observe.logs import log_event
+from flaredb.server.observe.logs import log_event, once_per
 from flaredb.server.observe.peer_counters import SnapshotCounters
 from flaredb.server.peers.frame_stream import FrameStream
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
@@ -61,6 +62,7 @@ class SnapshotSender:
         self._limits = limits
         self._pace = pace
         self._counters = counters
+        self._complaints = once_per(60, by=("store_id",))
         self._places = asyncio.Semaphore(limits.sending_max)
         self._sends = Background(log)
         self._is_stopped = False
@@ -117,7 +119,8 @@ class SnapshotSender:
             self._counters.sent += 1
         else:
             self._counters.send_failed += 1
-            log_event(
+            tell = self._complaints.log if TOO_FULL in failure else log_event
+            tell(
                 log,
                 logging.WARNING,
                 "a snapshot was not sent",

@@ -117,8 +117,8 @@ class Reclaimer:
             await asyncio.sleep(look_s)
             looks_left -= 1
             hurry = HURRY if self._engine.space().is_short else 1
-            if hurry > self._hurry:
-                is_due, looks_left = True, 0
+            if hurry != self._hurry:
+                is_due, looks_left, held_looks = True, 0, 1
             self._hurry = hurry
             log_bytes = self._engine.stats()["wal_bytes"]
             calm_s = calm_s + look_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0

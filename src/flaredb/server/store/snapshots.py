@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flaredb.model.ids import ClusterId, RegionId, StoreId
+from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
 from flaredb.server.observe.logs import log_event
@@ -82,7 +83,7 @@ class StoreSnapshots:
         coming_bytes += store.installing_bytes
         refusal = refusal_of_snapshot(store, region_id, size_bytes, coming_bytes)
         if refusal is None and not store.engine.make_room(2 * (size_bytes + coming_bytes)):
-            return f"the disk has no room for a snapshot of {size_bytes} bytes"
+            return f"the disk {TOO_FULL} of {size_bytes} bytes"
         return refusal
 
     async def _keep_sweeping(self) -> None:

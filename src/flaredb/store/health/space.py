@@ -10,6 +10,8 @@ from flaredb.wire.envelopes import Beat
 WRITE_FACTOR = 4
 """A write is a log entry and a row, each first in the write-ahead log and then in a table file."""
 
+NEEDED_PATIENCES = 4
+
 RESUME_SHARE = 8
 """A full store takes data again once it has this fraction of its reserve to spare."""
 
@@ -20,7 +22,17 @@ class StoreSpace:
     So it does no harm if another program fills the disk at once.
     """
 
-    __slots__ = ("_credit_bytes", "_engine", "_full_stores", "_heeds", "disk", "is_full", "muted", "taken_bytes")
+    __slots__ = (
+        "_credit_bytes",
+        "_engine",
+        "_full_stores",
+        "_heeds",
+        "_offers",
+        "disk",
+        "is_full",
+        "muted",
+        "taken_bytes",
+    )
 
     def __init__(self, engine: Engine, heeds: bool) -> None:
         """``heeds``: False if the store is to refuse nothing, whatever the engine finds."""
@@ -28,6 +40,7 @@ class StoreSpace:
         self._heeds = heeds
         self._credit_bytes = 0
         self._full_stores: set[StoreId] = set()
+        self._offers: dict[RegionId, int] = {}
         self.disk = DiskSpace()
         self.is_full = False
         self.taken_bytes = 0
@@ -44,6 +57,7 @@ class StoreSpace:
         self._credit_bytes = self.disk.last_bytes // WRITE_FACTOR if self.disk.capacity_bytes else self.disk.room_bytes
         if not self.is_full:
             self.muted.clear()
+            self._offers.clear()
 
     def expect(self, size_bytes: int) -> None:
         """Count a write, before it is judged. Errors: EngineFailed."""
@@ -92,7 +106,20 @@ class StoreSpace:
     def mute(self, region_id: RegionId, until_ms: int) -> None:
         """Withhold a region's responses to heartbeats."""
         self.muted[region_id] = until_ms
+        self._offers.pop(region_id, None)
+
+    def unmute(self, region_id: RegionId) -> None:
+        """Send them again."""
+        self.muted.pop(region_id, None)
+
+    def is_needed(self, region_id: RegionId, now_ms: int, patience_ms: int) -> bool:
+        """Note entries that are not committed. True once such have come for ``patience_ms``, and for a while then."""
+        since_ms = self._offers.setdefault(region_id, now_ms)
+        if now_ms >= since_ms + NEEDED_PATIENCES * patience_ms:
+            since_ms = self._offers[region_id] = now_ms
+        return now_ms >= since_ms + patience_ms
 
     def forget(self, region_id: RegionId) -> None:
-        """The replica is gone, or responds again."""
-        self.muted.pop(region_id, None)
+        """The replica is gone."""
+        self.unmute(region_id)
+        self._offers.pop(region_id, None)

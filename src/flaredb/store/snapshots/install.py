@@ -38,6 +38,9 @@ from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import HISTORY_ROWS, decode_chunk, is_row_of
 from flaredb.wire.states import decode_install, decode_region, encode_install
 
+_BUFFERED_BYTES_MAX = 16 << 20
+"""What the engine may write of a snapshot at once."""
+
 FLUSH_WAIT_MS_MAX = 10_000
 """How long table files wait for the flush that began with the first of them. To take them in sooner would block."""
 
@@ -139,6 +142,7 @@ class SnapshotInstaller:
         "_config",
         "_engine",
         "_first_expiry",
+        "_lacks_room",
         "_load",
         "_queue",
         "_read_at_ms",
@@ -157,6 +161,7 @@ class SnapshotInstaller:
         """Where the rows of that file go if it is large."""
         self._read_at_ms: int | None = None
         """When all its rows were in table files, while these wait."""
+        self._lacks_room = False
         self.finished: list[str] = []
         self.fillings: dict[RegionId, Filling] = {}
 
@@ -165,7 +170,7 @@ class SnapshotInstaller:
 
     def has_work(self) -> bool:
         """True if the next step could go on."""
-        return bool(self._queue) and self._read_at_ms is None
+        return bool(self._queue) and self._read_at_ms is None and not self._lacks_room
 
     def start(self, peer: Peer, file: ReceivedSnapshot) -> None:
         """Queue a replica whose rows are in ``file``. An earlier file of the same replica is dropped."""
@@ -213,6 +218,9 @@ class SnapshotInstaller:
         install = peer.install
         assert install is not None, "a replica in the queue installs a snapshot"
         assert install.file is not None, "a replica without its file is not in the queue"
+        self._lacks_room = not self._engine.make_room(min(install.file.size_bytes, _BUFFERED_BYTES_MAX))
+        if self._lacks_room:
+            return None  # a write that fails would stop the store, and again after each start
         if self._chunks is None:
             self._chunks = install.file.chunks()
             if install.file.size_bytes >= self._config.bulk_load_bytes_min:

@@ -27,6 +27,7 @@ from flaredb.model.errors import DiskFull, ServerIsBusy
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.modify import Action
 from flaredb.model.region import Region, has_majority
+from flaredb.model.space import TOO_FULL
 from flaredb.model.units import format_size
 from flaredb.raft import Entry, EntryType, Message, MessageType
 from flaredb.store.checks import LeaderUnknown
@@ -87,13 +88,13 @@ def check_space(store: StoreState, peer: Peer, command: Write | LongWrite | TxnW
     left_bytes = {Need.GROWS: disk.floor_bytes // 2, Need.BEGINS: disk.last_bytes, Need.ENDS: 0}[need]
     fits = space.fits(size_bytes, left_bytes)
     if not fits or (space.is_full and need is Need.GROWS):
-        roomy = _roomy_stores(store, region) - {store.store_id}
+        roomy = _able_stores(store, peer) - {store.store_id}
         if space.is_full and has_majority(region, roomy):
             if not peer.node.is_transferring:
                 transfer_leader(peer, [meta for meta in region.peers if meta.store_id in roomy])
             raise LeaderUnknown(region.id, None)
         raise _refusal(store, region, size_bytes, need)
-    if need is Need.GROWS and _full_stores(store, region) and not has_majority(region, _roomy_stores(store, region)):
+    if need is Need.GROWS and _full_stores(store, region) and not has_majority(region, _able_stores(store, peer)):
         raise _refusal(store, region, size_bytes, need)
     if not space.fits(store.waiting_write_bytes, left_bytes) and (peer.writes or peer.proposals):
         raise ServerIsBusy(f"the disk of store {store.store_id} has no room for all writes at once", BUSY_BACKOFF_MS)
@@ -132,6 +133,13 @@ def _roomy_stores(store: StoreState, region: Region) -> set[StoreId]:
     return members.difference(_full_stores(store, region))
 
 
+def _able_stores(store: StoreState, leader: Peer) -> set[StoreId]:
+    """Those of them that do not wait for a snapshot, for which they may have no room."""
+    progress, truncated = leader.node.progress, leader.storage.apply_state.truncated_index
+    behind = (meta for meta in leader.region.peers if meta.id in progress and progress[meta.id].next_idx <= truncated)
+    return _roomy_stores(store, leader.region).difference(meta.store_id for meta in behind)
+
+
 def _is_away(store: StoreState, other: StoreId) -> bool:
     return store.liveness.is_silent(other) or store.speed.is_as_if_down(other)
 
@@ -145,15 +153,16 @@ def drops_append(store: StoreState, peer: Peer, message: Message) -> bool:
     size_bytes = sum(len(entry.data) for entry in message.entries)
     if space.is_roomy_for(size_bytes):
         return False
-    is_committed = message.entries[-1].index <= message.commit
-    can_stay_behind = _can_do_without(store, peer.region, is_committed)
-    if space.fits(space.taken_bytes, 0) and not (
-        can_stay_behind and space.is_full and any(map(_grows, message.entries))
-    ):
+    region, is_committed = peer.region, message.entries[0].index <= message.commit
+    can_stay_behind = space.is_full and _can_do_without(store, region, is_committed)
+    if can_stay_behind and not is_committed:
+        # Only a commit proves that the others do without it. One that has room may wait for a snapshot.
+        can_stay_behind = not space.is_needed(region.id, store.now_ms, store.speed.election_ms)
+    if space.fits(space.taken_bytes, 0) and not (can_stay_behind and any(map(_grows, message.entries))):
         return False
     space.note_dropped(size_bytes)
-    if can_stay_behind and space.is_full:
-        space.mute(peer.region.id, store.now_ms + MUTE_ELECTIONS * store.speed.election_ms)
+    if can_stay_behind and is_committed:
+        space.mute(region.id, store.now_ms + MUTE_ELECTIONS * store.speed.election_ms)
     return True
 
 
@@ -197,7 +206,7 @@ def _is_withheld(store: StoreState, envelope: RaftEnvelope) -> bool:
     peer = store.awake.get(region_id)
     if peer is not None and store.now_ms < store.space.muted[region_id] and _can_do_without(store, peer.region, True):
         return True
-    store.space.forget(region_id)
+    store.space.unmute(region_id)
     return False
 
 
@@ -222,6 +231,6 @@ def refusal_of_snapshot(store: StoreState, region_id: RegionId, size_bytes: int,
     if needed_bytes + left_bytes <= disk.room_bytes:
         return None
     return (
-        f"the disk of store {store.store_id} is too full for a snapshot of {size_bytes} bytes: "
+        f"the disk of store {store.store_id} {TOO_FULL} of {size_bytes} bytes: "
         f"{_size(disk.available_bytes)} are left, and {_size(disk.reserve_bytes)} are its reserve"
     )
