@@ -65,7 +65,7 @@ class Lifetime:
         self._stop = stop
         self._locks.publish(address)
         engine_locks = (f"{part}/LOCK" for part in (layout.STORE, layout.PD))
-        self._note(self._locks.run / ADDRESS, *engine_locks, *layout.client_files(Path()).values())
+        self._note(self._locks.run / ADDRESS, layout.IDENTITY, *engine_locks, *layout.client_files(Path()).values())
         threading.Thread(target=self._watch, name="files", daemon=True).start()
 
     def check_store(self) -> None:

@@ -20,6 +20,7 @@ from flaredb.client.directory import layout
 from flaredb.client.directory.launch import BUSY
 from flaredb.client.directory.locks import SERVERS, Locks, without_locks
 from flaredb.engine.ballast import make_room_to_start
+from flaredb.engine.base import EngineError
 from flaredb.local.directory_lifetime import STOP_S, Lifetime, end
 from flaredb.local.renewal import renewing_certificates
 from flaredb.local.waiting import wait_until
@@ -65,7 +66,7 @@ def main() -> NoReturn:
         gc.freeze()
         gc.enable()
         status = serve(lifetime)
-    except (FlareDBError, OSError) as error:
+    except (FlareDBError, EngineError, OSError) as error:
         end(1, _explained(error))
     end(status)
 

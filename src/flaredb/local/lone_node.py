@@ -23,6 +23,9 @@ from flaredb.server.store.node import StoreNode
 
 ANY_PORT = f"{HOST}:0"
 LOOK_S = 0.002
+GRACE_S = 0.3
+"""Users that remain at a stop have no other store to turn to, and wait for the next start."""
+
 CERTIFICATES = LocalCertificates(Path(layout.CERTS))
 
 
@@ -46,6 +49,7 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
         started.push_async_callback(pd.stop)
         await pd.start()
         store = StoreNode(_store_settings(pd.address))
+        store.shutdown_grace_s = GRACE_S
         started.push_async_callback(store.stop)
         await store.start()
         while not all(store.ready().values()):

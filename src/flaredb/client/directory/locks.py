@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from flaredb.client.directory.descriptors import Descriptor, uninterrupted
-from flaredb.client.directory.layout import RUN, STORE
+from flaredb.client.directory.layout import IDENTITY, RUN, STORE, version_of
 from flaredb.model.errors import ConfigError
 
 USERS = "users.lock"
@@ -29,8 +29,8 @@ SERVERS = "servers.lock"
 ADDRESS = "address"
 """PD's address. It counts only while the servers hold its lock."""
 
-NETWORK = "network"
-"""The address again, and the network in which it is valid."""
+ORIGIN = "origin"
+"""The address again, the network in which it is valid, and the data that is served there. 0.3 does not write it."""
 
 _NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.EBADF)
 
@@ -103,21 +103,31 @@ class Locks:
             fd = file.fileno()
             return "" if self.take(fd, fcntl.LOCK_SH) else posix.pread(fd, 256, 0).decode().strip()
 
-    def check_network(self, address: str) -> None:
-        """Errors: ConfigError if the servers listen on the 127.0.0.1 of another machine or container."""
+    def serves_here(self, address: str) -> bool:
+        """False if the servers at ``address`` have other data than is in the directory now; they are about to end.
+
+        Errors: OSError; ConfigError if they listen on the 127.0.0.1 of another machine or container.
+        """
         try:
-            published, theirs, host = (self.run / NETWORK).read_text(encoding="utf-8").split("\n")
-        except (OSError, ValueError):
-            return
-        if published == address and theirs and _network() not in ("", theirs):
+            published, network, host, data = (self.run / ORIGIN).read_text(encoding="utf-8").split("\n")
+        except (FileNotFoundError, ValueError):
+            return True
+        if published != address:
+            return True
+        if network and _network() not in ("", network):
             raise ConfigError(
                 f"{self._directory} is open on another machine, or in a container with another network ({host}): "
                 "close it there first, or make it a cluster by flaredb grow"
             )
+        return data == self._data()
+
+    def _data(self) -> str:
+        return str((version_of(self._directory / IDENTITY) or ())[1:])  # the device differs between mounts
 
     def publish(self, address: str) -> None:
         """Make ``address`` valid until ``withdraw``, or the end of this process."""
-        (self.run / NETWORK).write_text(f"{address}\n{_network()}\n{os.uname().nodename}", encoding="utf-8")
+        origin = (address, _network(), os.uname().nodename, self._data())
+        (self.run / ORIGIN).write_text("\n".join(origin), encoding="utf-8")
         unfinished = self.run / f"{ADDRESS}.new"
         unfinished.write_text(f"{address}\n", encoding="utf-8")
         self._published = Descriptor.open(unfinished, os.O_RDWR)

@@ -6,9 +6,11 @@ Each attempt begins by looking at the files, so it does not matter what has happ
 
 from __future__ import annotations
 
+import _queue
 import contextlib
 import fcntl
 import os
+import sys
 import time
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING
@@ -161,7 +163,8 @@ class Directory:
 
     def _adopting(self, address: str) -> Generator[None, None, bool]:
         """Begin to use the servers at a new address. False if they stop instead."""
-        self.locks.check_network(address)
+        if not self.locks.serves_here(address):
+            return False
         end_s = now_s() + NOTICE_S
         while not all(map(os.path.exists, self.certificates.values())):
             if now_s() > end_s:
@@ -198,8 +201,12 @@ class Directory:
 
     async def _locate(self) -> str:
         """PD's address, for each search of the client. Errors: PdAbsent, PdClusterMismatch."""
-        if now_s() < self._retry_at_s and not self.locks.address():
-            raise PdAbsent(self._failure)
+        if now_s() < self._retry_at_s:
+            with contextlib.suppress(OSError):
+                if self.locks.address():
+                    self._retry_at_s = 0.0
+            if self._retry_at_s:
+                raise PdAbsent(self._failure)
         try:
             await wait_async(self.starting())
         except ClusterChangedError as error:
@@ -249,7 +256,20 @@ def wait(waiting: Waiting) -> None:
     """Wait in this thread."""
     with contextlib.closing(waiting):
         for _, pause_s in zip(waiting, _pauses(), strict=False):
-            time.sleep(pause_s)  # noqa: TID251  # other processes give no sign
+            if _is_in_hub():
+                with contextlib.suppress(_queue.Empty):
+                    _queue.SimpleQueue().get(timeout=pause_s)  # neither library replaces this wait
+            else:
+                time.sleep(pause_s)  # noqa: TID251  # other processes give no sign
+
+
+def _is_in_hub() -> bool:
+    """True in the event loop of gevent or eventlet, where signal handlers and finalizers run, and nothing may sleep."""
+    library = str(getattr(time.sleep, "__module__", "")).partition(".")[0]  # noqa: TID251
+    if library not in ("gevent", "eventlet"):
+        return False
+    hub = sys.modules["gevent"].get_hub() if library == "gevent" else sys.modules["eventlet.hubs"].get_hub().greenlet
+    return sys.modules["greenlet"].getcurrent() is hub
 
 
 async def wait_async(waiting: Waiting) -> None:

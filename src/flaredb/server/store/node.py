@@ -114,6 +114,8 @@ class StoreNode:
         self.status_address = ""
         self.peer_address = ""
         self.exit_status = 0
+        self.shutdown_grace_s = SHUTDOWN_GRACE_SECONDS
+        """How long a stop lets connected clients finish their calls."""
         self._exit_process = exit_process
         self._lost_writes = LostWrites()
         self._engine: Engine | None = None
@@ -304,7 +306,7 @@ class StoreNode:
         self._flush_answers = server.flush
         self._syncer.on_blocked = partial(on_blocked, self.loop.store, server)
         port = server.start(*address, "server.addr")
-        self._closers.append(lambda: _stop_grpc(server, health))
+        self._closers.append(lambda: _stop_grpc(server, health, self.shutdown_grace_s))
         self._closers.append(admin.stop)
         return port
 
@@ -524,9 +526,9 @@ def _loop_settings(settings: StoreSettings) -> LoopSettings:
     return LoopSettings(settings.raftstore.messages_per_tick, idle_poll_s=settings.server.idle_poll_ms / 1000)
 
 
-async def _stop_grpc(server: Http2Server, health: HealthService) -> None:
+async def _stop_grpc(server: Http2Server, health: HealthService, grace_s: float) -> None:
     health.stop_serving()
-    await server.stop(SHUTDOWN_GRACE_SECONDS)
+    await server.stop(grace_s)
 
 
 def run_store(settings: StoreSettings) -> int:
