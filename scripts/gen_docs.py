@@ -245,7 +245,9 @@ stores answer to any client, what our client does about it, and how processes en
 ## What the Python client raises
 
 All are `flaredb.errors.ClientError`; each has `.retryable`, `.undetermined`, `.key`, `.region_id` and `.history`. A
-TypeError or ValueError is raised for arguments that can never work, before anything is sent.
+TypeError or ValueError is raised for arguments that can never work, before anything is sent. Opening a directory
+raises `ConfigError` for a place that cannot hold it, and `ConnectionError` if its servers cannot start: see
+[its files](directory.md#if-something-happens-to-its-files).
 
 {client}## What stores answer
 

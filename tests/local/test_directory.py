@@ -17,9 +17,8 @@ from flaredb.client.directory.naming import path_of
 from flaredb.client.directory.use import Directory
 from flaredb.errors import ClosedError, ConfigError, ConnectionError
 from flaredb.local.plan import load_plan
-from flaredb.local.waiting import wait_until
 from flaredb.model.timestamps import LOGICAL_BITS
-from tests.local.directories import kill_servers, running, servers_of
+from tests.local.directories import kill_servers, no_servers, opened, running, servers_of
 from tests.patience import HANG_S
 
 process = pytest.mark.process
@@ -34,22 +33,9 @@ for _ in sys.stdin:
 """
 
 
-def opened(path):
-    return flaredb.open(path, timeout=HANG_S)
-
-
 def count(user):
     print(file=user.stdin, flush=True)
     return int(user.stdout.readline())
-
-
-def no_servers(directory):
-    return wait_until(lambda: not servers_of(directory), HANG_S)
-
-
-@pytest.fixture
-def shop(tmp_path):
-    return tmp_path.resolve() / "shop"
 
 
 @process
