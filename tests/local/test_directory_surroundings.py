@@ -255,10 +255,12 @@ use.START_S = 120
 """
 
 RESTART = """
-import flaredb, sys
+import flaredb, sys, time
 from tests.local.directories import kill_servers, servers_of
 with flaredb.open(sys.argv[1]):
     kill_servers(sys.argv[1])
+    while directory.locks.has_servers():
+        time.sleep(0.01)
     with flaredb.open(sys.argv[1]):
         print(len(servers_of(sys.argv[1])))
 print(directory.locks.has_servers())
