@@ -73,7 +73,7 @@ class Programs:
         return [file for file in self.path.rglob("*") if file.is_file()]
 
     def size_bytes(self):
-        return sum(file.stat().st_size for file in self.files())
+        return sum(file.stat().st_size for file in self.files() if file.name != "BALLAST")
 
     def rows(self, cf):
         shutil.rmtree(self._copy, ignore_errors=True)
@@ -93,6 +93,12 @@ def test_the_number_of_files_does_not_follow_the_number_of_runs(programs):
         programs.run(f"db.put(b'log/{number:03}', b'line')")
         counts.append(len(programs.files()))
     assert counts[-1] <= max(counts[:10]) + 4, counts
+
+
+def test_the_raft_log_keeps_no_copy_of_what_earlier_runs_have_written(programs):
+    for number in range(6):
+        programs.run(f"db.put(b'{number}', os.urandom(700_000))")
+    programs.run_until(lambda: programs.size_bytes() < 6 * 700_000 + 2 * MIB, after_s=0)
 
 
 def test_a_value_that_is_replaced_every_day_takes_room_for_three_at_most(programs):
@@ -130,7 +136,10 @@ with db.transaction(pessimistic=True) as txn:
 def test_snapshots_watches_and_backups_reach_back_for_the_life_of_versions(programs, tmp_path):
     programs.run("db.put(b'k', b'oldest')")
     programs.run("db.put(b'k', b'old')", DAY_S)
-    first = "watch = db.watch(b'k'); print(datetime.now().astimezone().isoformat(), watch.revision); watch.close(); db.put(b'k', b'new')"
+    first = """
+with db.watch(b'k') as watch: print(datetime.now().astimezone().isoformat(), watch.revision)
+db.put(b'k', b'new')
+"""
     moment, revision = programs.run(first, 5 * MINUTE_S).split()
     for _ in range(3):
         programs.run(after_s=2 * MINUTE_S)

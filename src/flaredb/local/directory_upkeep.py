@@ -37,7 +37,7 @@ WAIT_S = 0.25
 LOOK_S = 0.002
 
 ROUNDS_PER_LIFE_MAX = 10
-HISTORY_BYTES_PER_MS = 100
+HISTORY_BYTES_PER_MS = 1_000
 """A round reads the whole history, so rounds are further apart the larger that is."""
 
 log = logging.getLogger(__name__)
@@ -125,7 +125,10 @@ class DirectoryUpkeep:
         self._saved = progress
 
     async def _compact_logs(self, store: Store, submit: Callable[[LogCompactionWanted], None]) -> None:
-        if any(is_compactable(store.config, peer) for peer in store.awake.values()):
+        """A store does not know the size of a short log that it has loaded, so the files tell it."""
+        size_bytes = sum(table.size_bytes for table in cast(RocksEngine, store.engine).tables(CF_RAFT))
+        is_large = size_bytes >= store.config.raftstore.raft_log_gc_size_threshold_bytes
+        if is_large or any(is_compactable(store.config, peer) for peer in store.awake.values()):
             submit(LogCompactionWanted())
             await asyncio.sleep(LOOK_S)
             await _wait_for(lambda: _is_applied(store))

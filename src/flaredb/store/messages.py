@@ -244,7 +244,7 @@ class RangePurged:
 
 @dataclass(frozen=True, slots=True)
 class LogCompactionWanted:
-    """Propose the compactions of logs that are due now, without waiting for their tick."""
+    """Compact the logs of all awake regions that are led here, however short they are."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -86,7 +86,7 @@ from flaredb.store.replicas.comparison import on_rows_checked
 from flaredb.store.replicas.lifecycle import decide_creation
 from flaredb.store.replicas.recovery import on_admin
 from flaredb.store.replicas.removal import on_region_checked
-from flaredb.store.replication.compact_log import compact_logs, trim_log_caches
+from flaredb.store.replication.compact_log import compact_all_logs, compact_logs, trim_log_caches
 from flaredb.store.replication.incoming import (
     on_snapshot_received,
     on_snapshot_sent,
@@ -372,7 +372,7 @@ class Store(StoreState):
             self._executor.purged(item.region_id, item.cf)
             self.split_checks.purged(item.region_id)
         elif isinstance(item, LogCompactionWanted):
-            compact_logs(self)
+            compact_all_logs(self)
         elif isinstance(item, LeadersHandedOver):
             self._start_leaving()
         elif isinstance(item, AdminReceived):

@@ -101,6 +101,16 @@ def compact_logs(store: StoreState) -> None:
     trim_log_caches(store)
 
 
+def compact_all_logs(store: StoreState) -> None:
+    """Propose to drop whatever can be dropped."""
+    for peer in store.awake.values():
+        index = compactable_index(store.config, peer) if peer.is_leader else 0
+        if index > peer.storage.apply_state.truncated_index:
+            with contextlib.suppress(ProposalDropped):
+                peer.node.propose(b"", encode_compact_log(index))
+            store.touched.add(peer.region.id)
+
+
 def trim_log_caches(store: StoreState) -> None:
     """Trim the log caches if together they exceed their limit. Pre: the step's batch is written."""
     storages = [peer.storage for peer in store.awake.values()]
