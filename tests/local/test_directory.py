@@ -162,6 +162,9 @@ def test_a_python_that_cannot_serve_is_reported(shop, monkeypatch):
     monkeypatch.setattr(sys, "frozen", True, raising=False)
     with pytest.raises(ConfigError, match="set FLAREDB_PYTHON"):
         opened(shop)
+    monkeypatch.setenv("FLAREDB_PYTHON", str(shop.with_name("missing")))
+    with pytest.raises(ConnectionError, match="FLAREDB_PYTHON must name a Python"):
+        opened(shop)
     monkeypatch.setenv("FLAREDB_PYTHON", shutil.which("false"))
     with pytest.raises(ConnectionError, match="their process has ended"):
         opened(shop)

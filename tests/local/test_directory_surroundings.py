@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import importlib.util
+import itertools
 import os
 import posix
 import shutil
@@ -202,6 +204,41 @@ def test_a_first_start_that_is_given_up_at_any_step_leaves_a_database(tmp_path):
         directory.abandon()
         with opened(shop) as db:
             assert db.increment(b"n") == 1
+
+
+def test_an_interruption_at_any_line_leaves_no_lock(shop, monkeypatch):
+    monkeypatch.setattr(posix, "posix_spawnp", lambda *_, **__: 0)
+    lines_left = 0
+
+    def interrupt(frame, event, _argument):
+        nonlocal lines_left
+        if event == "line" and "client/directory" in frame.f_code.co_filename and not _is_finalizer(frame):
+            lines_left -= 1
+            if lines_left == 0:
+                raise KeyboardInterrupt
+        return interrupt
+
+    former, observer = sys.gettrace(), Directory(str(shop)).locks
+    for lines in itertools.count(1):
+        lines_left, directory = lines, Directory(str(shop))
+        waiting = directory.starting()
+        sys.settrace(interrupt)
+        try:
+            with contextlib.suppress(KeyboardInterrupt):
+                next(waiting)
+        finally:
+            sys.settrace(former)
+        waiting.close()
+        directory.abandon()
+        assert not observer.has_users()
+        assert not observer.has_servers()
+        if lines_left > 0:
+            break
+    assert lines > 100
+
+
+def _is_finalizer(frame):
+    return frame is not None and (frame.f_code.co_name == "__del__" or _is_finalizer(frame.f_back))
 
 
 def test_no_lock_but_the_share_is_held_where_a_handler_can_run(shop, monkeypatch):

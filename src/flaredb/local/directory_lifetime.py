@@ -116,7 +116,9 @@ class Lifetime:
         if reason:
             _say(2, f"the servers stop: {reason}")
         self._stop()
-        _pause(STOP_S)
+        for _ in range(round(STOP_S / LOOK_S)):
+            _pause(LOOK_S)
+            self._check(self._data)
         os._exit(1)
 
 

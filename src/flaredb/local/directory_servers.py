@@ -50,13 +50,12 @@ def main() -> NoReturn:
     try:
         _take_servers_lock(locks)
         lifetime.begin()
-        for part in PARTS:
-            make_room_to_start(part)
-        _rotate_log()
         _check_whole()
         _check_mount()
         for part in PARTS:
             _lock_data(locks, part)
+            make_room_to_start(part)
+        _rotate_log()
         gc.disable()
         import flaredb.pd_member.member  # noqa: F401  # after it, the starter has loaded its client, and a core is free
 

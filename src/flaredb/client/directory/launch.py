@@ -73,11 +73,16 @@ class Launch:
             streams = [(os.POSIX_SPAWN_DUP2, file.fileno(), fd) for fd, file in enumerate((lock, output, log))]
             spawn = partial(posix.posix_spawnp, command[0], command, environment, file_actions=streams)
             spawn = partial(spawn, setsigmask=ASKING_SIGNALS + IGNORED_SIGNALS, setsigdef=[signal.SIGCHLD])
+            close = partial(posix.close, lock.fileno())  # at once: this copy must not outlast the servers
             try:
-                results = locks.take(lock.fileno(), fcntl.LOCK_EX, partial(spawn, setsid=True))
+                results = locks.take(lock.fileno(), fcntl.LOCK_EX, partial(spawn, setsid=True), close)
             except NotImplementedError:  # this Python was built for an old C library
-                results = locks.take(lock.fileno(), fcntl.LOCK_EX, partial(spawn, setpgroup=0))
-        self.group: int = results[-1] if results else 0
+                results = locks.take(lock.fileno(), fcntl.LOCK_EX, partial(spawn, setpgroup=0), close)
+            except OSError as error:
+                if error.filename == os.environ.get(PYTHON_VARIABLE, ""):
+                    error.strerror = f"{error.strerror}; {PYTHON_VARIABLE} must name a Python that has FlareDB"
+                raise
+        self.group: int = results[1] if results else 0
         if self.group:
             _groups.add(self.group)
 
@@ -143,7 +148,7 @@ def _command(directory: Path) -> tuple[list[str], dict[str, str]]:
 
 def _modules() -> list[str]:
     """Where the servers look after the standard library. The program's own modules come last, and so hide nothing."""
-    named = [os.path.abspath(path) for path in os.environ.get("PYTHONPATH", "").split(os.pathsep) if path]
+    named = [os.path.normpath(path) for path in os.environ.get("PYTHONPATH", "").split(os.pathsep)]
     paths = [path for path in sys.path if isinstance(path, str) and os.path.isabs(path)]
     paths.sort(key=lambda path: not (path in named or path.endswith("-packages")))
     return [*paths, str(Path(__file__).parents[3])]
@@ -151,4 +156,6 @@ def _modules() -> list[str]:
 
 def _environment(wanted: tuple[str, ...]) -> dict[str, str]:
     kept = () if sys.flags.ignore_environment else wanted
-    return {name: value for name, value in os.environ.items() if name in kept or not name.startswith("PYTHON")}
+    variables = {name: value for name, value in os.environ.items() if name in kept or not name.startswith("PYTHON")}
+    variables.pop("", None)  # a process can inherit this name, but not pass it on
+    return variables

@@ -235,8 +235,11 @@ class Directory:
                 if now_s() > end_s:
                     return
                 yield
-        except (PermissionError, NotADirectoryError, ConfigError):
-            return  # the locks cannot be seen any more
+        except ConfigError:
+            pass  # there are no locks
+        except OSError as error:  # or they cannot be seen any more
+            if error.errno is None:  # from a signal handler
+                raise
 
     def _let_go(self) -> None:
         """Closing, unlike unlocking, leaves the share to forked processes."""
