@@ -101,11 +101,11 @@ def test_the_raft_log_keeps_no_copy_of_what_earlier_runs_have_written(programs):
     programs.run_until(lambda: programs.size_bytes() < 6 * 700_000 + 2 * MIB, after_s=0)
 
 
-def test_a_value_that_is_replaced_every_day_takes_room_for_three_at_most(programs):
+def test_a_value_that_is_replaced_every_day_takes_room_for_two(programs):
     replace = "db.put(b'report', os.urandom(2 << 20))"
     for _ in range(5):
         programs.run(replace, DAY_S)
-    programs.run_until(lambda: programs.size_bytes() < 7 * MIB, replace, DAY_S)
+    programs.run_until(lambda: programs.size_bytes() < 5 * MIB, replace, DAY_S)
 
 
 @pytest.mark.parametrize("later", ["db.get(b'kept')", KILL_ALL], ids=["readers", "killed with their servers"])

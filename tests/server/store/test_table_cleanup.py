@@ -50,7 +50,6 @@ async def test_a_file_is_rewritten_only_once_it_is_mostly_dead(tmp_path, monkeyp
     monkeypatch.setattr(table_cleanup, "WHOLE_BYTES_MAX", whole_bytes_max)
     keys = [b"%03d" % number for number in range(100)]
     await run(tmp_path, keys, size_bytes=20_000)
-    (table,) = await run(tmp_path, deletes=keys[:10])
-    assert table.size_bytes > 2_000_000
+    assert max(table.size_bytes for table in await run(tmp_path, deletes=keys[:10])) > 2_000_000
     (table,) = await run(tmp_path, deletes=keys[10:60])
     assert table.size_bytes < MIB

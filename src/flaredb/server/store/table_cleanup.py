@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from flaredb.engine.base import ALL_CFS, EngineCorrupted
-from flaredb.engine.rocks_tables import Table, deleted_ends, in_runs, is_wasteful
+from flaredb.engine.rocks_tables import ALIVE_SHARE_MIN, Table, deleted_ends, in_runs, is_wasteful
 from flaredb.model.limits import MIB
 from flaredb.server.store.reclaimer import Reclaimer
 
@@ -22,6 +22,8 @@ SMALL_FILES_MIN = 4
 WASTE_BYTES_MIN = MIB // 4
 RUN_BYTES_MAX = 32 * MIB
 WHOLE_BYTES_MAX = 128 * MIB
+WHOLE_ALIVE_SHARE_MIN = 3 / 4
+"""A value that each run replaces has two live versions, and the dead third is to go."""
 
 
 class TableCleanup(Reclaimer):
@@ -43,11 +45,15 @@ class TableCleanup(Reclaimer):
         suspects = [table for table in tables if size_bytes >= WASTE_BYTES_MIN and deleted_ends(self._engine, table)]
         if not suspects or size_bytes > WHOLE_BYTES_MAX:
             return in_runs([table for table in suspects if await self._is_mostly_dead(table)], tables, RUN_BYTES_MAX)
+        await self._compact_if_room(suspects[0].cf, b"", b"")  # only flushes: rows in memory would count as alive
+        tables = self._engine.tables(suspects[0].cf)
+        if not tables:
+            return []
         whole = replace(
-            suspects[0],
+            tables[0],
             first_key=min(table.first_key for table in tables),
             last_key=max(table.last_key for table in tables),
-            size_bytes=size_bytes,
+            size_bytes=int(sum(table.size_bytes for table in tables) * WHOLE_ALIVE_SHARE_MIN / ALIVE_SHARE_MIN),
             entries=sum(table.entries for table in tables),
         )
         return [[whole]] if await self._is_mostly_dead(whole) else []
