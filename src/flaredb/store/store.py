@@ -477,7 +477,7 @@ class Store(StoreState):
         check_membership(self)
 
     def _tick_space(self) -> None:
-        self.space.look()
+        self.space.tick()
         if self.space.is_full != self._was_full:
             self._was_full, self._ticks_to_beat = self.space.is_full, 0
             event, level = (FULL, "WARNING") if self._was_full else (NOT_FULL, "INFO")

@@ -11,6 +11,7 @@ WRITE_FACTOR = 4
 """A write is a log entry and a row, each first in the write-ahead log and then in a table file."""
 
 NEEDED_PATIENCES = 4
+LACKING_TICKS = 80
 
 RESUME_SHARE = 8
 """A full store takes data again once it has this fraction of its reserve to spare."""
@@ -27,6 +28,7 @@ class StoreSpace:
         "_engine",
         "_full_stores",
         "_heeds",
+        "_lacking_ticks",
         "_offers",
         "disk",
         "is_full",
@@ -39,6 +41,7 @@ class StoreSpace:
         self._engine = engine
         self._heeds = heeds
         self._credit_bytes = 0
+        self._lacking_ticks = 0
         self._full_stores: set[StoreId] = set()
         self._offers: dict[RegionId, int] = {}
         self.disk = DiskSpace()
@@ -49,11 +52,21 @@ class StoreSpace:
         """Regions whose entries are not taken, and until when their leaders get no responses to heartbeats."""
         self.look()
 
+    def tick(self) -> None:
+        """Errors: EngineFailed."""
+        self._lacking_ticks = max(self._lacking_ticks - 1, 0)
+        self.look()
+
+    def note_lack(self) -> None:
+        """Entries did not fit. The store counts as full for a while, or their leader would send them for ever."""
+        self._lacking_ticks, self.is_full = LACKING_TICKS, True
+
     def look(self) -> None:
         """Ask the engine. Errors: EngineFailed."""
         disk = self._engine.space()
         self.disk = disk if self._heeds else DiskSpace()
         self.is_full = self.disk.spare_bytes < (self.disk.reserve_bytes // RESUME_SHARE if self.is_full else 0)
+        self.is_full |= self._lacking_ticks > 0
         self._credit_bytes = self.disk.last_bytes // WRITE_FACTOR if self.disk.capacity_bytes else self.disk.room_bytes
         if not self.is_full:
             self.muted.clear()

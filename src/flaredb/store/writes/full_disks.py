@@ -153,6 +153,8 @@ def drops_append(store: StoreState, peer: Peer, message: Message) -> bool:
     size_bytes = sum(len(entry.data) for entry in message.entries)
     if space.is_roomy_for(size_bytes):
         return False
+    if not space.is_full and not space.fits(size_bytes, 0):
+        space.note_lack()
     region, is_committed = peer.region, message.entries[0].index <= message.commit
     can_stay_behind = space.is_full and _can_do_without(store, region, is_committed)
     if can_stay_behind and not is_committed:
