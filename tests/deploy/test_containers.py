@@ -128,7 +128,7 @@ def containers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Conta
         create_node(certificates, [container.address for container in found])
         template = SETS[0]["spec"]["template"]["spec"]["containers"][0]["env"]
         given = [item for item in template if "value" in item]
-    environment = {item["name"]: item["value"].replace("/certs", str(certificates)) for item in given}
+        environment = {item["name"]: item["value"].replace("/certs", str(certificates)) for item in given}
     first = f"{found[0].address}:2379"
     running = Containers(tmp_path, found, {"FLAREDB_URL": first, "FLAREDB_PD": first, **environment})
     try:
