@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import Any
 
 import pytest
 
+import flaredb
+from flaredb.errors import ClosedError, ConfigError
 from flaredb.integrations.asgi import ID_LENGTH, SessionMiddleware
-from flaredb.testing import AsyncMemoryClient, MemoryClient
+from flaredb.testing import AsyncMemoryClient, AsyncMemoryDatabase, MemoryClient, MemoryDatabase
 
 pytest.importorskip("starlette")
 
@@ -61,8 +64,10 @@ def app(db: AsyncMemoryClient, **options: Any) -> Starlette:
     return made
 
 
-def test_a_session_from_login_to_logout() -> None:
-    with TestClient(app(AsyncMemoryClient())) as browser:
+@pytest.mark.parametrize("is_view", [False, True])
+@pytest.mark.parametrize("kind", [AsyncMemoryClient, AsyncMemoryDatabase, MemoryClient, MemoryDatabase])
+def test_a_session_from_login_to_logout(kind, is_view) -> None:
+    with TestClient(app(kind().view("shop/") if is_view else kind())) as browser:
         assert browser.get("/").json() == {}
         assert not browser.cookies
         answer = browser.get("/login/ada")
@@ -222,3 +227,45 @@ def test_a_blocking_client_serves_requests_on_any_event_loop():
 def test_max_age_is_sent_as_a_whole_number(max_age, seconds):
     with TestClient(app(AsyncMemoryClient(), max_age=max_age)) as browser:
         assert f"Max-Age={seconds};" in browser.get("/login/ada").headers["set-cookie"]
+
+
+def test_what_cannot_hold_sessions_is_refused_at_once():
+    with pytest.raises(TypeError, match=r"has a codec: pass its \.raw"):
+        SessionMiddleware(look, MemoryDatabase().view("", "json"))
+    with pytest.raises(TypeError, match="not NoneType"):
+        SessionMiddleware(look, None)
+    with pytest.raises(ConfigError, match="could be a path or an address"):
+        SessionMiddleware(look, "localhost")
+
+
+async def test_a_directory_that_cannot_be_opened_fails_the_start(tmp_path):
+    (tmp_path / "file").touch()
+    sent = asyncio.Queue()
+    await sent.put({"type": "lifespan.startup"})
+    with pytest.raises(ConfigError):
+        await app(tmp_path / "file")({"type": "lifespan"}, sent.get, sent.put)
+    failure = sent.get_nowait()
+    assert failure["type"] == "lifespan.startup.failed"
+    assert str(tmp_path / "file") in failure["message"]
+
+
+def test_a_location_is_open_for_the_lifespan_or_from_the_first_need(monkeypatch):
+    store, opened = MemoryDatabase().store, []
+    monkeypatch.setattr(flaredb, "open", lambda _location: opened.append(MemoryDatabase(store)) or opened[-1])
+    browser = TestClient(app("./sessions"))
+    assert (browser.get("/").json(), opened) == ({}, [])
+    with browser:
+        assert len(opened) == 1
+        browser.get("/login/ada")
+    with pytest.raises(ClosedError):
+        opened[0].ping()
+    assert [browser.get("/").json() for _ in range(2)] == [{"customer": "ada"}] * 2
+    assert len(opened) == 2
+
+
+@pytest.mark.process
+def test_a_session_in_a_directory_outlives_the_application(tmp_path):
+    with TestClient(app(tmp_path / "sessions")) as browser:
+        browser.get("/login/ada")
+    with TestClient(app(str(tmp_path / "sessions")), cookies=dict(browser.cookies)) as browser:
+        assert browser.get("/").json() == {"customer": "ada"}

@@ -8,12 +8,15 @@ import math
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from flaredb.errors import UndeterminedError
-from flaredb.testing import Cluster, MemoryClient
+import flaredb
+from flaredb.errors import ConfigError, UndeterminedError
+from flaredb.testing import AsyncMemoryDatabase, Cluster, MemoryClient, MemoryDatabase
+from tests.patience import HANG_S
 from tests.recipes.test_lost_answers import Lossy
 
 django = pytest.importorskip("django")
@@ -23,8 +26,12 @@ from django.conf import settings  # noqa: E402
 BACKEND = "flaredb.integrations.django.FlareDBCache"
 
 
-@pytest.fixture
-def db(monkeypatch: pytest.MonkeyPatch) -> Iterator[MemoryClient]:
+only_raw = pytest.mark.parametrize("db", [MemoryClient], indirect=True)
+only_database = pytest.mark.parametrize("db", [MemoryDatabase], indirect=True)
+
+
+@pytest.fixture(params=[MemoryClient, MemoryDatabase])
+def db(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[MemoryClient]:
     if not settings.configured:
         settings.configure(
             CACHES={"default": {"BACKEND": BACKEND, "LOCATION": "a:1"}},
@@ -33,7 +40,7 @@ def db(monkeypatch: pytest.MonkeyPatch) -> Iterator[MemoryClient]:
         django.setup()
     from flaredb.integrations import django as backend
 
-    with MemoryClient() as db:
+    with request.param() as db:
         monkeypatch.setattr(backend, "_client", lambda _address: db)
         yield db
 
@@ -144,6 +151,7 @@ def test_incr_of_an_integer_enum(cache, db, timeout):
     assert db.ttl(b"django-cache/:1:n") == pytest.approx(timeout or math.inf, abs=30)
 
 
+@only_raw
 def test_incr_does_not_revive_a_counter_that_expires_meanwhile(cache, db, monkeypatch):
     cache.set("n", 5, 60)
     monkeypatch.setattr(type(db), "get", type(db).get_and_delete)
@@ -155,7 +163,7 @@ def test_incr_does_not_revive_a_counter_that_expires_meanwhile(cache, db, monkey
 @pytest.mark.parametrize("timeout", [60, None])
 @pytest.mark.parametrize("by_swaps", [False, True], ids=["FlareDB", "TiKV"])
 async def test_aincr_is_atomic_and_keeps_the_timeout(cache, db, timeout, by_swaps):
-    db._core.lacks_modify = by_swaps
+    getattr(db, "_client", db)._core.lacks_modify = by_swaps
     await cache.aset_many({"n": 0}, timeout)
     await asyncio.gather(*(cache.aincr("n", 2) for _ in range(20)), cache.adecr("n"))
     assert await cache.aget_many(["n", "m"]) == {"n": 39}
@@ -189,6 +197,7 @@ def test_a_command_that_used_the_cache_ends_quietly():
     assert ran.stderr == ""
 
 
+@only_raw
 def test_an_idempotent_client_adds_once(cache: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     with Lossy().client() as db:
         monkeypatch.setattr("flaredb.integrations.django._client", lambda _address: db)
@@ -197,3 +206,101 @@ def test_an_idempotent_client_adds_once(cache: Any, monkeypatch: pytest.MonkeyPa
             with pytest.raises(UndeterminedError):
                 call()
         assert cache.get("n") == 10
+
+
+def backend(location, **options):
+    from flaredb.integrations.django import FlareDBCache
+
+    return FlareDBCache(location, {"OPTIONS": options})
+
+
+@only_database
+def test_incr_in_a_database_does_not_revive_a_counter_that_is_deleted_meanwhile(cache, db, monkeypatch):
+    cache.set("n", 5, 60)
+    kind = type(db.transaction())
+    increment = kind.increment
+    monkeypatch.setattr(kind, "increment", lambda *given: (cache.delete("n"), increment(*given))[1])
+    with pytest.raises(ValueError, match="not found"):
+        cache.incr("n")
+    assert list(db.keys()) == []
+
+
+def test_clear_is_not_limited_by_the_size_of_a_transaction():
+    with MemoryDatabase(options=flaredb.ClientOptions(transaction_bytes_max=100_000)) as db:
+        cache = backend(db)
+        for part in range(3):
+            cache.set_many({f"{part}/{number}": 1 for number in range(700)})
+        db[b"other"] = b"1"
+        cache.clear()
+        with pytest.raises(ValueError, match="prefix is empty"):
+            backend(db, prefix="").clear()
+        assert list(db.keys()) == [b"other"]
+
+
+@only_raw
+def test_an_address_means_raw_data_unless_the_database_is_asked_for(db):
+    backend("a:1").set("raw", 1)
+    backend("a:1", database=True).set("txn", 1)
+    assert list(db.keys()) == [b"django-cache/:1:raw"]
+    assert list(MemoryDatabase(db.store).keys()) == [b"django-cache/:1:txn"]
+
+
+@pytest.mark.parametrize(
+    ("location", "url", "opened"),
+    [
+        ("pd1", "", "connect pd1"),
+        ("cache.internal/", "", "connect cache.internal/"),
+        ("pd1/?timeout=2s", "", "connect pd1/?timeout=2s"),
+        ("flaredb://pd1;pd2/?ca=/etc/ca.pem", "", "connect flaredb://pd1,pd2/?ca=/etc/ca.pem"),
+        ("", "pd1", "connect None"),
+        ("", "./cache", "open None"),
+        ("/var/a;b", "", "open /var/a;b"),
+        ("var/cache", "", "open ./var/cache"),
+        (Path("pd1"), "", "open ./pd1"),
+        (Path("/var/cache"), "", "open /var/cache"),
+    ],
+)
+def test_which_locations_are_directories(location, url, opened, monkeypatch):
+    monkeypatch.setenv("FLAREDB_URL", url)
+    monkeypatch.setattr("flaredb.integrations.django._opened", {})
+    monkeypatch.setattr(flaredb, "open", "open {}".format)
+    monkeypatch.setattr(flaredb, "connect", "connect {}".format)
+    assert backend(location)._db == opened
+
+
+def test_locations_that_cannot_work_are_refused():
+    from django.core.exceptions import ImproperlyConfigured
+
+    for location in (AsyncMemoryDatabase(), MemoryDatabase().view("c/", "json"), 2379):
+        with pytest.raises(ImproperlyConfigured, match="LOCATION is an address, a path"):
+            backend(location)
+    with pytest.raises(ConfigError, match="pass a URL as a str"):
+        backend(Path("flaredb://pd1"))
+
+
+FORKING = """
+import asyncio, multiprocessing, pathlib
+from concurrent.futures import ThreadPoolExecutor
+from django.conf import settings
+from django.core.cache import cache
+import flaredb
+
+settings.configure(CACHES={"default": {"BACKEND": "%s", "LOCATION": pathlib.Path("cache")}})
+with ThreadPoolExecutor(4) as threads:
+    assert sum(threads.map(lambda _: cache.add("n", 0), range(4))) == 1
+count = lambda: [asyncio.run(cache.aincr("n")) if turn %% 2 else cache.incr("n") for turn in range(6)]
+workers = [multiprocessing.get_context("fork").Process(target=count) for _ in range(3)]
+for step in ("start", "join"):
+    for worker in workers:
+        getattr(worker, step)()
+with flaredb.open("./cache") as db:
+    print(db.get(b"django-cache/:1:n"))
+"""
+
+
+@pytest.mark.process
+def test_threads_and_forked_workers_share_a_directory(tmp_path):
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", FORKING % BACKEND]
+    ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=HANG_S)
+    assert (ran.stdout, ran.stderr) == ("b'18'\n", "")
+    flaredb.open(tmp_path / "cache").close()  # waits for the end of its servers

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import secrets
+import threading
 from collections.abc import Awaitable, Callable, MutableMapping
-from functools import partial
 from typing import Any, Literal, cast
 
-from flaredb.client.aio_calls import AsyncCalls
-from flaredb.client.sync_calls import SyncCalls
+import flaredb
+from flaredb.client.aio_data import AsyncWrites
+from flaredb.client.directory.naming import path_of
+from flaredb.client.sync_data import SyncWrites
+from flaredb.client.views import aio_view, sync_view
 from flaredb.integrations import typed_json
 
 Message = MutableMapping[str, Any]
@@ -86,19 +90,58 @@ class Session(dict[str, Any]):
 class _InThreads:
     """A blocking client with awaitable calls. Unlike an asyncio client, it is not bound to one event loop."""
 
-    def __init__(self, db: SyncCalls) -> None:
+    def __init__(self, db: Callable[[], object]) -> None:
         self._db = db
 
     def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
-        return partial(asyncio.to_thread, getattr(self._db, name))
+        return lambda *arguments, **named: asyncio.to_thread(lambda: getattr(self._db(), name)(*arguments, **named))
+
+
+class _OwnDatabase:
+    """The database at a location, which the middleware opens and closes."""
+
+    def __init__(self, location: str | os.PathLike[str]) -> None:
+        """Errors: ConfigError for a location that is neither a path nor an address."""
+        path_of(location)
+        self._location = location
+        self._db: flaredb.Database | None = None
+        self._lock = threading.Lock()
+
+    def open(self) -> flaredb.Database:
+        """The database; the first call waits for the servers of a directory. Errors: those of flaredb.open."""
+        with self._lock:
+            if self._db is None:
+                self._db = flaredb.open(self._location)
+            return self._db
+
+    def close(self) -> None:
+        """Close it until it is needed again."""
+        with self._lock:
+            db, self._db = self._db, None
+        if db is not None:
+            db.close()
+
+
+def _awaitable(db: Any) -> AsyncWrites:
+    """A database, client or view of bytes with calls for asyncio. Errors: TypeError for anything else."""
+    is_view = isinstance(db, sync_view.View | aio_view.View)
+    if is_view and not db._coding.reads_everything:
+        raise TypeError("sessions are stored as bytes, but this db has a codec: pass its .raw")
+    if not hasattr(db, "get_many"):
+        raise TypeError(f"db must be a database, a client, a directory or a URL, not {type(db).__name__}")
+    return cast(AsyncWrites, _InThreads(lambda: db) if isinstance(db, SyncWrites | sync_view.View) else db)
 
 
 class SessionMiddleware:
-    """Keeps ``request.session`` in a cluster; the cookie holds only a random name for it.
+    """Keeps ``request.session`` in a database or in raw data; the cookie holds only a random name for it.
 
-        app.add_middleware(SessionMiddleware, db=flaredb.aio.connect())
+        app.add_middleware(SessionMiddleware, db="./sessions")
 
-    The options are those of Starlette's own SessionMiddleware, whose sessions are in the cookie: there nothing can be
+    ``db`` is a database or client, for asyncio or not, which stays the caller's. Or it is a location as for
+    ``flaredb.open``: that database is opened when the application starts, or else by the first request that needs it,
+    and closed when the application ends.
+
+    The other options are those of Starlette's SessionMiddleware. Its sessions are in the cookie, where nothing can be
     kept secret or ended early. Here ``request.session.clear()`` ends a session at once, in every browser that has it.
     As there, a session holds what JSON can, lasts ``max_age`` seconds from its last change, and of two requests that
     change it at the same time the last one counts. Each change gives it a new name, so that a name which an attacker
@@ -110,7 +153,7 @@ class SessionMiddleware:
     def __init__(
         self,
         app: App,
-        db: AsyncCalls | SyncCalls,
+        db: AsyncWrites | SyncWrites | str | os.PathLike[str],
         *,
         prefix: bytes | str = b"session/",
         session_cookie: str = "session",
@@ -122,7 +165,8 @@ class SessionMiddleware:
         partitioned: bool = False,
     ) -> None:
         self._app = app
-        self._db = cast(AsyncCalls, _InThreads(db)) if isinstance(db, SyncCalls) else db
+        self._own = _OwnDatabase(db) if isinstance(db, str | os.PathLike) else None
+        self._db = _awaitable(db) if self._own is None else cast(AsyncWrites, _InThreads(self._own.open))
         self._prefix = prefix.encode() if isinstance(prefix, str) else prefix
         self._cookie = session_cookie
         self._max_age = MAX_AGE_S if max_age is None else max(max_age, 1)
@@ -137,6 +181,9 @@ class SessionMiddleware:
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         """Serve one request, WebSocket or lifespan."""
+        if scope["type"] == "lifespan" and self._own is not None:
+            await self._live(self._own, scope, receive, send)
+            return
         if scope["type"] not in ("http", "websocket"):
             await self._app(scope, receive, send)
             return
@@ -163,6 +210,25 @@ class SessionMiddleware:
             await send(message)
 
         await self._app(scope, receive, send_with_cookie)
+
+    async def _live(self, own: _OwnDatabase, scope: Message, receive: Receive, send: Send) -> None:
+        """Have the database open around the application's lifespan. The start fails if it cannot be opened."""
+        startup = [await receive()]
+        try:
+            await asyncio.to_thread(own.open)
+        except Exception as error:
+            await send({"type": "lifespan.startup.failed", "message": f"{type(error).__name__}: {error}"})
+            raise
+
+        async def receive_again() -> Message:
+            return startup.pop() if startup else await receive()
+
+        async def close_and_send(message: Message) -> None:
+            if message["type"] != "lifespan.startup.complete":  # after any other one, the process may end
+                await asyncio.to_thread(own.close)
+            await send(message)
+
+        await self._app(scope, receive_again, close_and_send)
 
     async def _read(self, token: str) -> dict[str, Any] | None:
         """The session with this name, None if it has ended."""

@@ -1,9 +1,9 @@
-"""Django's cache in a FlareDB cluster, which all processes share and which survives their restart.
+"""Django's cache in a FlareDB cluster or directory, which all processes share and which survives their restart.
 
 CACHES = {
     "default": {
         "BACKEND": "flaredb.integrations.django.FlareDBCache",
-        "LOCATION": "flaredb://pd1:2379,pd2:2379,pd3:2379",
+        "LOCATION": "flaredb://pd1:2379,pd2:2379,pd3:2379",  # or BASE_DIR / "cache"
     }
 }
 """
@@ -11,17 +11,25 @@ CACHES = {
 from __future__ import annotations
 
 import math
+import os
+import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from functools import cache
+from itertools import islice
 from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 import flaredb
 from flaredb.client.core.errors import partial_write
+from flaredb.client.database.sync_database import Database
+from flaredb.client.directory.naming import is_spelled_as_path, path_of
+from flaredb.client.sync_calls import SyncCalls
+from flaredb.client.sync_data import SyncWrites
+from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.errors import ClientError, NotSupportedError
 from flaredb.integrations import typed_json
 
@@ -30,7 +38,18 @@ PREFIX = "django-cache/"
 STRAY_TTL_S = 1
 """How long a counter lives at most that ``incr`` created because the key vanished during the call."""
 
+CLEARED_AT_ONCE = 1_000
+"""Keys in one transaction of ``clear``."""
+
 _MISSING = object()
+
+_RELATIVE_PATH = re.compile(r"[^:,;/]+/[^?].*")
+"""A single word, unlike in ``flaredb.open``, is a host: settings from before there were directories mean that."""
+
+Db = Database | SyncCalls
+
+_opened: dict[str, Db] = {}
+"""Django makes a backend for each thread. They share these, also in a forked child."""
 
 
 class JsonSerializer:
@@ -53,16 +72,20 @@ class JsonSerializer:
 
 
 class FlareDBCache(BaseCache):
-    """A cache backend. OPTIONS: ``prefix`` of its keys, by default "django-cache/"; ``serializer``, as Django's Redis
-    backend has it: a class with dumps and loads, its path, or an instance.
+    """A cache backend. LOCATION: a cluster's address, a directory, or a database or client that is open already.
+
+    OPTIONS: ``prefix`` of its keys, by default "django-cache/"; ``serializer``, as Django's Redis backend has it: a
+    class with dumps and loads, its path, or an instance; ``database``: True to use a cluster's database instead of its
+    raw data.
 
     Threads share one client. If the cluster does not answer, calls raise flaredb.errors.ClientError.
     """
 
-    def __init__(self, server: str | Iterable[str], params: dict[str, Any]) -> None:
+    def __init__(self, server: str | Iterable[str] | os.PathLike[str] | Db, params: dict[str, Any]) -> None:
         super().__init__(params)
         options = params.get("OPTIONS", {})
-        self._address = server.replace(";", ",") if isinstance(server, str) else ",".join(server or ())
+        self._address = server if isinstance(server, Db) else _address_of(server)
+        self._is_database = bool(options.get("database"))
         self._prefix: str = options.get("prefix", PREFIX)
         serializer = options.get("serializer", JsonSerializer)
         if isinstance(serializer, str):
@@ -70,8 +93,10 @@ class FlareDBCache(BaseCache):
         self._serializer = serializer() if callable(serializer) else serializer
 
     @property
-    def _db(self) -> flaredb.Client:
-        return _client(self._address)
+    def _db(self) -> Db:
+        address = self._address
+        db = _client(address) if isinstance(address, str) else address
+        return Database(db) if self._is_database and not isinstance(db, Database) else db
 
     def _key(self, key: str, version: int | None) -> bytes:
         made: str = self.make_and_validate_key(key, version)
@@ -179,32 +204,41 @@ class FlareDBCache(BaseCache):
 
     def incr(self, key: str, delta: int = 1, version: int | None = None) -> int:
         """Add to an integer, in one step for all processes. Errors: ValueError if the key has no value."""
-        made = self._key(key, version)
-        before = self._db.get(made)
-        if before is not None:
-            before = self._without_type(made, before)
-            number = self._db.increment(made, delta, ttl=STRAY_TTL_S, idempotent=False)
-            try:
-                began_anew = number == delta and before != b"0" and (self._db.ttl(made) or 0) <= STRAY_TTL_S
-                if not began_anew:
-                    return number
-                self._discard(made, b"%d" % number)
-            except ClientError as error:
-                raise partial_write(error, f"{delta} was added, but the key may have had no value") from error
-        raise ValueError(f"Key {key!r} not found")
+        db, made = self._db, self._key(key, version)
 
-    def _without_type(self, key: bytes, data: bytes) -> bytes:
-        """Store a subclass of int, such as an enum, as plain digits, to which a server can add. Returns the data."""
-        digits = data.rstrip()
-        if digits == data or not digits.removeprefix(b"-").isdigit():
-            return data
-        ttl = self._db.ttl(key) or STRAY_TTL_S
-        self._db.compare_and_swap(key, data, digits, ttl=None if ttl == math.inf else ttl)
-        return digits
+        def add(txn: Transaction) -> int | None:
+            return None if _read_counter(txn, made) is None else txn.increment(made, delta)
+
+        number = db.run_transaction(add) if isinstance(db, Database) else self._add_to_raw(made, delta)
+        if number is None:
+            raise ValueError(f"Key {key!r} not found")
+        return number
+
+    def _add_to_raw(self, key: bytes, delta: int) -> int | None:
+        """The sum; None if the key has no value."""
+        before = _read_counter(self._db, key)
+        if before is None:
+            return None
+        number = self._db.increment(key, delta, ttl=STRAY_TTL_S, idempotent=False)
+        try:
+            began_anew = number == delta and before != b"0" and (self._db.ttl(key) or 0) <= STRAY_TTL_S
+            if not began_anew:
+                return number
+            self._discard(key, b"%d" % number)
+        except ClientError as error:
+            raise partial_write(error, f"{delta} was added, but the key may have had no value") from error
+        return None
 
     def clear(self) -> None:
         """Remove all values of this cache: the keys with its prefix."""
-        self._db.delete_range(prefix=self._prefix.encode())
+        db, prefix = self._db, self._prefix.encode()
+        if not (isinstance(db, Database) and prefix):  # delete_range refuses an empty prefix
+            db.delete_range(prefix=prefix)
+            return
+        # One transaction would have a limit of size, and conflict with every write to the cache.
+        keys = db.scan(prefix=prefix, keys_only=True)
+        while some := list(islice(keys, CLEARED_AT_ONCE)):
+            db.delete_many(some)
 
     # BaseCache makes these of single gets and sets: its aincr is not atomic, and renews the timeout.
 
@@ -234,7 +268,37 @@ class FlareDBCache(BaseCache):
         await sync_to_async(self.delete_many)(keys, version)
 
 
-@cache
-def _client(address: str) -> flaredb.Client:
-    """The client of this process: Django makes a backend for each thread."""
-    return flaredb.connect(address or None)
+def _read_counter(db: SyncWrites, key: bytes) -> bytes | None:
+    """A key's value. A subclass of int, such as an enum, is first stored as plain digits, to which one can add."""
+    data = db.get(key)
+    if data is None or (digits := data.rstrip()) == data or not digits.removeprefix(b"-").isdigit():
+        return data
+    ttl = db.ttl(key) or STRAY_TTL_S
+    db.compare_and_swap(key, data, digits, ttl=None if ttl == math.inf else ttl)
+    return digits
+
+
+def _address_of(location: Any) -> str:
+    """A LOCATION as one address, or as text that can only be a path. Errors: ImproperlyConfigured, ConfigError."""
+    if isinstance(location, os.PathLike):
+        location = os.path.join(".", os.path.expanduser(path_of(location) or ""))
+    if isinstance(location, str):
+        if is_spelled_as_path(location):
+            return location
+        return f"./{location}" if _RELATIVE_PATH.fullmatch(location) else location.replace(";", ",")
+    if location is not None and (hasattr(location, "get_many") or not isinstance(location, Iterable)):
+        raise ImproperlyConfigured(
+            "a cache's LOCATION is an address, a path, or the result of flaredb.open or flaredb.connect without a "
+            f"codec and not for asyncio; {location!r} is none of these"
+        )
+    return ",".join(location or ())
+
+
+def _client(address: str) -> Db:
+    """This process's database of a directory, or its client of a cluster. An empty address is FLAREDB_URL's."""
+    if address not in _opened:
+        is_path = is_spelled_as_path(address) if address else path_of(None) is not None
+        made = flaredb.open(address or None) if is_path else flaredb.connect(address or None)
+        if _opened.setdefault(address, made) is not made:  # another thread was quicker
+            made.close()
+    return _opened[address]
