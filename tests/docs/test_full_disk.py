@@ -11,6 +11,7 @@ import pytest
 
 import flaredb
 from flaredb.errors import DiskFullError
+from flaredb.recipes import Lock
 from tests.chaos import needs
 from tests.chaos.disks import NEEDS, LoopDisk
 from tests.docs.blocks import blocks_of
@@ -71,6 +72,8 @@ def test_a_directory(tmp_path):
                 with flaredb.open(path) as db:
                     with pytest.raises(DiskFullError, match=str(path)):
                         db.put(b"new", b"1")
+                    with pytest.raises(DiskFullError), Lock(db, b"lock"):
+                        pass
                     db.delete(gone)
         with flaredb.open(path) as db:
             db.put(b"new", b"2")

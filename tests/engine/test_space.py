@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from flaredb.engine.ballast import BALLAST_FILE, START_BYTES
-from flaredb.engine.base import CF_DEFAULT
+from flaredb.engine.base import ALL_CFS, CF_DEFAULT
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.limits import GIB, KIB, MIB
@@ -52,6 +52,18 @@ def test_the_ballast_follows_the_data(disk, engine):
     engine.space()
     engine.close()
     assert ballast_bytes(disk) < MIB
+
+
+def test_a_few_rows_in_each_family_leave_the_ballast_small_and_room_to_work(disk, engine):
+    for number in range(50):
+        batch = engine.batch()
+        for cf in ALL_CFS:
+            batch.put(cf, b"%d" % number, bytes(50))
+        engine.write(batch)
+    engine.space()
+    disk.fill()
+    assert ballast_bytes(disk) < MIB
+    assert engine.space().room_bytes > engine.space().last_bytes
 
 
 def test_a_tool_that_only_opens_the_engine_makes_no_ballast(disk, engine):

@@ -25,6 +25,7 @@ from flaredb.local.ports import PortPicker, is_free
 from flaredb.local.probe import PROBE_KEY_SUFFIX, Probe, ProbeFailed, applied_index
 from flaredb.local.processes import Processes
 from flaredb.model.errors import ConfigError
+from flaredb.server.settings.memory import budget_of_each
 from flaredb.server.settings.settings import load_pd_settings, load_store_settings
 from flaredb.wire.pb import errorpb_pb2, kvrpcpb_pb2, metapb_pb2, pdpb_pb2
 from flaredb.wire.services import PD_METHODS, TIKV_METHODS
@@ -126,6 +127,7 @@ def test_written_configuration_is_what_the_servers_accept(tmp_path: Path) -> Non
     assert store.pd_addresses == (plan.pd_address,)
     assert store.storage.data_dir == str(tmp_path / "store-2")
     assert store.raftstore.raft_base_tick_interval_ms == 10
+    assert store.memory_usage_limit_bytes == budget_of_each(0, 3)
     assert (store.raftstore.election_timeout_ticks_min, store.raftstore.election_timeout_ticks_max) == (10, 16)
     assert "split-keys" in tomllib.loads((tmp_path / "pd.toml").read_text())["bootstrap"]
 

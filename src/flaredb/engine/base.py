@@ -282,6 +282,10 @@ class Engine(Reader, Protocol):
         """Get room for the next sync and so many bytes more. False: there is none now, and a sync might fail."""
         ...
 
+    def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:
+        """Get room for a `purge`. False: there is none, and scans ignore `deleted_max` for a while."""
+        ...
+
     def close(self) -> None:
         """Release the directory. Open snapshots are closed. Closing twice is allowed. Implies no sync.
 

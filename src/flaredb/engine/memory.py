@@ -376,6 +376,9 @@ class MemoryEngine(_TableReader):
         self._check_usable()
         return self.backlog
 
+    def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:  # noqa: ARG002
+        return True
+
     def close(self) -> None:
         self._gone = self._gone or "the engine is closed"
 

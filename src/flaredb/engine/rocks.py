@@ -67,7 +67,7 @@ from flaredb.engine.rocks_scan import ByName, Reader
 from flaredb.engine.rocks_setup import library_options
 from flaredb.engine.rocks_size import Span, size_in_range, uncompressed_bytes
 from flaredb.engine.rocks_space import RocksSpace
-from flaredb.engine.rocks_tables import Level0, Table, level0_files, tables_of
+from flaredb.engine.rocks_tables import Level0, Table, level0_files, room_to_compact, tables_of
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.space import DiskSpace
 
@@ -83,6 +83,7 @@ _SKIPPED_ROWS_MAX = 16_384
 """Most consecutive deleted rows that a new range reader skips: the engine's owner creates it, and must not block."""
 
 _RECORD_HEADER_BYTES = 12
+_UNLIMITED_SECONDS = 10.0
 
 
 def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None) -> RocksEngine:
@@ -493,9 +494,11 @@ class RocksEngine(Reader):
         bounds = _bounds(end, self._limit(deleted_max))
         return self._sources[cf].iter(bounds), bounds
 
-    def skip_deleted_rows(self, seconds: float) -> None:
-        """Let scans pass over any number of deleted rows for this time, because there is no room to purge them."""
-        self._unlimited_until_s = time.monotonic() + seconds
+    def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:
+        has_room = self.room.make_room_to_compact(room_to_compact(self.tables(cf), start, end))
+        if not has_room:
+            self._unlimited_until_s = time.monotonic() + _UNLIMITED_SECONDS
+        return has_room
 
     def _limit(self, deleted_max: int | None) -> int | None:
         return None if self._unlimited_until_s and time.monotonic() < self._unlimited_until_s else deleted_max

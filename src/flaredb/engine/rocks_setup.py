@@ -28,6 +28,9 @@ _FILE_BUFFER_BYTES_MAX = 16 * MIB
 """Most data of the log, or of a table file being made, that waits in memory to be written to the file: more than the
 largest value, once as a log entry of a region and once as its row."""
 
+_ARENA_BYTES = MIB // 8
+"""Memtables take memory, and count for the reserve, in blocks of this size."""
+
 _NO_BLOOM_CFS = frozenset((CF_RAFT, CF_META))  # read by scans and by keys that exist
 _DENSE_DELETIONS = (1_000, 500, 0.0)
 """(rows, deletions, share): a table file is compacted soon if so many consecutive rows contain so many deletions."""
@@ -93,7 +96,9 @@ def _family_options(families: dict[str, Any], tuning: RocksOptions) -> dict[str,
 
 def _set_common(options: Any, tuning: RocksOptions) -> None:
     options.set_write_buffer_size(tuning.write_buffer_size_bytes)
-    options.set_arena_block_size(min(tuning.write_buffer_size_bytes // 8, tuning.write_buffers_size_bytes // 16, MIB))
+    options.set_arena_block_size(
+        min(tuning.write_buffer_size_bytes // 8, tuning.write_buffers_size_bytes // 16, _ARENA_BYTES)
+    )
     options.set_disable_auto_compactions(tuning.is_compaction_paused)
     options.set_max_write_buffer_number(tuning.write_buffers_unflushed_max)
     options.set_level_compaction_dynamic_level_bytes(True)

@@ -29,6 +29,7 @@ SYNC_BYTES = 32 * KIB
 FILES_BYTES = 128 * KIB
 """What a flush or compaction may need beyond its rows."""
 
+_HELD = "rocksdb.cur-size-all-mem-tables"
 _FLUSHED_BYTES_MIN = 128 * KIB
 
 OVERSIZED_SECONDS = 30.0
@@ -128,7 +129,7 @@ class RocksSpace:
         busy_bytes, least_bytes = SYNC_BYTES, START_BYTES + self._memtable_bytes
         if self._families[CF_DEFAULT].property_int_value("rocksdb.num-running-compactions"):
             busy_bytes += compaction_bytes
-        if self._total("rocksdb.num-immutable-mem-table"):
+        if self._is_flushing():
             busy_bytes += self._memtable_bytes + FILES_BYTES
             least_bytes = START_BYTES
         most_bytes = file_system(self._path).usable + ballast.size_bytes - busy_bytes
@@ -148,7 +149,7 @@ class RocksSpace:
             min(self._work_bytes, space.room_bytes) // 2, _FLUSHED_BYTES_MIN
         ):
             return
-        if not self._total("rocksdb.num-immutable-mem-table") and self.make_room_to_compact(0):
+        if not self._is_flushing() and self.make_room_to_compact(0):
             self._flushed_bytes = self.written_bytes
             for family in self._families.values():
                 family.flush(False)
@@ -164,10 +165,16 @@ class RocksSpace:
                 family.set_options({"disable_auto_compactions": "true" if is_paused else "false"})
 
     def _unflushed_bytes(self) -> int:
-        sizes = (
-            (cf, each.property_int_value("rocksdb.cur-size-all-mem-tables")) for cf, each in self._families.items()
+        """What a flush would write, at most. RocksDB counts whole blocks of memory: too much while there is little."""
+        held_bytes = sum(
+            max((family.property_int_value(_HELD) or 0) - (self._filters_bytes if cf in DATA_CFS else 0), 0)
+            for cf, family in self._families.items()
         )
-        return sum(max((size or 0) - (self._filters_bytes if cf in DATA_CFS else 0), 0) for cf, size in sizes)
+        logged_bytes = 2 * (self.written_bytes - self._flushed_bytes)  # tables add 8 bytes to the smallest row
+        return held_bytes if logged_bytes >= held_bytes or self._is_flushing() else logged_bytes
+
+    def _is_flushing(self) -> bool:
+        return self._total("rocksdb.num-immutable-mem-table") > 0
 
     def _total(self, name: str) -> int:
         return sum(family.property_int_value(name) or 0 for family in self._families.values())

@@ -24,6 +24,9 @@ class Slow(MemoryEngine):
         self.let = threading.Event()
         self.error = error
 
+    def make_room_to_purge(self, *_span):
+        return True
+
     def purge(self, cf: str, start: bytes, end: bytes | None) -> None:
         assert self.let.wait(60)
         if self.error is not None:

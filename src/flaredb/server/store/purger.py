@@ -7,18 +7,14 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-from flaredb.engine.base import EngineClosed, EngineError
-from flaredb.engine.rocks import RocksEngine
-from flaredb.engine.rocks_tables import room_to_compact
+from flaredb.engine.base import Engine, EngineClosed, EngineError
 from flaredb.store.messages import PurgeRange, RangePurged, ReadFailed
-
-NO_ROOM_SECONDS = 10.0
 
 
 class Purger:
     """Performs PurgeRange. The thread starts with the first one."""
 
-    def __init__(self, engine: RocksEngine, submit: Callable[[RangePurged | ReadFailed], None]) -> None:
+    def __init__(self, engine: Engine, submit: Callable[[RangePurged | ReadFailed], None]) -> None:
         """``submit`` is called on the loop's thread."""
         self._engine = engine
         self._submit = submit
@@ -27,11 +23,9 @@ class Purger:
 
     def purge(self, order: PurgeRange) -> None:
         """Queue a range. If the disk has no room for that, scans pass over the deleted rows for a while."""
-        engine = self._engine
-        if engine.room.make_room_to_compact(room_to_compact(engine.tables(order.cf), order.start, order.end)):
+        if self._engine.make_room_to_purge(order.cf, order.start, order.end):
             self._thread.submit(self._purge, order)
         else:
-            engine.skip_deleted_rows(NO_ROOM_SECONDS)
             self._submit(RangePurged(order.region_id, order.cf))
 
     def close(self) -> None:
