@@ -96,7 +96,7 @@ ROWS: dict[str, list[Panel]] = {
         (
             "Free disk space",
             "percentunit",
-            "RocksDB needs room to compact; a full disk stops the store.",
+            "RocksDB needs room to compact; a store takes no new data below its reserve.",
             {
                 "{{instance}}": 'sum by (instance) (tikv_store_size_bytes{type="available"})'
                 ' / sum by (instance) (tikv_store_size_bytes{type="capacity"})'

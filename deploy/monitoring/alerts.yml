@@ -57,18 +57,25 @@ groups:
           summary: "{{ $labels.instance }} refuses messages of another store: one of them has lost data."
 
       - alert: FlareDBDiskLow
-        expr: sum by (instance) (tikv_store_size_bytes{type="available"}) / sum by (instance) (tikv_store_size_bytes{type="capacity"}) < 0.2
+        expr: sum by (instance) (tikv_store_size_bytes{type="available"}) / sum by (instance) (tikv_store_size_bytes{type="capacity"}) < 0.2 or sum by (instance) (tikv_store_size_bytes{type="available"}) < 1.5 * sum by (instance) (flaredb_disk_reserve_bytes)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} left."
+          summary: "The disk of {{ $labels.instance }} has less than a fifth left, or is close to its reserve. Make room there, or add a store."
+
+      - alert: FlareDBStoreCannotMakeRoom
+        expr: flaredb_low_space_stores{state="blocked"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} stores are nearly full, and no other can take their replicas: flaredb status names them. Make room, delete data, or add a store."
 
       - alert: FlareDBDiskFull
-        expr: sum by (instance) (tikv_store_size_bytes{type="available"}) / sum by (instance) (tikv_store_size_bytes{type="capacity"}) < 0.1
-        for: 5m
+        expr: sum by (instance) (tikv_store_size_bytes{type="available"}) / sum by (instance) (tikv_store_size_bytes{type="capacity"}) < 0.1 or sum by (instance) (flaredb_disk_full) > 0
+        for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} left. A full disk stops the store."
+          summary: "The disk of {{ $labels.instance }} is full or has less than a tenth left. New data is refused once most replicas of a region are on full disks: make room, delete data, or add a store."
 
       - alert: FlareDBDiskSlow
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(tikv_raftstore_append_log_duration_seconds_bucket[5m]))) > 0.1

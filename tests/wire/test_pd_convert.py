@@ -39,6 +39,8 @@ STATS = st.builds(
     LARGE,
     LARGE,
     LARGE,
+    st.booleans(),
+    LARGE,
     SMALL,
     SMALL,
     st.booleans(),
@@ -52,6 +54,7 @@ STATS = st.builds(
     LARGE,
     LARGE,
     LARGE,
+    disk_id=LARGE,
 )
 ROUTES = st.builds(
     RegionRoute,

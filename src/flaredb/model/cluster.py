@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import field
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
@@ -16,6 +16,18 @@ class StoreState(IntEnum):
     UP = 0
     OFFLINE = 1
     TOMBSTONE = 2
+
+
+class SpaceState(StrEnum):
+    """What PD does about a store's disk."""
+
+    ENOUGH = ""
+    LOW = "low"
+    """It gets no more replicas."""
+
+    MOVING = "moving"
+    BLOCKED = "blocked"
+    """Replicas should leave it: they do, or no other store can take them."""
 
 
 class NodeState(IntEnum):
@@ -145,6 +157,9 @@ class StoreStats:
     split_size_bytes: int = 0
     split_keys: int = 0
     """The size of the pieces into which the store splits regions: NO_SPLITS if it does not, 0 if it does not say."""
+
+    disk_id: int = 0
+    """Equal for stores on the same file system; 0 if it does not say."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Which machine a process runs on."""
+"""Which machine a process runs on, and which of its disks it uses."""
 
 from __future__ import annotations
 
@@ -14,3 +14,12 @@ def machine_id() -> int:
     except OSError:
         name = socket.gethostname().encode()
     return int.from_bytes(hashlib.sha256(name).digest()[:7]) + 1
+
+
+def disk_id(directory: str | Path) -> int:
+    """A number above 0 that is equal for directories on the same file system; 0 if that cannot be found out."""
+    try:
+        name = f"{machine_id()}/{Path(directory).stat().st_dev}"
+    except OSError:
+        return 0
+    return int.from_bytes(hashlib.sha256(name.encode()).digest()[:7]) + 1

@@ -247,6 +247,9 @@ class SimOptions:
     reserve_bytes: int = 64 << 10
     """What stores keep free of it."""
 
+    uneven_disks: bool = False
+    """After the run, check placement on disks of different sizes, of which one fills (uneven_disks.py)."""
+
     events_max: int = 20_000_000
     step_delay_us: int = 50
     """Delay between the arrival of an input and the step that handles it."""
@@ -333,6 +336,7 @@ def draw(seed: int, seconds: int = 60) -> SimOptions:
     _let_values_expire(Random(f"{seed}/expiry"), options)
     _merge(Random(f"{seed}/merges"), options)
     _sicken(Random(f"{seed}/sickness"), options)
+    options.uneven_disks = Random(f"{seed}/uneven disks").random() < 1 / 8
     _upgrade(Random(f"{seed}/upgrades"), options.faults)
     _add_zones(Random(f"{seed}/zones"), options)
     return options

@@ -17,6 +17,7 @@ from flaredb.sim.nemesis import Nemesis
 from flaredb.sim.options import Sickness, SimOptions
 from flaredb.sim.sickness import SickRun
 from flaredb.sim.transactions import check_transactions
+from flaredb.sim.uneven_disks import UnevenRun
 from flaredb.sim.world import SECOND, Sink, Violation, World
 from flaredb.sim.zone_outage import ZoneOutage
 
@@ -93,6 +94,8 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
                 SickRun(options.seed, Sickness(options.sickness), sink).run()
             if options.zone_outage:
                 ZoneOutage(options.seed, sink).run()
+            if options.uneven_disks:
+                UnevenRun(options.seed, sink).run()
     except Violation as violation:
         report.failure = str(violation)
     except Exception as error:

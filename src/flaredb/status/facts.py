@@ -57,6 +57,10 @@ class StoreFacts:
     unheard_stores: frozenset[int] = frozenset()
     """Its own report: model.cluster.StoreHealth."""
 
+    is_full: bool = False
+    space: str = ""
+    """What PD does about its disk: model.cluster.SpaceState."""
+
 
 @dataclass(frozen=True, slots=True)
 class RegionFacts:

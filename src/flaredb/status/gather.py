@@ -182,6 +182,8 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
         is_slow=store.is_slow,
         stuck_regions=store.stuck_regions,
         unheard_stores=store.unheard_stores,
+        is_full=store.is_full,
+        space=store.space,
         host=label_value(store.labels.items(), HOST_LABEL),
         zone=label_value(store.labels.items(), ZONE_LABEL),
     )

@@ -89,6 +89,7 @@ def _store(store: StoreFacts, verdict: Verdict, warnings: Mapping[int, str]) -> 
         "version": store.version,
         "zone": store.zone,
         "drain_warning": warnings.get(store.id, ""),
+        "space": store.space,
     }
 
 

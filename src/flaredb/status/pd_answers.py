@@ -60,6 +60,8 @@ class Store(NamedTuple):
     is_slow: bool
     stuck_regions: frozenset[int]
     unheard_stores: frozenset[int]
+    is_full: bool
+    space: str
     raw: Json
 
     @property
@@ -108,6 +110,8 @@ def decode_store(raw: Json) -> Store:
         is_slow=status.get("slow_score", 0) >= SLOW_SCORE_MIN,
         stuck_regions=frozenset(status.get("stuck_regions") or ()),
         unheard_stores=frozenset(status.get("unheard_stores") or ()),
+        is_full=bool(status.get("is_full")),
+        space=status.get("space", ""),
         raw=raw,
     )
 

@@ -1,4 +1,4 @@
-"""Judges what runs but gets nowhere: slow disks, frozen stores, stuck regions and moves, stranded replicas. Pure."""
+"""Judges what runs but gets nowhere: slow and full disks, frozen stores, stuck regions and moves, stranded replicas."""
 
 from __future__ import annotations
 
@@ -47,8 +47,9 @@ def blocked_regions(facts: ClusterFacts, gone: Collection[int]) -> list[RegionFa
 
 
 def with_weak_replicas(facts: ClusterFacts, gone: Collection[int]) -> ClusterFacts:
-    """The facts, with slow and stuck replicas counted as lagging: they cannot stand in for one that fails."""
-    slow, stuck = {store.id for store in facts.stores if store.is_slow}, _stuck_stores(facts, gone)
+    """The facts, with slow, full and stuck replicas counted as lagging: they cannot stand in for one that fails."""
+    slow = {store.id for store in facts.stores if store.is_slow or store.is_full}
+    stuck = _stuck_stores(facts, gone)
     if not slow and not stuck:
         return facts
     regions = (replace(each, pending=each.pending.union(slow, stuck.get(each.id, ()))) for each in facts.regions)
@@ -57,7 +58,7 @@ def with_weak_replicas(facts: ClusterFacts, gone: Collection[int]) -> ClusterFac
 
 def stalls(facts: ClusterFacts, gone: Collection[int]) -> list[Stall]:
     """Everything that stalls, causes first."""
-    return [*_slow_disks(facts, gone), *_stuck_replicas(facts, gone), *_stalled_moves(facts)]
+    return [*_full_disks(facts, gone), *_slow_disks(facts, gone), *_stuck_replicas(facts, gone), *_stalled_moves(facts)]
 
 
 def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
@@ -74,6 +75,18 @@ def last_resort(lost: Collection[int]) -> str:
         "only if the data is lost for good, see what the remaining replicas can save: flaredb ctl unsafe "
         f"remove-failed-stores {' '.join(map(str, sorted(lost)))} --dry-run"
     )
+
+
+def _full_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
+    full = [store.id for store in facts.stores if store.is_full and store.regions and store.id not in gone]
+    if not full:
+        return
+    what = f"the disk of store {full[0]} is full" if len(full) == 1 else f"the disks of {named('store', full)} are full"
+    away = {*gone, *full}
+    refusing = [region.id for region in facts.regions if not _has_majority_without(region, away)]
+    if refusing:
+        what += f", so new data is refused in {some_regions(refusing)}"
+    yield Stall(what, "make room there, delete data, or add stores (docs/recovery.md, A disk is full)")
 
 
 def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:

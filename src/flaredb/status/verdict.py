@@ -14,6 +14,7 @@ from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import Survival, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
+from flaredb.status.space import space_note
 from flaredb.status.stalls import (
     CHECK_SILENT,
     blocked_regions,
@@ -36,9 +37,6 @@ RATE_MOVES_MIN = 2
 
 BETWEEN_S = 10.0
 """If the last move ended less than this long ago, assume that another one is about to start."""
-
-LOW_SPACE = 0.10
-"""Share of free disk space below which a note is shown."""
 
 
 class Level(IntEnum):
@@ -284,7 +282,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
         troubles.append(f"{count(len(absent), 'member')} of PD {'does' if len(absent) == 1 else 'do'} not answer")
     troubles += clock_troubles(facts.wrong_clocks)
     if troubles:
-        serve = "" if counts.without_leader else "; every region serves"
+        serve = "" if counts.without_leader or any(store.is_full for store in facts.stores) else "; every region serves"
         text = ", and ".join(filter(None, (", ".join(troubles[:-1]), troubles[-1])))
         return Level.DEGRADED, f"Degraded: {text}{serve}."
     replicas = count(facts.replicas_wanted, "replica")
@@ -321,6 +319,8 @@ def store_state(store: StoreFacts, verdict: Verdict) -> str:
     """The store's state in a word or two. A direct check overrides PD, which may not have noticed a failure yet."""
     if store.id in verdict.gone and store.state == "Up":
         return "no answer"
+    if store.is_full and store.state == "Up":
+        return "disk full"
     if store.is_slow and store.state == "Up":
         return "slow disk"
     return {"Offline": "draining"}.get(store.state, store.state)
@@ -458,10 +458,8 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
         yield f"Bring the missing stores back; {last_resort(gone)}."
     can_drain = _staying(facts, gone) > facts.replicas_wanted
     for store in facts.stores:
-        if store.capacity_bytes and store.available_bytes < LOW_SPACE * store.capacity_bytes:
-            percent = 100 * store.available_bytes / store.capacity_bytes
-            other_way = "drain the store" if can_drain else "add a store"
-            yield f"The disk of store {store.id} has {percent:.0f} % left: make room there, or {other_way}."
+        if note := space_note(store, can_drain):
+            yield note
         if store.state == "Down" and not _held(facts, store):
             yield (
                 f"All replicas of store {store.id} are elsewhere by now: start it again to use it, or let it go by "

@@ -38,6 +38,7 @@ def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
         is_stopping=stats.is_stopping,
         region_split_size=stats.split_size_bytes,
         region_split_keys=stats.split_keys,
+        disk_id=stats.disk_id,
         bytes_written=stats.bytes_written,
         keys_written=stats.keys_written,
         bytes_read=stats.bytes_read,
@@ -69,6 +70,7 @@ def stats_from_pb(stats: pdpb_pb2.StoreStats) -> StoreStats:
         interval_end_s=stats.interval.end_timestamp,
         split_size_bytes=stats.region_split_size,
         split_keys=stats.region_split_keys,
+        disk_id=stats.disk_id,
         health=StoreHealth(
             stats.slow_score >= SLOW_SCORE_MIN,
             tuple(map(RegionId, stats.stuck_regions)),

@@ -9,7 +9,7 @@ from enum import IntEnum
 from typing import Any
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.cluster import StoreMeta, StoreStats
+from flaredb.model.cluster import SpaceState, StoreMeta, StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder, SplitPolicy
 from flaredb.model.region import RegionEpoch
@@ -445,6 +445,8 @@ class StoreStatus:
     remove_peer_limit: float
     copy_address: str = ""
     """Address of a recently refused process with a copy of the store's data directory; "" if there was none."""
+
+    space: SpaceState = SpaceState.ENOUGH
 
 
 # ---------------------------------------------------------------- the effect

@@ -101,7 +101,8 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     1h."""
 
     low_space_ratio: Share = 0.8
-    """A store whose disk is fuller than this gets no new replicas."""
+    """A store whose disk is fuller than this gets no new replicas. When a quarter of the rest is used, too, replicas
+    leave it."""
 
     tolerant_size_ratio: Number = 0.0
     """Difference in size between stores that balance tolerates, in average regions; 0: two."""

@@ -44,6 +44,7 @@ from flaredb.pd.cluster.schedule_messages import (
 from flaredb.pd.cluster.settings import UNLIMITED_PER_MINUTE, parsed, shown
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule import admin
+from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.pd.schedule.labels import label
 from flaredb.pd.schedule.operator import Influence
 from flaredb.pd.schedule.placement import leader_score, region_score
@@ -249,6 +250,7 @@ class ScheduleCalls:
             region_score(view, store_id, none),
             *view.settings.limits(store_id),
             store.watch.recent_copy(view.now_ms),
+            space_state(view, store),
         )
 
     # ------------------------------------------------------------ settings, reasons

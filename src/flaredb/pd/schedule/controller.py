@@ -10,6 +10,7 @@ from __future__ import annotations
 import heapq
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
+from itertools import takewhile
 from typing import Any
 
 from flaredb.model.ids import RegionId, StoreId
@@ -56,6 +57,10 @@ class OperatorController:
         self._counts = dict.fromkeys(Kind, 0)
         self._adding: Counter[tuple[StoreId, Direction]] = Counter()
         """Running operators by the stores that they give a replica, or take one from."""
+        self._moving_mib: Counter[tuple[StoreId, Direction]] = Counter()
+        """The sizes of those replicas."""
+        self._added: dict[StoreId, deque[tuple[int, int]]] = {}
+        """(time of the end, MiB) of the last operators that gave each store a replica."""
         self._leading: Counter[StoreId] = Counter()
         self._timers: list[tuple[int, int, RegionId]] = []
         self._serial = 0
@@ -115,6 +120,15 @@ class OperatorController:
         """Number of running operators that end with a leader on the store."""
         return self._leading[store_id]
 
+    def adding_mib(self, store_id: StoreId, since_ms: int) -> int:
+        """Size of the replicas that running operators give the store, and those that have ended since that time."""
+        ended = takewhile(lambda each: each[0] >= since_ms, reversed(self._added.get(store_id, ())))
+        return self._moving_mib[store_id, Direction.ADD] + sum(size_mib for _, size_mib in ended)
+
+    def removing_mib(self, store_id: StoreId) -> int:
+        """Size of the replicas that running operators take from the store."""
+        return self._moving_mib[store_id, Direction.REMOVE]
+
     def influences(self) -> dict[StoreId, Influence]:
         """What the remaining steps of all running operators will add to each store."""
         totals: dict[StoreId, Influence] = {}
@@ -171,6 +185,7 @@ class OperatorController:
             self._merge_targets[operator.merges_into] = operator.region_id
         self._counts[operator.kind.counts_as()] += 1
         self._adding.update(_moves(operator))
+        self._moving_mib.update(dict.fromkeys(_moves(operator), operator.size_mib))
         self._leading.update(_last_leader(operator))
         self._take_tokens(operator)
         self._wake_at(operator, self._now_ms)
@@ -301,7 +316,11 @@ class OperatorController:
             del self._merge_targets[operator.merges_into]
         self._counts[operator.kind.counts_as()] -= 1
         self._adding.subtract(_moves(operator))
+        self._moving_mib.subtract(dict.fromkeys(_moves(operator), operator.size_mib))
         self._leading.subtract(_last_leader(operator))
+        for store_id, direction in _moves(operator):
+            if direction is Direction.ADD:
+                self._added.setdefault(store_id, deque(maxlen=HISTORY_MAX)).append((self._now_ms, operator.size_mib))
         operator.status, operator.reason = status, reason
         operator.ended_at_ms = max(self._wall_ms, 1)
         self._ended.append(operator)

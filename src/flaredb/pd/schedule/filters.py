@@ -13,13 +13,12 @@ from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.labels import label
+from flaredb.pd.schedule.space import low_space, unreported_refusal
 from flaredb.pd.schedule.store_limits import Direction, cost
 from flaredb.pd.schedule.view import View, voter_stores
 
 Filter = Callable[[View, StoreRecord], str]
 
-LOW_SPACE_EXEMPT_REGIONS = 100
-LOW_SPACE_EXEMPT_BYTES = 8 * 1024**3
 REJECT_LEADER_LABEL = "reject-leader"
 LAGGING_SHARE = 0.02
 """A store catches up while more than this share of its replicas lag."""
@@ -79,6 +78,11 @@ def says_slow(_view: View, store: StoreRecord) -> str:
     return "its disk is slow or hangs" if store.stats is not None and store.stats.health.is_slow else ""
 
 
+def is_full(_view: View, store: StoreRecord) -> str:
+    """The store reports that it takes no more data. It would hand a leader over at the next write."""
+    return "its disk is full" if store.stats is not None and store.stats.is_full else ""
+
+
 def too_many_snapshots(view: View, store: StoreRecord) -> str:
     """The store sends, receives or applies more snapshots than max-snapshot-count."""
     stats = store.stats
@@ -105,20 +109,6 @@ def is_catching_up(view: View, store: StoreRecord) -> str:
     if len(tally.pending) > LAGGING_SHARE * tally.peer_count:
         return f"it is catching up: {len(tally.pending)} of its replicas lag"
     return ""
-
-
-def low_space(view: View, store: StoreRecord) -> str:
-    """The disk is fuller than low-space-ratio. A store with few regions and enough free bytes passes anyway."""
-    stats = store.stats
-    if stats is None or not stats.capacity_bytes:
-        return ""
-    regions = view.tally(store.meta.id).peer_count
-    if regions < LOW_SPACE_EXEMPT_REGIONS and stats.available_bytes > LOW_SPACE_EXEMPT_BYTES:
-        return ""
-    free = stats.available_bytes / stats.capacity_bytes
-    if free >= 1 - view.config.low_space_ratio:
-        return ""
-    return f"its disk is {100 - round(free * 100)} % full, low-space-ratio is {view.config.low_space_ratio}"
 
 
 def rejects_leaders(view: View, store: StoreRecord) -> str:
@@ -155,6 +145,7 @@ LEADER_TARGET: tuple[Filter, ...] = (
     is_busy,
     is_stopping,
     is_slow,
+    is_full,
     is_special,
     rejects_leaders,
 )
@@ -189,7 +180,11 @@ def limit_refusal(view: View, store: StoreRecord, direction: Direction, size_mib
 
 def passing_refusal(view: View, record: RegionRecord, store: StoreRecord) -> str:
     """Why a suitable store must not get a replica of the region just now; "" if it may."""
-    return refusal(PASSING, view, store) or limit_refusal(view, store, Direction.ADD, record.size_mib)
+    return (
+        refusal(PASSING, view, store)
+        or limit_refusal(view, store, Direction.ADD, record.size_mib)
+        or unreported_refusal(view, store, record.approximate_size_bytes)
+    )
 
 
 def lasting_refusal(view: View, record: RegionRecord, store: StoreRecord, replaced: StoreId | None = None) -> str:
@@ -199,7 +194,7 @@ def lasting_refusal(view: View, record: RegionRecord, store: StoreRecord, replac
     """
     if record.region.peer_on(store.meta.id) is not None:
         return "it holds a replica already"
-    reason = refusal(LASTING, view, store)
+    reason = refusal(LASTING, view, store) or low_space(view, store, record.approximate_size_bytes)
     if not reason and replaced is not None:
         reason = _isolation_refusal(view, record, store, replaced)
     return reason

@@ -14,12 +14,13 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.filters import lasting_refusal, passing_refusal
 from flaredb.pd.schedule.operator import Influence
+from flaredb.pd.schedule.space import region_weight
 from flaredb.pd.schedule.view import NO_INFLUENCE, View, voter_stores
 
 
 def region_score(view: View, store_id: StoreId, coming: Influence = NO_INFLUENCE) -> float:
     """MiB of a store's replicas, with those that ``coming`` adds, divided by its weight."""
-    return (view.tally(store_id).peer_mib + coming.peer_mib) / view.settings.weights(store_id)[1]
+    return (view.tally(store_id).peer_mib + coming.peer_mib) / region_weight(view, store_id)
 
 
 def leader_score(view: View, store_id: StoreId, coming: Influence = NO_INFLUENCE) -> float:

@@ -16,6 +16,7 @@ from flaredb.pd.schedule.builder import BuildError, counts_for_quorum
 from flaredb.pd.schedule.filters import lasting_refusal, leader_target_refusal, passing_refusal
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
+from flaredb.pd.schedule.space import region_weight
 from flaredb.pd.schedule.steps import PeerAt
 from flaredb.pd.schedule.view import View, roles
 
@@ -131,7 +132,7 @@ class Scatterer:
         ]
 
         def preference(store_id: StoreId) -> tuple[float, bool, StoreId]:
-            used = (group.peers.get(store_id, 0) + 1) / view.settings.weights(store_id)[1]
+            used = (group.peers.get(store_id, 0) + 1) / region_weight(view, store_id)
             return used, store_id not in current, store_id
 
         return view.locations().choose(current, sorted(candidates, key=preference), stuck)

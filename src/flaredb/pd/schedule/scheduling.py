@@ -22,6 +22,7 @@ from flaredb.pd.schedule.leader_placer import LeaderPlacer
 from flaredb.pd.schedule.patrol import Patrol
 from flaredb.pd.schedule.scatter import Scatterer
 from flaredb.pd.schedule.schedulers.registry import Schedulers
+from flaredb.pd.schedule.space import review_disks
 from flaredb.pd.schedule.splitter import Splitter
 from flaredb.pd.schedule.startup_wait import StartupWait
 from flaredb.pd.schedule.store_keeper import StoreKeeper
@@ -115,6 +116,8 @@ class Scheduling:
         self.controller.tick()
         if self.keeper.next_due_ms <= view.now_ms:
             self.leader_placer.check_stores()
+            if self.startup_wait.is_over() and review_disks(view):
+                self.patrol.wake()
         if self.keeper.next_due_ms <= view.now_ms and self.keeper.run(knows_regions=self.startup_wait.is_over()):
             self._give_up_lost_targets()
             self.patrol.wake()

@@ -7,7 +7,7 @@ from dataclasses import field, replace
 from random import Random
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.cluster import StoreState
+from flaredb.model.cluster import StoreState, StoreStats
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import split_point
@@ -18,6 +18,7 @@ from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd.cluster.store_tally import StoreTally
 from flaredb.pd.cluster.stores import StoreRecord, Stores
 from flaredb.pd.schedule.controller import OperatorController
+from flaredb.pd.schedule.disks import Disks
 from flaredb.pd.schedule.hot_regions import HotRegions
 from flaredb.pd.schedule.labels import Locations
 from flaredb.pd.schedule.operator import Influence
@@ -43,14 +44,19 @@ class View:
 
     hot: HotRegions = field(default_factory=HotRegions)
     splits: RecentSplits = field(default_factory=RecentSplits)
+    disks: Disks = field(default_factory=Disks)
     now_ms: int = 0
+    disk_weights: dict[StoreId, float] | None = None
+    shared_disks: dict[StoreId, list[StoreStats]] | None = None
+    """space.py works these two out once in a step."""
+
     _split_sizes: tuple[int, int] | None = None
     _locations: Locations | None = None
 
     def start_step(self, now_ms: int) -> None:
         """Set the time, and forget what was worked out about the stores."""
         self.now_ms = now_ms
-        self._split_sizes = self._locations = None
+        self._split_sizes = self._locations = self.disk_weights = self.shared_disks = None
 
     @property
     def config(self) -> ScheduleConfig:

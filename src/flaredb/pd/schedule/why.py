@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-from flaredb.model.cluster import StoreState
+from flaredb.model.cluster import SpaceState, StoreState
 from flaredb.model.ids import StoreId
 from flaredb.model.region import has_majority
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.checkers import check_region
+from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_TARGET, REGION_TARGET, refusal
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
 from flaredb.pd.schedule.operator import Kind, Operator
@@ -21,6 +22,11 @@ from flaredb.pd.schedule.startup_wait import StartupWait
 from flaredb.pd.schedule.steps import AddLearner
 from flaredb.pd.schedule.store_keeper import StoreKeeper
 from flaredb.pd.schedule.view import View
+
+_SPACE = {
+    SpaceState.MOVING: " Replicas are being moved to other stores.",
+    SpaceState.BLOCKED: " Its replicas cannot be moved: that needs a store with room, as far apart from the others.",
+}
 
 
 class Explainer:
@@ -66,7 +72,7 @@ class Explainer:
             return f"{name} has not been heard since PD started."
         reason = refusal(REGION_TARGET, view, store)
         if reason:
-            return f"{name} gets no further replicas: {reason}."
+            return f"{name} gets no further replicas: {reason}.{_SPACE.get(space_state(view, store), '')}"
         tally = view.tally(store_id)
         has = f"{name} is up, with {tally.peer_count} replicas and {len(tally.leaders)} leaders"
         if not self._startup_wait.is_over():

@@ -125,6 +125,8 @@ def store_metrics(
             "Size of the disk and of the data",
             {"capacity": stats.capacity_bytes, "available": stats.available_bytes, "used": stats.used_size_bytes},
         ),
+        plain("flaredb_disk_reserve_bytes", "gauge", "With less available the store is full", stats.reserve_bytes),
+        plain("flaredb_disk_full", "gauge", "1: the store takes no more data", int(stats.is_full)),
         gauge("flaredb_engine_stats", "Statistics of the storage engine", engine),
     ]
 

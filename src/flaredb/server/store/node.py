@@ -42,7 +42,7 @@ from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.referrals import Referrals
 from flaredb.server.kv.service import KvService
 from flaredb.server.listening import ConnectionLimits
-from flaredb.server.machine import machine_id
+from flaredb.server.machine import disk_id, machine_id
 from flaredb.server.observe.counters import RAFT_MESSAGE_TYPES, Counters, add
 from flaredb.server.observe.logs import log_event
 from flaredb.server.observe.prometheus import Metric
@@ -477,6 +477,7 @@ class StoreNode:
             interval_start_s=now_s - heartbeat_s,  # PD learns from it how often to expect a heartbeat
             interval_end_s=now_s,
             health=health_of(self.loop.store),
+            disk_id=disk_id(self.settings.storage.data_dir),
         )
 
     def measure(self) -> list[Metric]:

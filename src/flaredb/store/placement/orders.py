@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from flaredb.model.commands import ChangeMembers, Request
 from flaredb.model.orders import ChangePeers, MergeInto, RegionOrder, SplitPolicy, TransferLeader
+from flaredb.model.region import PeerRole
 from flaredb.store.admission import take_request
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import wake
@@ -36,7 +37,8 @@ def on_order(store: StoreState, order: RegionOrder) -> None:
         # PD names a store that is still recovering only if it has no better one, and a move may wait for the transfer.
         speed = store.speed
         fast = [to for to in step.peers if not (speed.is_stalling_at(to.store_id) and speed.avoids(to.store_id))]
-        fast = [meta for meta in fast if store.space.is_full or not store.space.says_full(meta.store_id)]
+        if not store.space.is_full and all(meta.role is PeerRole.VOTER for meta in peer.region.peers):  # no move waits
+            fast = [meta for meta in fast if not store.space.says_full(meta.store_id)]
         reason = transfer_leader(peer, fast) if fast else "the disk of the store that should lead is slow or full"
         if reason is not None:
             store.note("leadership is not transferred", region_id=order.region_id, reason=reason)

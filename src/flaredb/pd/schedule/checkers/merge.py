@@ -9,6 +9,7 @@ from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Priority
+from flaredb.pd.schedule.space import low_space
 from flaredb.pd.schedule.view import View, roles, voter_stores
 
 SIZE_FACTOR = 4
@@ -76,6 +77,9 @@ def _is_placed_as_well(view: View, record: RegionRecord, target: RegionRecord) -
     """The region's keys end up on the target's stores and under its leader, which must be no step back."""
     assert record.leader is not None, "it is healthy"
     assert target.leader is not None, "it is healthy"
+    new = (view.store(store_id) for store_id in roles(target).keys() - roles(record).keys())
+    if any(store is not None and low_space(view, store, record.approximate_size_bytes) for store in new):
+        return False
     locations = view.locations()
     leaves_zone = locations.is_remote(target.leader.store_id) and not locations.is_remote(record.leader.store_id)
     return not leaves_zone and locations.total(voter_stores(target)) >= locations.total(voter_stores(record))

@@ -107,15 +107,20 @@ def _improve(view: View, record: RegionRecord) -> Finding | None:
     place = better_place(view, record)
     if place is None:
         return None
-    wanted = roles(record)
-    wanted[place[1]] = wanted.pop(place[0])
     reason = f"its replica on store {place[0]} is close to others"
     if all(map(view.locations().is_remote, voter_stores(record))) and not view.locations().is_remote(place[1]):
         reason = "it has no replica in the leader-zones"
+    return moved(view, record, "move-to-better-location", place, reason)
+
+
+def moved(view: View, record: RegionRecord, desc: str, place: tuple[StoreId, StoreId], reason: str) -> Finding:
+    """Move a replica from the first store of ``place`` to the second."""
     limit = _remove_limit(view, record, place[0])
     if limit:
         return Finding(None, f"{reason}, but {limit}")
-    return _found(view, record, "move-to-better-location", wanted, reason)
+    wanted = roles(record)
+    wanted[place[1]] = wanted.pop(place[0])
+    return _found(view, record, desc, wanted, reason)
 
 
 def _remove_limit(view: View, record: RegionRecord, store_id: StoreId) -> str:

@@ -1,4 +1,4 @@
-"""Balances the size of the regions on each store, by the stores' weights."""
+"""Balances the size of the regions on each store, by the stores' weights or the sizes of their disks."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from flaredb.pd.schedule.operator import Influence, Kind, Operator, Priority
 from flaredb.pd.schedule.placement import region_score
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.schedulers.base import TOLERANCE, TRIES, Outcome
+from flaredb.pd.schedule.space import calm_refusal, region_weight
 from flaredb.pd.schedule.store_limits import EMPTY_MIB, Direction, cost
 from flaredb.pd.schedule.view import NO_INFLUENCE, View, roles
 
@@ -92,7 +93,7 @@ class _Run:
 
     def _targets_of(self, source: StoreId) -> list[StoreId]:
         """The stores that could take the smallest replica from ``source``, the emptiest first."""
-        left = self._scores[source] - self._margin_mib / self._view.settings.weights(source)[1]
+        left = self._scores[source] - self._margin_mib / region_weight(self._view, source)
         lower = takewhile(lambda target: self._scores[target] < left, self._targets)
         free = (target for target in lower if not (self.why_not and self._is_crowded(target)))
         return [target for target in free if self._evens_sizes(source, target, self._margin_mib)]
@@ -123,7 +124,7 @@ class _Run:
         view, key = self._view, (target.meta.id, cost(record.size_mib))
         if key not in self._obstacles:
             crowd = f"{MOVES_PER_STORE} are on their way to it" if self._is_crowded(target.meta.id) else ""
-            self._obstacles[key] = passing_refusal(view, record, target) or crowd
+            self._obstacles[key] = passing_refusal(view, record, target) or calm_refusal(view, target.meta.id) or crowd
         return self._obstacles[key]
 
     def _is_better(self, source: StoreId, target: StoreId, record: RegionRecord) -> bool:
@@ -133,12 +134,11 @@ class _Run:
 
     def _count(self, store_id: StoreId, change: int) -> float:
         peers = self._view.tally(store_id).peer_count + self._coming.get(store_id, NO_INFLUENCE).peers
-        return (peers + change) / self._view.settings.weights(store_id)[1]
+        return (peers + change) / region_weight(self._view, store_id)
 
     def _evens_sizes(self, source: StoreId, target: StoreId, margin_mib: float) -> bool:
-        weights = self._view.settings.weights
-        after_source = self._scores[source] - margin_mib / weights(source)[1]
-        after_target = self._scores[target] + margin_mib / weights(target)[1]
+        after_source = self._scores[source] - margin_mib / region_weight(self._view, source)
+        after_target = self._scores[target] + margin_mib / region_weight(self._view, target)
         return after_source >= after_target
 
     def _planned(self, source: StoreId, target: StoreId, record: RegionRecord) -> Operator | None:

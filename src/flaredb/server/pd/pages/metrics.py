@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flaredb.model.cluster import SpaceState
 from flaredb.pd.core import PdCore
+from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.server.observe.prometheus import Metric, Sample, counter, disk_stalled, gauge, plain
 
 
@@ -55,6 +57,12 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
             "Operators that make no progress",
             sum(bool(operator.stalled_s(now_ms)) for operator in core.scheduling.controller),
         ),
+        gauge(
+            "flaredb_low_space_stores",
+            "Stores that get no more replicas (low), lose some (moving), or should and cannot (blocked)",
+            _space(core),
+            label="state",
+        ),
         plain("flaredb_stranded_replicas", "gauge", "Replicas that belong to no region any more", _stranded(core)),
         plain("flaredb_pd_held_calls", "gauge", "Calls that wait for an answer", core.held_calls),
     ]
@@ -71,19 +79,23 @@ def clock_metrics(ahead_s: dict[str, float]) -> list[Metric]:
 def _cluster(core: PdCore, now_ms: int) -> dict[str, float]:
     names = [core.stores.state_name(record, now_ms) for record in core.stores]
     stats = [record.stats for record in core.stores if record.stats is not None]
-    free_min = 1 - core.scheduling.view.config.low_space_ratio
     return {
         "store_up_count": names.count("Up"),
         "store_disconnected_count": names.count("Disconnected"),
         "store_down_count": names.count("Down"),
         "store_offline_count": names.count("Offline"),
         "store_tombstone_count": names.count("Tombstone"),
-        "store_low_space_count": sum(item.available_bytes < free_min * item.capacity_bytes for item in stats),
+        "store_low_space_count": sum(_space(core).values()),
         "storage_capacity": sum(item.capacity_bytes for item in stats),
         "storage_size": sum(item.used_size_bytes for item in stats),
         "region_count": len(core.regions),
         "leader_count": sum(record.leader is not None for record in core.regions),
     }
+
+
+def _space(core: PdCore) -> dict[str, float]:
+    states = [space_state(core.scheduling.view, record) for record in core.stores]
+    return {state.value: states.count(state) for state in SpaceState if state}
 
 
 def _regions(core: PdCore) -> dict[str, float]:

@@ -78,6 +78,8 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "unheard_stores": list(stats.health.unheard_stores) if stats else [],
         "refused_copy": status.copy_address,
         "replaced_by": meta.replaced_by,
+        "is_full": stats.is_full if stats else False,
+        "space": status.space.value,
     }
     shown.update({name: value for name, value in optional.items() if value})
     return {"store": _store_meta(meta, status.state_name), "status": shown}

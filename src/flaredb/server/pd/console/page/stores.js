@@ -51,7 +51,7 @@ function makeRow(first) {
     cells.condition.className = { Up: "", draining: "warn" }[store.condition] ?? "bad";
     cpu.show(rates.cpu_share ?? null, `${Math.round(100 * rates.cpu_share)} %`, rates.cpu_share > 0.85);
     const free = store.capacity_bytes ? store.available_bytes / store.capacity_bytes : 1;
-    disk.show(store.capacity_bytes ? 1 - free : null, `${size(store.available_bytes)} free`, free < 0.2);
+    disk.show(store.capacity_bytes ? 1 - free : null, `${size(store.available_bytes)} free`, free < 0.2 || !!store.space);
     order.textContent = store.state === "Offline" ? "Keep" : "Drain";
     order.setAttribute("aria-label", `${order.textContent} store ${store.id}`);
   };

@@ -1,0 +1,25 @@
+"""What PD remembers of the stores' disks between their heartbeats. space.py decides by it."""
+
+from __future__ import annotations
+
+from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.ids import StoreId
+
+
+@dataclass(slots=True)
+class Relief:
+    """Replicas leave a store because its disk is nearly full."""
+
+    since_ms: int
+    measured_ms: int
+    bytes_per_mib: float
+    """What a MiB of replicas took on the disk at ``measured_ms``. Later reports also count those that have left."""
+
+
+class Disks:
+    """Kept in memory only: a new leader of PD starts from the next heartbeats."""
+
+    def __init__(self) -> None:
+        self.reliefs: dict[StoreId, Relief] = {}
+        self.relieved_ms: dict[StoreId, int] = {}
+        """When replicas last had to leave each store."""

@@ -1,0 +1,175 @@
+"""Placement by space: a store's share of the replicas, and whether its disk can take more or must lose some.
+
+Shares follow the sizes of the disks, which do not change when replicas move. Free space only sets two marks: below the
+upper one a store gets no replicas, and from the lower one they leave until it is at the upper one again
+(docs/adr/0067).
+"""
+
+from __future__ import annotations
+
+from flaredb.model.cluster import StoreState, StoreStats
+from flaredb.model.ids import StoreId
+from flaredb.model.limits import MIB
+from flaredb.pd.cluster.stores import StoreRecord
+from flaredb.pd.schedule.disks import Relief
+from flaredb.pd.schedule.view import View
+
+EXEMPT_REGIONS = 100
+EXEMPT_BYTES = 8 * 1024 * MIB
+"""For a store with fewer regions, so much above its reserve is enough on any disk."""
+
+LOWER_MARK = 0.75
+"""The lower mark as a share of the upper one."""
+
+EQUAL_SIZES = 1.05
+"""Disks count as equal if the largest is at most this many times the smallest."""
+
+REPORT_AGE_MS = 500
+"""How old the free space in a heartbeat may be when that arrives."""
+
+MEASURE_MS = 120_000
+"""If replicas that left have not freed the expected space after this time, more of them leave."""
+
+CALM_MS = 600_000
+"""For this long after replicas had to leave, a store gets none for balance."""
+
+
+# ------------------------------------------------ shares
+
+
+def region_weight(view: View, store_id: StoreId) -> float:
+    """The weight that was set for the store, or else its disk's size relative to those of the others without one."""
+    if view.disk_weights is None:
+        view.disk_weights = _disk_weights(view)
+    return view.disk_weights.get(store_id) or view.settings.weights(store_id)[1]
+
+
+def _disk_weights(view: View) -> dict[StoreId, float]:
+    sizes = {
+        stats.store_id: stats.capacity_bytes / len(disk)
+        for disk in _disks(view)
+        for stats in disk
+        if view.settings.weights(stats.store_id)[1] == 1
+    }
+    if not sizes or max(sizes.values()) <= EQUAL_SIZES * min(sizes.values()):
+        return {}
+    mean = sum(sizes.values()) / len(sizes)
+    return {store_id: size / mean for store_id, size in sizes.items()}
+
+
+def _disks(view: View) -> list[list[StoreStats]]:
+    """The last reports of the stores that stay, by disk. While any does not name its disk, each has one of its own."""
+    reports = [stats for store in view.stores if store.meta.state == StoreState.UP and (stats := _report(store))]
+    if not all(stats.disk_id for stats in reports):
+        return [[stats] for stats in reports]
+    disks: dict[int, list[StoreStats]] = {}
+    for stats in reports:
+        disks.setdefault(stats.disk_id, []).append(stats)
+    return list(disks.values())
+
+
+def _on_same_disk(view: View, stats: StoreStats) -> list[StoreStats]:
+    if view.shared_disks is None:
+        view.shared_disks = {each.store_id: disk for disk in _disks(view) for each in disk}
+    return view.shared_disks.get(stats.store_id, [stats])
+
+
+def _report(store: StoreRecord) -> StoreStats | None:
+    return store.stats if store.stats is not None and store.stats.capacity_bytes and not store.is_replaced else None
+
+
+# ------------------------------------------------ marks
+
+
+def _mark_bytes(view: View, stats: StoreStats, share: float = 1.0, exempt_regions: int = EXEMPT_REGIONS) -> float:
+    """The free space at the upper mark, or at a share of it. Both are above the store's reserve."""
+    margin_bytes = (1 - view.config.low_space_ratio) * stats.capacity_bytes
+    mark_bytes = max(share * margin_bytes, stats.reserve_bytes + (share - 0.5) * margin_bytes)
+    if view.tally(stats.store_id).peer_count < exempt_regions:
+        return min(mark_bytes, stats.reserve_bytes + share * EXEMPT_BYTES)
+    return mark_bytes
+
+
+def low_space(view: View, store: StoreRecord, size_bytes: int = 0) -> str:
+    """The disk is below its upper mark, or would be with a replica of this size."""
+    stats = _report(store)
+    if stats is None or (not stats.is_full and stats.available_bytes - size_bytes >= _mark_bytes(view, stats)):
+        return ""
+    ratio, used = view.config.low_space_ratio, 1 - stats.available_bytes / stats.capacity_bytes
+    if used > ratio:
+        return f"its disk is {round(used * 100)} % full, low-space-ratio is {ratio}"
+    if stats.is_full or stats.available_bytes < _mark_bytes(view, stats):
+        return f"its disk is {round(used * 100)} % full, and it needs most of the rest as its reserve"
+    return "its disk has too little room for this region"
+
+
+def unreported_refusal(view: View, store: StoreRecord, size_bytes: int) -> str:
+    """Why a replica must wait for the store's next heartbeat: those that its last one did not count may fill it."""
+    stats = _report(store)
+    if stats is None:
+        return ""
+    since_ms = (store.heard_at_ms or 0) - REPORT_AGE_MS
+    coming_mib = sum(view.controller.adding_mib(each.store_id, since_ms) for each in _on_same_disk(view, stats))
+    if coming_mib and stats.available_bytes - coming_mib * MIB - size_bytes < _mark_bytes(view, stats):
+        return "the replicas that it is getting may take the room on its disk"
+    return ""
+
+
+def calm_refusal(view: View, store_id: StoreId) -> str:
+    """Why a store gets no replica for balance although it has room. What filled its disk may come back."""
+    relieved_ms = view.disks.relieved_ms.get(store_id)
+    if relieved_ms is None or view.now_ms >= relieved_ms + CALM_MS:
+        return ""
+    return f"its disk was nearly full {(view.now_ms - relieved_ms) // 1000} s ago"
+
+
+# ------------------------------------------------ replicas leave
+
+
+def review_disks(view: View) -> bool:
+    """Begin and end the relief of stores. True if one has begun. Pre: PD knows the sizes of most regions."""
+    reliefs, has_begun = view.disks.reliefs, False
+    for store in view.stores:
+        store_id, stats = store.meta.id, _report(store)
+        if stats is None or store.meta.state != StoreState.UP or not view.is_live(store_id):
+            reliefs.pop(store_id, None)
+            continue
+        relief = reliefs.get(store_id)
+        # The exemption ends later here than for new replicas, so that the one that ends it is not sent away again.
+        if stats.is_full or stats.available_bytes < _mark_bytes(view, stats, LOWER_MARK, 2 * EXEMPT_REGIONS):
+            if relief is None or view.now_ms >= relief.measured_ms + MEASURE_MS:
+                disk = _on_same_disk(view, stats)
+                held_mib = sum(view.tally(each.store_id).peer_mib for each in disk)
+                bytes_per_mib = sum(each.used_size_bytes for each in disk) / max(held_mib, 1)
+                reliefs[store_id] = Relief(relief.since_ms if relief else view.now_ms, view.now_ms, bytes_per_mib)
+                has_begun = True
+        elif relief is not None and not must_leave(view, store_id):
+            del reliefs[store_id]
+        if store_id in reliefs:
+            view.disks.relieved_ms[store_id] = view.now_ms
+    return has_begun
+
+
+def must_leave(view: View, store_id: StoreId) -> bool:
+    """True if one more replica should leave the store.
+
+    Space returns some time after a replica has left. So this compares the replicas that stay with the room for data,
+    which is the same before and after that.
+    """
+    relief, store = view.disks.reliefs.get(store_id), view.store(store_id)
+    stats = _report(store) if relief is not None and store is not None else None
+    if relief is None or stats is None:
+        return False
+    disk = _on_same_disk(view, stats)
+    staying_mib = sum(view.tally(each.store_id).peer_mib - view.controller.removing_mib(each.store_id) for each in disk)
+    lacking_bytes = _mark_bytes(view, stats) - stats.available_bytes
+    room_bytes = sum(each.used_size_bytes for each in disk) - lacking_bytes
+    return lacking_bytes > 0 and staying_mib * relief.bytes_per_mib > room_bytes
+
+
+def is_no_relief(view: View, source: StoreId, target: StoreRecord) -> bool:
+    """True if the target is on the source's disk, and has not reported since that was found to be nearly full."""
+    stats = _report(target)
+    if stats is None or (target.heard_at_ms or 0) > view.disks.reliefs[source].since_ms:
+        return False
+    return any(each.store_id == source for each in _on_same_disk(view, stats))
