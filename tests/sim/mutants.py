@@ -63,7 +63,9 @@ class Mutant:
 
     def options(self, seed: int) -> SimOptions:
         """The options of a seed that looks for this bug."""
-        return self.shape(replace(draw(seed, self.seconds), zones=0, zone_outage=False))
+        options = draw(seed, self.seconds)
+        options.faults.fill_ms, options.disk_spread, options.full_disks = 0, 1, False
+        return self.shape(replace(options, zones=0, zone_outage=False))
 
     @contextmanager
     def installed(self) -> Iterator[None]:

@@ -6,6 +6,7 @@ Every fault ends by itself, and all faults end when the cluster heals.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -38,6 +39,7 @@ class Nemesis:
         self._timings = self.world.rng("nemesis/timing")
         self._pressure = self.world.rng("nemesis/pressure")
         self._stalls = self.world.rng("nemesis/stalls")
+        self._fills = self.world.rng("nemesis/fills")
         self._pd_rng = self.world.rng("nemesis/pd")
         self._pd_copy: Rows | None = None
         self.strikes: dict[str, int] = {}
@@ -76,6 +78,8 @@ class Nemesis:
             self._repeat("stall", faults.stall_ms, self._stall, self._stalls)
         if faults.pressure_ms:
             self._repeat("pressure", faults.pressure_ms, self._fall_behind, self._pressure)
+        if faults.fill_ms:
+            self._repeat("fill", faults.fill_ms, self._take_space, self._fills)
         if faults.zone_ms:
             self._repeat("zone", faults.zone_ms, self.cluster.zones.strike, self.world.rng("nemesis/zones"))
         if faults.upgrade_ms:
@@ -232,6 +236,15 @@ class Nemesis:
             self.world.trace(node.name, "disk full")
             node.disk.fill()
             self._later(int(self._rng.random() * 10 * SECOND), node.disk.make_room)
+
+    def _take_space(self) -> None:
+        """Fill the disks of one store or of several, sometimes to the last byte."""
+        rng, stores = self._fills, self.cluster.stores
+        for node in rng.sample(stores, rng.choice((1, rng.randint(1, len(stores))))):
+            free_bytes = int(rng.choice((0.0, 0.2, 0.5, 1.0)) * self.cluster.options.reserve_bytes)
+            self.world.trace(node.name, "filled", f"{free_bytes}")
+            node.disk.fill_up_to(free_bytes)
+            self._later(int(rng.random() * 8 * SECOND), partial(node.disk.fill_up_to, None))
 
     def _fall_behind(self) -> None:
         """Give an engine such a backlog that its store refuses some writes, or all, for a while."""

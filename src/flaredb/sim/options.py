@@ -75,6 +75,11 @@ class Faults:
     slow_link_ms: int = 0
     sync_failure_ms: int = 0
     disk_full_ms: int = 0
+    """A write fails because the disk was filled just before."""
+
+    fill_ms: int = 0
+    """Another program fills the disks of some stores for a while, so that less than their reserve is left."""
+
     clock_ms: int = 0
     """A clock jumps ahead or changes its rate."""
 
@@ -250,6 +255,9 @@ class SimOptions:
     uneven_disks: bool = False
     """After the run, check placement on disks of different sizes, of which one fills (uneven_disks.py)."""
 
+    full_disks: bool = False
+    """After the run, check service while data fills the disks (full_disks.py)."""
+
     events_max: int = 20_000_000
     step_delay_us: int = 50
     """Delay between the arrival of an input and the step that handles it."""
@@ -339,6 +347,7 @@ def draw(seed: int, seconds: int = 60) -> SimOptions:
     options.uneven_disks = Random(f"{seed}/uneven disks").random() < 1 / 8
     _upgrade(Random(f"{seed}/upgrades"), options.faults)
     _add_zones(Random(f"{seed}/zones"), options)
+    _fill_disks(Random(f"{seed}/full disks"), options)
     return options
 
 
@@ -440,6 +449,13 @@ def _add_zones(rng: Random, options: SimOptions) -> None:
         options.pd = replace(options.pd, schedule=schedule)
         if len(options.faults.names()) > MOVES_ONLY + bool(options.faults.merge_ms):
             options.faults.zone_ms = rng.choice((4_000, 12_000))
+
+
+def _fill_disks(rng: Random, options: SimOptions) -> None:
+    """Fill disks of different sizes in a quarter of the seeds with faults, and check full disks in a quarter of all."""
+    options.full_disks = rng.random() < 1 / 4
+    if rng.random() < 1 / 4 and len(options.faults.names()) > MOVES_ONLY + bool(options.faults.merge_ms):
+        options.faults.fill_ms, options.disk_spread = rng.choice((4_000, 10_000)), 4
 
 
 def _upgrade(rng: Random, faults: Faults) -> None:

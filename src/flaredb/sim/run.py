@@ -12,6 +12,7 @@ from flaredb.model.region import PeerRole
 from flaredb.sim.backups import SimBackups
 from flaredb.sim.cluster import SimCluster
 from flaredb.sim.convergence import Convergence
+from flaredb.sim.full_disks import FullRun
 from flaredb.sim.history import Outcome
 from flaredb.sim.nemesis import Nemesis
 from flaredb.sim.options import Sickness, SimOptions
@@ -92,6 +93,8 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
             _run_phases(cluster, nemesis)
             if options.sickness:
                 SickRun(options.seed, Sickness(options.sickness), sink).run()
+            if options.full_disks:
+                FullRun(options.seed, sink).run()
             if options.zone_outage:
                 ZoneOutage(options.seed, sink).run()
             if options.uneven_disks:

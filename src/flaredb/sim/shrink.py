@@ -36,6 +36,7 @@ FAULTS = (
     "slow_link_ms",
     "sync_failure_ms",
     "disk_full_ms",
+    "fill_ms",
     "clock_ms",
     "pressure_ms",
     "new_store_ms",
@@ -142,7 +143,7 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
     for name in FAULTS:
         if getattr(options.faults, name):
             yield seconds, (f"faults.{name}=0",)
-    for name in ("splits_min", "moves_min", "sickness", "zone_outage", "zones"):
+    for name in ("splits_min", "moves_min", "sickness", "full_disks", "zone_outage", "zones"):
         if getattr(options, name):
             yield seconds, (f"{name}=0",)
     for stores in (1, 2, 3, 4):
