@@ -82,8 +82,8 @@ def main(argv: list[str] | None = None) -> None:
         print("| slow disks | ms per sync | put, ms | commit, ms | elections |\n|---|---|---|---|---|")
         for name, slow, delay_ms in cases(cluster, arguments.delays):
             before = term(cluster)
-            for server in (*cluster.stores, *cluster.pds):
-                delay_syncs(server.child, delay_ms if server.child in slow else HEALTHY_MS)
+            for child in [store.child for store in cluster.stores] + [member.child for member in cluster.pds]:
+                delay_syncs(child, delay_ms if child in slow else HEALTHY_MS)
             medians_ms(calls, arguments.settle)
             put_ms, commit_ms = medians_ms(calls, arguments.seconds)
             print(f"| {name} | {delay_ms} | {put_ms:.1f} | {commit_ms:.1f} | {term(cluster) - before} |", flush=True)

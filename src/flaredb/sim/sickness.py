@@ -129,7 +129,8 @@ class SickRun:
         nodes: list[StoreNode | PdNode] = [*cluster.stores, *cluster.pd.nodes]
         before, terms = self._median_writes_us(), _terms(nodes)
         stores = sorted(self._rng.sample(cluster.stores, len(cluster.stores)), key=_leads, reverse=True)
-        for node in (*stores[: len(stores) // 2], *filter(_leads, cluster.pd.nodes)):
+        slower: list[StoreNode | PdNode] = [*stores[: len(stores) // 2], *filter(_leads, cluster.pd.nodes)]
+        for node in slower:
             sync_us = self._rng.choice((30, 100, 300)) * MS
             self._world.trace(node.name, "sick")
             node.disk.speed = DiskSpeed(sync_us, sync_us)
