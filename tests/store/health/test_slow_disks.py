@@ -2,6 +2,7 @@
 
 import pytest
 
+from flaredb.engine.memory import MemoryDisk
 from flaredb.model.errors import NotLeader, RegionError, UndeterminedResult
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange, TransferLeader
 from flaredb.model.region import Peer
@@ -302,3 +303,17 @@ def test_a_stalled_leader_tries_another_successor_if_the_first_has_lost_its_vote
     cluster.order(1, ChangePeers((PeerChange(kind, first.peer_on(2)),)))
     cluster.run_until(lambda: cluster.leader_of(1) in (cluster.nodes[3], cluster.nodes[4]), 4_000)
     cluster.write()
+
+
+def test_a_full_store_is_given_leadership_only_while_a_move_is_under_way():
+    cluster = Disks(spare_stores=1)
+    full = cluster.nodes[2]
+    full.engine.disk = MemoryDisk(1 << 20, 1 << 17, (1 << 20) - 120_000)
+    cluster.run_for(500)
+    cluster.order(1, TransferLeader((R.peer_on(2),)))
+    cluster.run_for(500)
+    assert cluster.leader_of(1).id == 1
+    cluster.change(1, (ChangeKind.ADD_LEARNER_NODE, Peer(14, 4)))
+    cluster.run_for(500)
+    cluster.order(1, TransferLeader((R.peer_on(2),)))
+    cluster.run_until(lambda: cluster.leader_of(1) is full, 500)
