@@ -31,7 +31,8 @@ REPLACED = (
     (r"\basync def ", "def "),
     (r"\basync for ", "for "),
     (r"\baio_opening\b", "sync_opening"),
-    (r"\bawait whole\(([^()]*\([^()]*\))\)", r"\1"),  # threads are not cancelled
+    (r"\bawait whole\(([^()]*)\(\)\)", r"whole(\1)"),
+    (r"\bawait whole\(([^()]*)\(([^()]*)\)\)", r"whole(\1, \2)"),
     (r"\bawait ", ""),
     (r"\bAsync(Typed\w+)", r"\1"),
     (r"\bCoroutine\[Any, Any, ([^]]+)\]", r"\1"),

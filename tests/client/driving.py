@@ -79,9 +79,6 @@ class TimedDriver(PlanDriver):
     def call_later(self, delay_ms, callback):
         insort(self.timers, (self.script.now_ms + delay_ms, callback), key=itemgetter(0))
 
-    def must_raise(self, error, answer):
-        return False
-
     def run(self, plan):
         answer = Future()
         self.start(plan, answer)

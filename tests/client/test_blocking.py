@@ -1,28 +1,22 @@
-"""The synchronous client never waits for a loop that cannot answer.
-
-At the end of a process, after interrupts, in signal handlers, on the loop's own thread.
-"""
+"""The synchronous client never waits for a thread that cannot answer: at the end of a process, or after interrupts."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import gc
 import os
 import subprocess
 import sys
 import threading
 import warnings
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 import flaredb
 from flaredb import aio
-from flaredb.client import runner
 from flaredb.client.core.steps import Background, KeepVersions, Wait
-from flaredb.errors import ConnectionError, UndeterminedError, WrongLoopError
+from flaredb.errors import ConnectionError
 from flaredb.local.waiting import wait_until
 from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster
@@ -41,6 +35,7 @@ LAST_CALLS = {
         "threading.Thread(target=lambda: [db.put(b'beat', b'') for _ in iter(int, 1)], daemon=True).start(); put()"
     ),
     "a module's object is deleted": "s = Session(); db.get(b'a')",
+    "no thread can be started": "import _thread; _thread.start_new_thread = refuse; put(); put()",
 }
 
 PROGRAM = """
@@ -51,6 +46,8 @@ def put():
     db.put(b"bye", b"1")
     assert db.get(b"bye") == b"1"
     print("done")
+def refuse(*_):
+    raise RuntimeError("can't start new thread")
 class Session:
     def __del__(self):
         put()
@@ -89,24 +86,6 @@ def db() -> Any:
         with pytest.raises(ConnectionError):
             db.get(b"k")
         yield db
-
-
-def test_a_call_on_the_loops_own_thread_is_refused(db: flaredb.Client) -> None:
-    """Python may run a finalizer or a logging handler there."""
-    seen: list[Any] = []
-    called = threading.Event()
-
-    def call() -> None:
-        for work in (lambda: db.get(b"k"), db.close):
-            try:
-                seen.append(work())
-            except Exception as error:
-                seen.append(type(error))
-        called.set()
-
-    db._runner._loop.call_soon_threadsafe(call)
-    assert called.wait(HANG_S)
-    assert seen == [WrongLoopError, None], "a call is refused, closing does not wait"
 
 
 INTERRUPTED = """
@@ -156,40 +135,6 @@ def test_a_signal_handler_may_raise_anywhere(kind: str, shared_cluster: Cluster)
     assert (ran.returncode, ran.stdout, ran.stderr) == (0, "", "")
 
 
-@pytest.mark.process
-def test_a_call_within_a_call(shared_cluster: Cluster) -> None:
-    """As a signal handler or a finalizer makes it, while its thread holds the client's connections."""
-
-    def plan() -> Any:
-        yield from db._operations.put(b"outer", b"1", None, None, None, None)
-        db.put(b"inner", b"2")
-        return (yield from db._operations.get(b"inner", None, None))
-
-    def at_first() -> Any:
-        db.put(b"inner", b"3")
-        return (yield from db._operations.get(b"inner", None, None))
-
-    def works(call: Callable[[], Any], value: bytes) -> bool:
-        with contextlib.suppress(WrongLoopError):  # the background thread had the turn
-            assert db._run(call()) == value
-            return True
-        return False
-
-    with shared_cluster.connect() as db:
-        assert wait_until(lambda: works(plan, b"2"), HANG_S)
-        assert wait_until(lambda: works(at_first, b"3"), HANG_S)
-
-
-@pytest.mark.process
-def test_a_lone_caller_needs_no_other_thread(shared_cluster: Cluster) -> None:
-    def plan() -> Any:
-        yield from db._operations.get(b"k", None, None)
-        return threading.get_ident()
-
-    with shared_cluster.connect() as db:
-        assert wait_until(lambda: db._run(plan()) == threading.get_ident(), HANG_S)
-
-
 def test_plans_in_the_background_go_on_between_calls(db: flaredb.Client) -> None:
     ended = threading.Event()
 
@@ -204,24 +149,6 @@ def test_plans_in_the_background_go_on_between_calls(db: flaredb.Client) -> None
         ended.clear()
         db._run(plan())
         assert ended.wait(HANG_S)
-
-
-def test_a_blocked_loop_ends_calls(db: flaredb.Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A logging handler that runs on the loop may wait for a lock that the caller holds."""
-    monkeypatch.setattr(runner, "LOOK_S", 0.01)
-    release, blocked = threading.Event(), threading.Event()
-
-    def block() -> None:
-        blocked.set()
-        release.wait(HANG_S)
-
-    db._runner._loop.call_soon_threadsafe(block)
-    assert blocked.wait(HANG_S)
-    try:
-        with pytest.raises(UndeterminedError, match="has been blocked"):
-            db.get(b"k")
-    finally:
-        release.set()
 
 
 def open_sockets(port: str) -> int:

@@ -30,7 +30,7 @@ class Server:
         results = self._run(run_batch(self.script.core, batch, [(key,) for key in keys]))
         return {key: value for rows in results for key, value in rows}
 
-    def _run(self, plan: Any) -> Any:
+    def _run(self, plan: Any, _timeout: Any = None) -> Any:
         """What a driver does, one step after the other."""
         outcome = None
         while True:

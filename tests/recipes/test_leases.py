@@ -22,7 +22,7 @@ def clocks(monkeypatch):
     """The holder's clocks, which stand still unless the test moves them."""
     clocks = SimpleNamespace(elapsed_s=0.0, unix_s=0.0)
     monkeypatch.setattr(validity, "now_s", lambda: clocks.elapsed_s)
-    monkeypatch.setattr(validity, "time", SimpleNamespace(time=lambda: clocks.unix_s))
+    monkeypatch.setattr(validity, "wall_s", lambda: clocks.unix_s)
     monkeypatch.setattr(lease, "LOOK_S", 0.01)
     monkeypatch.setattr(lease, "RETRY_S", 0.01)
     return clocks

@@ -20,7 +20,7 @@ class Slow(AsyncMemoryClient):
 
     calls = 0
 
-    async def _run(self, plan):
+    async def _run(self, plan, timeout=None):
         self.calls += 1
 
         async def run():

@@ -36,7 +36,7 @@ class AsyncCalls(AsyncBegin, AsyncWrites, Viewing):
     async def ping(self, *, timeout: float | None = None) -> float:
         """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve."""
         began = time.perf_counter()
-        await self._run(self._operations.get(b"", None, timeout))
+        await self._run(self._operations.get(b"", None, timeout), timeout)
         return time.perf_counter() - began
 
     async def checksum(
@@ -51,7 +51,7 @@ class AsyncCalls(AsyncBegin, AsyncWrites, Viewing):
 
         The stores compute it. FlareDB needs about 100 us per row, so give large ranges a longer ``timeout``.
         """
-        return await self._run(self._operations.checksum(start, end, prefix, timeout))
+        return await self._run(self._operations.checksum(start, end, prefix, timeout), timeout)
 
     async def watch(
         self,
@@ -76,5 +76,5 @@ class AsyncCalls(AsyncBegin, AsyncWrites, Viewing):
         slow; that says where to go on. See docs/client.md.
         """
         watching, begin = self._operations.watch(start, end, prefix, after, old_values, timeout)
-        await self._run(begin)
-        return AsyncWatch(self._begin, watching)
+        await self._run(begin, timeout)
+        return AsyncWatch(self._fetch_events, watching)

@@ -98,7 +98,7 @@ class Client(AsyncCalls):
             if forks.pid == os.getpid() and not driver.loop.is_closed():
                 driver.loop.call_soon_threadsafe(driver.begin_close)
 
-    async def _run(self, plan: Plan[T]) -> T:
+    async def _run(self, plan: Plan[T], _timeout: float | None = None) -> T:
         driver = self._driver
         if driver is None or driver.loop is not asyncio.get_running_loop() or forks.pid != os.getpid():
             driver = self._connected()
@@ -106,7 +106,7 @@ class Client(AsyncCalls):
         driver.start(plan, future)
         return await future
 
-    def _begin(self, plan: Plan[T]) -> AsyncPending[T]:
+    def _begin(self, plan: Plan[T], _timeout: float | None = None) -> AsyncPending[T]:
         driver = self._connected()
         future = driver.loop.create_future()
         driver.start(plan, future)

@@ -23,19 +23,19 @@ class AsyncReads:
 
     _operations: Operations | SingleCalls | TxnOperations
 
-    def _run(self, plan: Plan[T]) -> Awaitable[T]:
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
         raise NotImplementedError
 
-    def _begin(self, plan: Plan[T]) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
         raise NotImplementedError
 
     async def get(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
         """The value of a key; None if it has none. b"" is a value."""
-        return await self._run(self._operations.get(key, cf, timeout))
+        return await self._run(self._operations.get(key, cf, timeout), timeout)
 
     async def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
         """Seconds until a key of the default column family expires; math.inf if it stays, None if it has no value."""
-        return await self._run(self._operations.ttl(key, timeout))
+        return await self._run(self._operations.ttl(key, timeout), timeout)
 
     async def get_many(
         self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
@@ -44,13 +44,13 @@ class AsyncReads:
 
         On raw data this is no snapshot: regions are read at different moments during the call.
         """
-        return await self._run(self._operations.get_many(keys, cf, timeout))
+        return await self._run(self._operations.get_many(keys, cf, timeout), timeout)
 
     async def get_dict(
         self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
     ) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, in the order of ``keys``. Otherwise like get_many."""
-        return await self._run(self._operations.get_dict(keys, cf, timeout))
+        return await self._run(self._operations.get_dict(keys, cf, timeout), timeout)
 
     async def count(
         self,
@@ -62,7 +62,7 @@ class AsyncReads:
         timeout: float | None = None,
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
-        return await self._run(self._operations.count(start, end, prefix, cf, timeout))
+        return await self._run(self._operations.count(start, end, prefix, cf, timeout), timeout)
 
     @overload
     def scan(
@@ -114,15 +114,15 @@ class AsyncReads:
         A transaction's scan leaves out the writes that it makes after this call, or that are still under way.
         """
         cursor, page = self._operations.scan(start, end, prefix, reverse, keys_only, limit, cf, timeout)
-        return AsyncScan(lambda: self._begin(page()), cursor)
+        return AsyncScan(lambda: self._begin(page(), timeout), cursor)
 
 
 class AsyncWrites(AsyncReads):
     """The reads and writes of a raw client, a database or a transaction."""
 
-    def _change(self, plan: Plan[T]) -> Awaitable[T]:
+    def _change(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
         """Run a plan that writes."""
-        return self._run(plan)
+        return self._run(plan, timeout)
 
     async def put(
         self,
@@ -140,7 +140,7 @@ class AsyncWrites(AsyncReads):
         key would have expired. ``idempotent``: the write may be applied twice, so if its outcome is unknown, a raw
         client retries it instead of raising UndeterminedError. This is safe if no other client writes the key.
         """
-        await self._change(self._operations.put(key, value, ttl, idempotent, cf, timeout))
+        await self._change(self._operations.put(key, value, ttl, idempotent, cf, timeout), timeout)
 
     async def put_if_absent(
         self,
@@ -152,8 +152,8 @@ class AsyncWrites(AsyncReads):
         timeout: float | None = None,
     ) -> bool:
         """Write a pair unless the key has a value, atomically. True if it was written."""
-        before: bytes | None = await self._change(self._operations.change(Action.CREATE, key, value, ttl, cf, timeout))
-        return before is None
+        plan = self._operations.change(Action.CREATE, key, value, ttl, cf, timeout)
+        return await self._change(plan, timeout) is None
 
     async def compare_and_swap(
         self,
@@ -170,7 +170,7 @@ class AsyncWrites(AsyncReads):
         The result is true if it swapped, and contains the previous value.
         """
         plan = self._operations.compare_and_swap(key, old, new, ttl, cf, timeout)
-        return await self._change(plan)
+        return await self._change(plan, timeout)
 
     async def delete(
         self,
@@ -181,7 +181,7 @@ class AsyncWrites(AsyncReads):
         timeout: float | None = None,
     ) -> None:
         """Remove a key; removing an absent one succeeds. ``idempotent`` as for put."""
-        await self._change(self._operations.delete(key, idempotent, cf, timeout))
+        await self._change(self._operations.delete(key, idempotent, cf, timeout), timeout)
 
     async def put_many(
         self,
@@ -197,7 +197,7 @@ class AsyncWrites(AsyncReads):
         A database or transaction writes all or none; errors: TransactionTooLargeError. On raw data this is not atomic:
         after an error some pairs may have been written and others not.
         """
-        await self._change(self._operations.put_many(pairs, ttl, idempotent, cf, timeout))
+        await self._change(self._operations.put_many(pairs, ttl, idempotent, cf, timeout), timeout)
 
     async def delete_many(
         self,
@@ -208,7 +208,7 @@ class AsyncWrites(AsyncReads):
         timeout: float | None = None,
     ) -> None:
         """Remove many keys. As atomic as put_many."""
-        await self._change(self._operations.delete_many(keys, idempotent, cf, timeout))
+        await self._change(self._operations.delete_many(keys, idempotent, cf, timeout), timeout)
 
     async def delete_range(
         self,
@@ -226,7 +226,8 @@ class AsyncWrites(AsyncReads):
         An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
         usually a variable that was not set. To remove all keys, pass only ``everything=True``.
         """
-        await self._change(self._operations.delete_range(start, end, prefix, idempotent, cf, timeout, everything))
+        plan = self._operations.delete_range(start, end, prefix, idempotent, cf, timeout, everything)
+        await self._change(plan, timeout)
 
     # ------------------------------------------------------------ changes that depend on the value, each atomic
 
@@ -248,7 +249,7 @@ class AsyncWrites(AsyncReads):
         a raw client repeats the call: right for numbers that only have to be new.
         """
         plan = self._operations.count_with(Action.INCREMENT, key, by, ttl, cf, timeout, idempotent)
-        return await self._change(plan)
+        return await self._change(plan, timeout)
 
     async def minimum(
         self,
@@ -260,7 +261,7 @@ class AsyncWrites(AsyncReads):
         timeout: float | None = None,
     ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return await self._change(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout))
+        return await self._change(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout), timeout)
 
     async def maximum(
         self,
@@ -272,7 +273,7 @@ class AsyncWrites(AsyncReads):
         timeout: float | None = None,
     ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return await self._change(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout))
+        return await self._change(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout), timeout)
 
     async def append(
         self,
@@ -287,7 +288,7 @@ class AsyncWrites(AsyncReads):
 
         Errors: RequestRefusedError if the value would have more than 8 MiB.
         """
-        return await self._change(self._operations.append(key, value, ttl, cf, timeout))
+        return await self._change(self._operations.append(key, value, ttl, cf, timeout), timeout)
 
     async def get_and_set(
         self,
@@ -299,16 +300,16 @@ class AsyncWrites(AsyncReads):
         timeout: float | None = None,
     ) -> bytes | None:
         """Write a pair and return the value before, None if there was none. ``ttl`` as for put."""
-        return await self._change(self._operations.change(Action.REPLACE, key, value, ttl, cf, timeout))
+        return await self._change(self._operations.change(Action.REPLACE, key, value, ttl, cf, timeout), timeout)
 
     async def get_and_delete(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
-        return await self._change(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout))
+        return await self._change(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout), timeout)
 
     async def expire(self, key: Buffer, ttl: float | timedelta | None, *, timeout: float | None = None) -> bool:
         """Let a key of the default column family expire after ``ttl``; None: never. False if it has no value."""
-        return await self._change(self._operations.set_ttl(key, ttl, timeout))
+        return await self._change(self._operations.set_ttl(key, ttl, timeout), timeout)
 
     async def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
         """Let a key of the default column family never expire. False if it has no value."""
-        return await self._change(self._operations.set_ttl(key, None, timeout))
+        return await self._change(self._operations.set_ttl(key, None, timeout), timeout)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
+from flaredb.client.core.errors import ClosedError
 from flaredb.client.core.scans import Cursor
 from flaredb.client.pending import AsyncPending as Pending
 
@@ -18,6 +19,7 @@ class AsyncScan(AsyncIterator[Any]):
         self._fetch = fetch
         self._cursor = cursor
         self._pending: Pending[list[Any]] | None = None
+        self._is_beginning = False
         self._rows: list[Any] = []
         """The rest of the current page in reverse, so that pop() returns the next row."""
 
@@ -30,17 +32,24 @@ class AsyncScan(AsyncIterator[Any]):
         return self._rows.pop()
 
     async def _turn_page(self) -> None:
-        pending, self._pending = self._pending, None
+        """A page moves the cursor, so it must not get lost if the caller is interrupted and asks again."""
+        if self._is_beginning:
+            raise ClosedError("this scan was interrupted, and may have lost a page: begin another")
+        pending = self._pending or self._begin_page()
         if pending is None:
-            if self._cursor.finished:
-                raise StopAsyncIteration
-            pending = self._fetch()
-        rows = await pending.result()
+            raise StopAsyncIteration
+        try:
+            rows = await pending.result()
+        finally:
+            if pending.has_failed:
+                self._pending = None
+        self._rows, self._pending = [key for key, _ in reversed(rows)] if self._cursor.keys_only else rows[::-1], None
         if not rows:
             raise StopAsyncIteration
+        self._begin_page()
+
+    def _begin_page(self) -> Pending[list[Any]] | None:
         if not self._cursor.finished:
-            self._pending = self._fetch()
-        if self._cursor.keys_only:
-            self._rows = [key for key, _ in reversed(rows)]
-        else:
-            self._rows = rows[::-1]
+            self._is_beginning = True
+            self._pending, self._is_beginning = self._fetch(), False
+        return self._pending

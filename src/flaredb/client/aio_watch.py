@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from flaredb.client.core.steps import Plan
-from flaredb.client.pending import AsyncPending as Pending
 
 if TYPE_CHECKING:
     from flaredb.client.core.watching import Event, Watching  # clients that do not watch start without it
@@ -18,8 +17,8 @@ class AsyncWatch(AsyncIterator["Event"]):
     It needs no closing: when nobody asks for the next event, it stops asking the servers.
     """
 
-    def __init__(self, begin: Callable[[Plan[None]], Pending[None]], watching: Watching) -> None:
-        self._begin = begin
+    def __init__(self, fetch_events: Callable[[Plan[None], float | None], Awaitable[None]], watching: Watching) -> None:
+        self._fetch_events = fetch_events
         self._watching = watching
 
     @property
@@ -32,7 +31,7 @@ class AsyncWatch(AsyncIterator["Event"]):
 
     async def __anext__(self) -> Event:
         while (event := self._watching.pop()) is None:
-            await self._begin(self._watching.fetch(None)).result()
+            await self._fetch_events(self._watching.fetch(None), None)
         return event
 
     async def next(self, timeout: float | None = None) -> Event | None:
@@ -43,5 +42,5 @@ class AsyncWatch(AsyncIterator["Event"]):
         while (event := self._watching.pop()) is None:
             if self._watching.now_ms() >= due_ms:
                 return None
-            await self._begin(self._watching.fetch(due_ms)).result()
+            await self._fetch_events(self._watching.fetch(due_ms), timeout)
         return event

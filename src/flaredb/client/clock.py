@@ -1,4 +1,8 @@
-"""The clock by which a client measures how much time has passed."""
+"""The clocks by which a client measures how much time has passed.
+
+Servers do not follow what a program's tests do to ``time.time`` and ``time.monotonic``, with freezegun or time-machine.
+So the client reads clocks that these leave alone.
+"""
 
 from __future__ import annotations
 
@@ -16,3 +20,11 @@ def now_ms() -> int:
 def now_s() -> float:
     """The same in seconds."""
     return time.clock_gettime(_CLOCK)
+
+
+def wall_s() -> float:
+    """Seconds of a clock that is set together with the system's. Only differences have a meaning."""
+    try:
+        return time.clock_gettime(time.CLOCK_TAI)
+    except (AttributeError, OSError):  # only Linux has it
+        return time.clock_gettime(time.CLOCK_REALTIME)

@@ -17,7 +17,7 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskPd, AskStore
 from flaredb.client.lookups import Lookups
 from flaredb.client.options import tls_of
-from flaredb.client.plan_driver import Answer, PlanDriver, PlanRun, closed_error
+from flaredb.client.plan_driver import PlanDriver, PlanRun, closed_error
 from flaredb.client.rescue import Rescue
 from flaredb.model.commands import Write
 from flaredb.model.errors import FlareDBError
@@ -86,18 +86,11 @@ class Driver(PlanDriver):
         """See PlanDriver."""
         self.loop.call_later(delay_ms / 1000, callback, None)
 
-    def must_raise(self, error: Exception, answer: Answer | None) -> bool:
-        """True if it may come from a signal handler, and must reach the caller that runs the loop (runner.py)."""
-        if answer is not None and (hasattr(answer, "is_callers") or type(error).__module__.startswith("flaredb.")):
-            return False
-        return getattr(self.loop, "is_strict", False)
-
-    def take_over_from(self, former: Driver) -> None:
-        """Go on with the same cluster, in place of a driver whose connections have ended."""
-        self.links.take_over_from(former.links)
-        self._last_addresses = former._last_addresses
-        if former.pd.tracker.members:
-            self.pd.learn_from(former.pd)
+    def learn_from(self, other: Driver) -> None:
+        """Keep to the cluster that another driver of the same client has found."""
+        self._last_addresses = dict(other._last_addresses)
+        if other.pd.tracker.members:
+            self.pd.learn_from(other.pd)
 
     def transactional(self) -> TxnPerformer:
         """What carries out the steps of transactions. Its code is loaded with the first one."""

@@ -9,14 +9,22 @@ from flaredb.client.core.steps import T_co
 
 
 class AsyncPending(Protocol[T_co]):
-    """A running plan that a coroutine can wait for."""
+    """A running plan that a coroutine can wait for. It goes on if the wait is cancelled."""
+
+    @property
+    def has_failed(self) -> bool:
+        """True if it has ended without a result."""
 
     async def result(self) -> T_co:
         """Wait for the plan's result. Errors: the plan's."""
 
 
 class SyncPending(Protocol[T_co]):
-    """A running plan that a thread can wait for."""
+    """A running plan that a thread can wait for. It goes on if the wait is interrupted."""
+
+    @property
+    def has_failed(self) -> bool:
+        """True if it has ended without a result."""
 
     def result(self) -> T_co:
         """Wait for the plan's result. Errors: the plan's."""
@@ -32,9 +40,14 @@ class FuturePending:
         # An abandoned scan never asks for the page that was being fetched; asyncio would log that page's error.
         future.add_done_callback(_retrieve)
 
+    @property
+    def has_failed(self) -> bool:
+        """True if it has ended without a result."""
+        return self._future.done() and self._future.exception() is not None
+
     async def result(self) -> Any:
         """Wait for the plan's result. Errors: the plan's."""
-        return await self._future
+        return await asyncio.shield(self._future)
 
 
 def _retrieve(future: asyncio.Future[Any]) -> None:

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Protocol
 
 from flaredb.client.core.errors import BusyError, ClientError, ClosedError
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import AnyOf, Background, Group, Plan, Together, Wait
+from flaredb.client.core.steps import AnyOf, Background, GivenUp, Group, Plan, Together, Wait
 from flaredb.client.rescue import RoutedCall
 
 log = logging.getLogger(__name__)
@@ -46,7 +47,7 @@ class PlanRun(RoutedCall):
         """Send the step's outcome to the plan, and carry out the step that it yields next."""
         answer, driver = self._answer, self._driver
         if answer.done():
-            self.end(None)
+            self._give_up()
             return
         try:
             step = self._plan.send(outcome)
@@ -86,6 +87,17 @@ class PlanRun(RoutedCall):
             if driver.must_raise(error, None):
                 raise
             self.end(error)  # nothing else would answer the caller
+
+    def _give_up(self) -> None:
+        """Stop a plan whose caller has left. It may still begin plans in the background, to clean up."""
+        try:
+            with suppress(GivenUp, StopIteration):
+                step = self._plan.throw(GivenUp())
+                while type(step) is Background and not self._driver.closed:
+                    self._driver.begin_background(step)
+                    step = self._plan.send(None)
+        finally:
+            self.end(None)
 
     def _interrupt(self, error: Exception) -> None:
         """Raise ``error`` inside the plan and stop it. Only the plan knows whether a write was applied, or may be."""
@@ -205,7 +217,7 @@ class _Unawaited:
 
 
 class PlanDriver:
-    """The plans of one client. A subclass supplies the I/O: ``perform``, ``call_later`` and ``must_raise``."""
+    """The plans of one client. A subclass supplies the I/O: ``perform`` and ``call_later``."""
 
     run_type = PlanRun
 
@@ -227,12 +239,12 @@ class PlanDriver:
         """Call ``callback(None)`` after a delay."""
         raise NotImplementedError
 
-    def must_raise(self, error: Exception, answer: Answer | None) -> bool:
+    def must_raise(self, _error: Exception, _answer: Answer | None, /) -> bool:
         """Whether an error goes to the code that runs the driver, instead of ending its plan.
 
-        ``answer`` is that of the plan that raised it; None if it arose while a step was carried out.
+        The answer is that of the plan that raised the error; None if that arose while a step was carried out.
         """
-        raise NotImplementedError
+        return False
 
     def start(self, plan: Plan[object], answer: Answer) -> None:
         """Run ``plan``. ``answer`` receives its result, at once or later."""

@@ -1,434 +1,216 @@
-"""Runs the plans of one synchronous client: on the caller's thread if it is alone, else on a background thread.
+"""Runs the plans of one synchronous client: a caller hands its plan to an I/O thread, and waits (ADR 54).
 
-Whoever holds the *turn* may use the client's core, its driver and their event loop (ADR 54).
+Signal handlers never run on that thread, and a caller holds nothing that others need. So a caller may be interrupted
+anywhere and for any time: that only gives up its own call, as a cancellation does with asyncio.
 
-- A caller takes it for the first step of its plan. If no other call is under way, it keeps it, and does the I/O itself.
-- The background thread takes it for calls of several threads, for tasks (connecting, asking PD), and between calls.
-
-A signal handler may raise in a caller at any point. That is why a caller works for no other one: if it is interrupted
-anywhere but in its wait, the loop and the driver are replaced, and no other call is lost with them.
+Finalizers do run there, whenever the garbage collector happens to, and may wait for anything. Calls then go to a second
+thread. The collector works in one thread at a time, so two are enough.
 """
 
 from __future__ import annotations
 
-import asyncio
 import os
 import sys
 import threading
-from asyncio import _get_running_loop, _set_running_loop
-from collections import deque
-from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
-from time import monotonic
-from typing import TYPE_CHECKING, Any, cast
+from contextvars import Context
+from typing import Any, Generic, TypeVar
 
-from flaredb.client.core.errors import ClosedError, UndeterminedError, WrongLoopError
-from flaredb.client.core.region_cache import RegionCache
+from flaredb.client import green_threads, thread_context
+from flaredb.client.clock import now_s
+from flaredb.client.core.errors import ClosedError, TimeoutError, UndeterminedError, WrongLoopError
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
-from flaredb.client.driver import Driver
 from flaredb.client.forks import fork_error
+from flaredb.client.io_thread import CLOSE_DEADLINE_S, Call, IoThread
 from flaredb.client.plan_driver import closed_error
-from flaredb.client.turn_loop import READ, Bell, Events, TurnLoop, new_poll, start_thread
+from flaredb.client.poll_loop import start_thread
 
-if TYPE_CHECKING:
-    from flaredb.client.core.txn.regions import TxnCore
+T = TypeVar("T")
 
-PARK_MS = 5
-"""While callers do the I/O, the background thread looks this often whether they have stopped."""
+CHECK_S = 0.025
+"""An I/O thread that has not reacted to a wake after this time has missed a check. Missed checks are counted, and not
+the time, because a pause of the whole process says nothing about one thread."""
 
-RAW_PARK_MS = 100
-"""The same for a client without transactions, whose calls leave no work behind."""
+MISSED_MAX = 30
+"""After so many in a row a call ends at its deadline, although its plan has not."""
 
-FRESH_S = 0.001
-"""If nobody has read the sockets for so long, a caller does before it sends: a server may have closed one."""
+WAIT_S = 1.0
+"""Longest wait without a look at whether the process has forked, or the thread has ended."""
 
-LOOK_S = 1.0
-"""How often a thread that waits for the background thread checks that it still runs."""
+FIRST, SECOND = 0, 1
 
-SILENT_LOOKS_MAX = 15
-"""A call fails after this many checks in a row during which the loop did nothing."""
-
-CLOSE_DEADLINE_S = 10.0
-
-_TURN = 0
-_UNSTARTED: Any = object()
-
-
-class Ticket:
-    """One call: it receives the plan's result, and stands for its thread as the holder of the turn."""
-
-    is_callers = True
-    is_over = False
-    has_left = False
-    """The caller was interrupted, and waits no longer."""
-
-    value: Any = None
-    error: BaseException | None = None
-    lock: Any = None
-    """Released at the end, if the background thread works for this call."""
-
-    runner: Runner
-    thread = 0
-
-    def done(self) -> bool:
-        """True if the thread has stopped waiting."""
-        return self.has_left
-
-    def set_result(self, result: Any, /) -> None:
-        """Take the plan's result."""
-        self.value = result
-        self.is_over = True
-        if self.lock is not None:
-            self.runner.served.discard(self)
-            self.lock.release()
-
-    def set_exception(self, error: BaseException, /) -> None:
-        """Take the error that the plan raised."""
-        self.error = error
-        self.set_result(None)
-
-    def result(self) -> Any:
-        """Wait for the end; the result, or raise the error. Interrupted, as by Ctrl-C, the plan is given up."""
-        if not self.is_over:
-            try:
-                self.runner.wait_for(self)
-            except BaseException:
-                self.has_left = True
-                self.runner.served.discard(self)
-                raise
-        if self.error is not None:
-            try:
-                raise self.error
-            finally:
-                self.error = None
-        return self.value
+_BLOCKED = "the deadline passed while the client's I/O thread was blocked, probably by a __del__ method that runs there"
+_ENDED = "the program has closed the client's descriptors, or an exception has ended its I/O thread"
+_UNKNOWN = "the outcome of this call is unknown"
 
 
 class Runner:
-    """The connections of one synchronous client in one process."""
+    """The I/O threads of one synchronous client in one process. The second one starts when it is first needed."""
 
     def __init__(self, core: Core) -> None:
-        """Errors: ConfigError; ClosedError if the interpreter has begun to free its modules."""
+        """Errors: ClosedError if the interpreter has begun to free its modules."""
         if sys.is_finalizing():
             raise ClosedError("the interpreter is shutting down: a client's first call must come earlier")
+        thread_context.keep_handlers_off_io_threads()
         self.pid = os.getpid()
-        self.is_inherited = False
-        """This is a forked child, in which greenlets of the parent may still be inside."""
-
-        self.served: set[Ticket] = set()
-        """The calls that the background thread works for."""
-
         self._core = core
-        self._bell = Bell()
-        """Wakes the background thread."""
-        self._callers_bell = Bell()
-        """Wakes a caller that should leave the I/O to it."""
-        self._loop = self._new_loop()
-        self._driver = Driver(core, self._loop)
-        self._turn: dict[int, Ticket] = {}
-        """Has the holder. Unlike with a lock, an interrupted thread can always tell whether it got it."""
+        self._new_lock = threading.Lock  # of the same kind as the thread, even if gevent patches both later
+        self._is_green = bool(green_threads.library())
+        self._threads: dict[int | IoThread, IoThread] = {}
+        """By FIRST or SECOND, or by the ended thread that each replaces. Callers agree by ``setdefault``."""
 
-        self._work: deque[Callable[[], None]] = deque()
-        self._has_rung = False
-        self._is_damaged = False
-        """Set while a caller works on the loop; it stays set if the caller is interrupted."""
-
-        self._is_watching = False
-        """The background thread waits for the sockets and timers that it saw last, without the turn."""
-
-        self._is_turn_wanted = False
-        self._calls = 0
-        self._turns = 0
-        self._polled_s = 0.0
-        self._is_closing = False
-        self._closing: asyncio.Task[None] | None = None
-        self._closers: set[Ticket] = set()
+        self._first: IoThread | None = None
         self._is_closed = False
-        self._server = Ticket()
-        """Stands for the background thread."""
 
-        self._has_thread = True
+    def run(self, plan: Plan[T], timeout: float | None, is_pinned: bool = False) -> T:
+        """Run a plan, and return its result. Errors: the plan's.
+
+        The plan keeps its own deadline. ``timeout`` is the same in seconds, for the case that its thread is blocked;
+        None: the client's. ``is_pinned``: it goes on with plans that earlier calls have left on the first thread.
+        """
+        call = Call(plan, self._new_lock())
         try:
-            self._has_thread = start_thread(self._serve)
+            self._offer(call, is_pinned)
+            if not call.lock.acquire(True, CHECK_S):
+                self.wait(call, timeout, is_pinned)
         except BaseException:
-            self.begin_close()
+            call.is_given_up = True
             raise
+        if call.error is not None:
+            try:
+                raise call.error
+            finally:
+                call.error = None  # its traceback refers to the call
+        value: T = call.value
+        return value
 
-    # ------------------------------------------------------------ callers
-
-    def run(self, plan: Plan[object]) -> Any:
-        """Run a plan, and return its result. Errors: the plan's."""
-        ticket, turn = Ticket(), self._turn
-        ticket.thread = threading.get_ident()
-        try:
-            holder = turn.setdefault(_TURN, ticket)
-            if holder is ticket:
-                self._take_turn(plan, ticket)
-                del turn[_TURN]
-                if self._is_turn_wanted or (self._work and not self._has_rung):
-                    self._ring()
-            elif holder.thread == ticket.thread and not holder.has_left and not sys.is_finalizing():
-                return self._run_nested(plan, holder)
-            else:
-                self._hand_over(plan, _UNSTARTED, ticket)
-                if not self._has_rung:
-                    self._ring()
-            if not ticket.is_over:
-                self.wait_for(ticket)
-        except BaseException:
-            ticket.has_left = True  # the background thread takes the turn back
-            self.served.discard(ticket)
-            self._ring()
-            raise
-        return ticket.value if ticket.error is None else ticket.result()
-
-    def begin(self, plan: Plan[object]) -> Ticket:
-        """Start a plan that goes on while its caller does something else."""
-        ticket = Ticket()
-        if self._is_held_here():
-            ticket.set_result(self.run(plan))
-            return ticket
-        try:
-            self._hand_over(plan, _UNSTARTED, ticket)
-            self._ring()
-        except BaseException:
-            ticket.has_left = True
-            self.served.discard(ticket)
-            raise
-        return ticket
+    def begin(self, plan: Plan[T], timeout: float | None) -> Pending[T]:
+        """Start a plan that goes on while its caller does something else, even if that is interrupted."""
+        call = Call(plan, self._new_lock())
+        self._offer(call, False)
+        return Pending(self, call, timeout)
 
     def close(self) -> None:
-        """Close the connections, and wait for that if this thread can."""
-        ticket = Ticket()
-        self._enlist(ticket)
-        self._closers.add(ticket)
+        """Close the connections, and wait for that unless a thread is this one or is blocked."""
         self.begin_close()
-        if not self._is_held_here():
-            with suppress(ClosedError):
-                ticket.result()
+        for thread in list(self._threads.values()):
+            due_s, missed = now_s() + CLOSE_DEADLINE_S, 0
+            if thread is thread_context.current.get() or self._is_alone():
+                continue
+            while not thread.has_ended and missed < MISSED_MAX and now_s() < due_s:
+                missed = 0 if _reacts(thread, thread.on_end) else missed + 1
 
     def begin_close(self) -> None:
-        """Start to close. Safe in a finalizer."""
-        self._work.append(self._close)
-        self._ring()
+        """Start to close."""
+        self._is_closed = True
+        for thread in list(self._threads.values()):
+            thread.close()
 
-    def wait_for(self, ticket: Ticket) -> None:
-        """Wait until the background thread has ended the call. Errors: UndeterminedError if it is stuck; ForkError."""
-        seen, silent = self._turns, 0
-        while not ticket.is_over:
-            if self.is_inherited or self.pid != os.getpid():
+    def wait(self, call: Call, timeout: float | None, is_pinned: bool = False) -> None:
+        """Wait until the call is over. Errors: ClientError if its thread has ended, or is blocked past the deadline."""
+        due_s = now_s() + (self._core.options.timeout_ms / 1000 if timeout is None else timeout)
+        missed = 0
+        while not call.is_over:
+            thread = call.taken_by or call.offered_to
+            if self.pid != os.getpid():
                 raise fork_error()
-            if self._is_closed and not ticket.is_over:
-                raise closed_error()
-            if sys.is_finalizing() or not self._has_thread:
-                self._serve(ticket)
-            elif not ticket.lock.acquire(timeout=LOOK_S):
-                self._ring()
-                seen, silent = self._turns, silent + 1 if self._turns == seen else 0
-                if silent >= SILENT_LOOKS_MAX:
-                    raise UndeterminedError(
-                        f"the thread that serves the client's connections has been blocked for {silent * LOOK_S:g} s, "
-                        "and the outcome of this call is unknown: a __del__ method or a logging handler that runs "
-                        "there may wait for a lock that this thread holds"
+            if thread.has_ended and call.unstarted:
+                self._offer(call, is_pinned)
+                call.lock.acquire(True, CHECK_S)
+            elif thread.has_ended and thread is call.taken_by:
+                if not call.is_over:
+                    call.set_exception(
+                        UndeterminedError(f"{closed_error() if self._is_closed else _ENDED}; {_UNKNOWN}")
                     )
+            elif not call.unstarted and (spare_s := due_s - MISSED_MAX * CHECK_S - now_s()) > 0:
+                call.lock.acquire(True, min(spare_s, WAIT_S))
+            elif _reacts(thread, call.lock):
+                missed = 0
+            else:
+                missed += 1
+                if missed >= MISSED_MAX and now_s() >= due_s and not call.is_over:
+                    if call.take() is None:
+                        raise UndeterminedError(f"{_BLOCKED}; {_UNKNOWN}")
+                    call.set_exception(TimeoutError(_BLOCKED))
+                elif call.unstarted and not is_pinned:
+                    thread.blocked_at = thread.wakes
+                    self._offer(call, False)
 
-    def _take_turn(self, plan: Plan[object], ticket: Ticket) -> None:
-        """Take the plan's first step, and go on for as long as no other call and no task needs the loop."""
-        loop, driver, work = self._loop, self._driver, self._work
-        if not driver.admits(len(work)):
-            self._hand_over(plan, _UNSTARTED, ticket)
-            return
-        try:
-            step = plan.send(None)
-        except StopIteration as stop:
-            ticket.value, ticket.is_over = stop.value, True
-            return
-        except Exception as error:
-            error.__suppress_context__ = True
-            ticket.set_exception(error)
-            return
-        if self.served or work or loop.ready or self._is_closing or (self._is_watching and not loop.is_shareable):
-            self._hand_over(plan, step, ticket)
-            return
-        self._calls += 1
-        outer, poll, bell = _get_running_loop(), loop.poll.poll, self._callers_bell.fd
-        events = poll(0) if monotonic() - self._polled_s > FRESH_S else None
-        try:
-            self._is_damaged = loop.is_strict = True
-            _set_running_loop(loop)
-            if events:
-                loop.dispatch(events)
-            driver.adopt(plan, step, ticket)
-            while loop.gathered:
-                loop.gathered.popleft()()
-            while not (ticket.is_over or work or loop.ready):
-                timeout_ms = loop.timeout_ms()
-                _set_running_loop(outer)
-                self._is_damaged = False
-                if self._is_watching:
-                    self._is_watching = False
-                    self._ring()
-                events = poll(timeout_ms)
-                if self.is_inherited:
-                    raise fork_error()
-                self._polled_s = monotonic()
-                self._is_damaged = True
-                _set_running_loop(loop)
-                if (bell, READ) in events:
-                    self._callers_bell.reset()
-                loop.dispatch(events)
-        finally:
-            _set_running_loop(outer)
-        self._is_damaged = loop.is_strict = False
-        if not ticket.is_over:
-            self._enlist(ticket)
-        if work or loop.ready or self._is_watching:
-            self._is_watching, self._is_turn_wanted = False, True
-
-    def _hand_over(self, plan: Plan[object], step: Any, ticket: Ticket) -> None:
-        self._enlist(ticket)
-        self._work.append(partial(self._start, plan, step, ticket))
-
-    def _enlist(self, ticket: Ticket) -> None:
-        lock = threading.Lock()
-        lock.acquire()
-        ticket.runner = self
-        ticket.lock = lock
-        self.served.add(ticket)
-
-    def _is_held_here(self) -> bool:
-        holder = self._turn.get(_TURN)
-        is_held = holder is not None and holder.thread == threading.get_ident() and not holder.has_left
-        return is_held and not sys.is_finalizing()
-
-    def _run_nested(self, plan: Plan[object], holder: Ticket) -> Any:
-        """Run a plan for a signal handler or finalizer that has interrupted a call, on connections of its own."""
-        if holder is self._server:
+    def _offer(self, call: Call, is_pinned: bool) -> None:
+        thread, here = self._first, thread_context.current.get()
+        if thread is None or thread.has_ended or self._is_alone():
+            thread = self._first = self._thread(FIRST)
+        if is_pinned and (thread is None or thread is here):
             raise WrongLoopError(
-                "this call would wait for itself: Python ran a __del__ method, a weakref callback or a logging handler "
-                "on the thread that serves the client's connections; make the call in another thread"
+                "the thread that serves the client's watches cannot run while this call waits: a watch cannot be used "
+                "in a __del__ method on that thread, in the hub of gevent or eventlet, or at the end of the process"
             )
-        on_drop_store, was_keeping = self._core.on_drop_store, getattr(self._core.txn, "is_keeping", False)
-        spare = Runner(self._core)
+        if thread is not None and not is_pinned and (thread is here or thread.blocked_at == thread.wakes):
+            second = self._thread(SECOND)
+            if thread is here or (second is not None and second is not here and second.blocked_at != second.wakes):
+                thread = second
+        if thread is None:
+            self._run_without_thread(call)
+        else:
+            thread.offer(call)
+
+    def _is_alone(self) -> bool:
+        """True where no other thread runs while this one waits: at the end of the process, and in a hub."""
+        return sys.is_finalizing() or (self._is_green and green_threads.is_in_hub())
+
+    def _thread(self, place: int) -> IoThread | None:
+        """The thread in that place, which is started if need be. None if there are none to be had."""
+        if self._is_closed:
+            raise closed_error()
+        if self._is_alone():
+            return None
+        key: int | IoThread = place
+        while (thread := self._threads.get(key)) is not None and thread.has_ended:
+            key = thread
+        if thread is not None:
+            return thread
+        sibling = key if isinstance(key, IoThread) else self._threads.get(FIRST)
+        made = IoThread(self._core, key != FIRST, sibling, self._new_lock())
         try:
-            return spare.run(plan)
+            if start_thread(made.serve):
+                thread = self._threads.setdefault(key, made)
         finally:
-            spare.close()
-            self._core.on_drop_store = on_drop_store
-            if not was_keeping:
-                self._work.append(self._keep_transactions)
-                self._ring()
+            if self._threads.get(key) is not made or self._is_closed:
+                made.close()
+        return thread
 
-    def _ring(self) -> None:
-        self._is_turn_wanted = False
-        self._has_rung = True
-        self._bell.ring()
+    def _run_without_thread(self, call: Call) -> None:
+        """Let a call do its own I/O, on connections that end with it."""
+        thread = IoThread(self._core, True, self._threads.get(FIRST), self._new_lock(), green_threads.is_in_hub())
+        thread.offer(call)
+        Context().run(thread.serve, call)
 
-    # ------------------------------------------------------------ the background thread
 
-    def _serve(self, awaited: Ticket | None = None) -> None:
-        """Run the loop whenever callers do not. ``awaited``: do it in place of the thread, until that call ends."""
-        server = self._server if awaited is None else Ticket()
-        server.thread = threading.get_ident()
-        bell = self._bell.fd
-        parked, watching = new_poll({bell: READ}), new_poll({bell: READ})
-        watched: dict[int, int] = {}
-        poll, timeout_ms, calls = parked, 0, self._calls
-        while not (self._is_closed or (awaited is not None and awaited.is_over)):
-            events = poll.poll(timeout_ms if awaited is None else min(timeout_ms, PARK_MS))
-            if self.is_inherited:
-                return
-            self._is_watching = False
-            if (bell, READ) in events:
-                self._bell.reset()
-                self._has_rung = False
-            is_in_use, calls = calls != self._calls, self._calls
-            poll, timeout_ms = parked, PARK_MS
-            if is_in_use and not (self._work or self.served or self._loop.ready or self._is_closing):
-                timeout_ms = RAW_PARK_MS if self._core.txn is None else PARK_MS
-                continue
-            if not self._get_turn(server):
-                self._is_turn_wanted = True
-                timeout_ms = 1_000 if self._turn else 0
-                continue
-            try:
-                had_calls = bool(self.served)
-                self._work_once([] if calls != self._calls or is_in_use else events)
-                calls, loop = self._calls, self._loop
-                if self.served or self._is_closing or loop.ready or not had_calls:
-                    if watched != loop.masks:
-                        watched = dict(loop.masks)
-                        watching = new_poll({**watched, bell: READ})
-                    poll, timeout_ms = watching, 0 if loop.ready or loop.gathered else loop.timeout_ms()
-                    self._is_watching = True
-            except BaseException:
-                server.has_left = self._is_damaged = True
-                raise
-            del self._turn[_TURN]
+class Pending(Generic[T]):
+    """A plan that has been started."""
 
-    def _get_turn(self, server: Ticket) -> bool:
-        holder = self._turn.setdefault(_TURN, server)
-        if holder is server:
-            return True
-        if not (holder.has_left or sys.is_finalizing()):
-            if self._work or self._loop.ready:
-                self._callers_bell.ring()
-            return False
-        self._turn[_TURN] = server
-        self._loop.is_strict = False
-        if self._is_damaged or not holder.has_left:  # the end of the process has stopped the holder
-            self._renew()
-        return True
+    def __init__(self, runner: Runner, call: Call, timeout: float | None) -> None:
+        self._runner = runner
+        self._call = call
+        self._timeout = timeout
 
-    def _work_once(self, events: Events) -> None:
-        self._turns += 1
-        if events and events[0][0] != self._bell.fd:
-            self._polled_s = monotonic()
-        elif self._work and monotonic() - self._polled_s > FRESH_S:
-            events, self._polled_s = self._loop.poll.poll(0), monotonic()
-        self._loop.turn(events, self._work)
-        if self._closing is not None and self._closing.done():
-            if self.served <= self._closers and not self._work:  # other calls learn of it with their next step
-                self._loop.close()
-                self._bell.close()
-                self._callers_bell.close()
-                self._is_closed = True
-            while self._closers:
-                self._closers.pop().set_result(None)
+    @property
+    def has_failed(self) -> bool:
+        """True if the plan has ended with an error."""
+        return self._call.error is not None
 
-    def _start(self, plan: Plan[object], step: Any, ticket: Ticket) -> None:
-        if step is _UNSTARTED:
-            self._driver.start(plan, ticket)
-        elif not ticket.has_left:
-            self._driver.adopt(plan, step, ticket)
+    def result(self) -> T:
+        """Wait for the plan's result. Errors: the plan's."""
+        call = self._call
+        self._runner.wait(call, self._timeout)
+        if call.error is not None:
+            raise call.error
+        value: T = call.value
+        return value
 
-    def _close(self) -> None:
-        if self._closing is None:
-            self._is_closing = True
-            self._closing = self._loop.create_task(asyncio.wait_for(self._driver.close(), CLOSE_DEADLINE_S))
 
-    def _renew(self) -> None:
-        """Replace all that an interrupted caller may have left half changed."""
-        former, core = self._driver, self._core
-        former.closed = True
-        self._loop.close()
-        for one in filter(None, (core, core.txn)):
-            one.cache = RegionCache()
-        if core.txn is not None:
-            cast("TxnCore", core.txn).abandon_commits()
-        self._loop = self._new_loop()
-        self._driver = Driver(core, self._loop)
-        self._driver.take_over_from(former)
-        self._is_damaged = False
-        self._work.append(self._keep_transactions)
-
-    def _keep_transactions(self) -> None:
-        if self._core.txn is not None:
-            self._driver.transactional().resume_keeping()
-
-    def _new_loop(self) -> TurnLoop:
-        loop = TurnLoop(self._ring)  # type: ignore[abstract]
-        loop.poll.register(self._callers_bell.fd, READ)
-        return loop
+def _reacts(thread: IoThread, lock: Any) -> bool:
+    """Check that the thread is not blocked. That takes CHECK_S, unless ``lock`` is released earlier."""
+    wakes = thread.wakes
+    thread.wake()
+    return bool(lock.acquire(True, CHECK_S) or thread.wakes != wakes)

@@ -36,7 +36,7 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
     def ping(self, *, timeout: float | None = None) -> float:
         """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve."""
         began = time.perf_counter()
-        self._run(self._operations.get(b"", None, timeout))
+        self._run(self._operations.get(b"", None, timeout), timeout)
         return time.perf_counter() - began
 
     def checksum(
@@ -51,7 +51,7 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
 
         The stores compute it. FlareDB needs about 100 us per row, so give large ranges a longer ``timeout``.
         """
-        return self._run(self._operations.checksum(start, end, prefix, timeout))
+        return self._run(self._operations.checksum(start, end, prefix, timeout), timeout)
 
     def watch(
         self,
@@ -76,5 +76,5 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
         slow; that says where to go on. See docs/client.md.
         """
         watching, begin = self._operations.watch(start, end, prefix, after, old_values, timeout)
-        self._run(begin)
-        return SyncWatch(self._begin, watching)
+        self._run(begin, timeout)
+        return SyncWatch(self._fetch_events, watching)

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import math
 import os
 import sys
 import warnings
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, cast, overload
 
 from flaredb.client import forks
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
-from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.driver import make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
@@ -20,6 +21,7 @@ from flaredb.client.pending import SyncPending
 from flaredb.client.plan_driver import closed_error
 from flaredb.client.runner import Runner
 from flaredb.client.sync_calls import SyncCalls
+from flaredb.client.thread_context import proxy_of
 
 if TYPE_CHECKING:
     from flaredb.client.sync_typed import TypedClient
@@ -64,7 +66,8 @@ class Client(MappingCalls):
         Errors: ConfigError for addresses or options that cannot work.
         """
         self.options = client_options(addresses, timeout, cf, idempotent, options, ca, cert, key)
-        self._core = make_core(self.options)
+        self._first_core = make_core(self.options)
+        self._core = proxy_of(self._first_core)
         self._operations = Operations(self._core)
         self._runner: Runner | None = None
         self._runners: dict[int, Runner] = {}
@@ -75,7 +78,7 @@ class Client(MappingCalls):
     def close(self) -> None:
         """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
         forks.notice()
-        self._closed = self._core.is_closing = True
+        self._closed = self._first_core.is_closing = True
         self._runner = None
         runner = self._runners.pop(forks.pid, None)
         if runner is not None:
@@ -102,29 +105,29 @@ class Client(MappingCalls):
             runner.begin_close()
             warnings.warn(f"{self!r} was not closed; use with, or close()", ResourceWarning, 2, source=self)
 
-    def _run(self, plan: Plan[T]) -> T:
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
         runner = self._runner
         if runner is None or runner.pid != os.getpid():
             runner = self._connected()
-        return runner.run(plan)  # type: ignore[no-any-return]
+        if type(plan) is Immediate:
+            return cast("T", plan.run())
+        return runner.run(plan, timeout)
 
-    def _begin(self, plan: Plan[T]) -> SyncPending[T]:
-        return self._connected().begin(plan)
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> SyncPending[T]:
+        return self._connected().begin(plan, timeout)
+
+    def _fetch_events(self, plan: Plan[None], timeout: float | None) -> None:
+        self._connected().run(plan, math.inf if timeout is None else timeout, is_pinned=True)
 
     def _after_fork(self) -> None:
         runners, self._runners, self._runner = self._runners, {}, None
-        for runner in runners.values():
-            runner.is_inherited = True
-        forks.leave_behind(self._core, runners)
+        forks.leave_behind(self._first_core, runners)
 
     def _connected(self) -> Runner:
         forks.notice()
         runner = self._runners.get(forks.pid)
         if runner is None and not self._closed:
-            made = Runner(self._core)
-            runner = self._runners.setdefault(forks.pid, made)
-            if runner is not made:
-                made.begin_close()
+            runner = self._runners.setdefault(forks.pid, Runner(self._first_core))
         self._runner = runner
         if runner is None or self._closed:
             self.close()  # another thread may have closed it meanwhile

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from flaredb.client.core.steps import Plan
-from flaredb.client.pending import SyncPending as Pending
 
 if TYPE_CHECKING:
     from flaredb.client.core.watching import Event, Watching  # clients that do not watch start without it
@@ -18,8 +17,8 @@ class SyncWatch(Iterator["Event"]):
     It needs no closing: when nobody asks for the next event, it stops asking the servers.
     """
 
-    def __init__(self, begin: Callable[[Plan[None]], Pending[None]], watching: Watching) -> None:
-        self._begin = begin
+    def __init__(self, fetch_events: Callable[[Plan[None], float | None], None], watching: Watching) -> None:
+        self._fetch_events = fetch_events
         self._watching = watching
 
     @property
@@ -32,7 +31,7 @@ class SyncWatch(Iterator["Event"]):
 
     def __next__(self) -> Event:
         while (event := self._watching.pop()) is None:
-            self._begin(self._watching.fetch(None)).result()
+            self._fetch_events(self._watching.fetch(None), None)
         return event
 
     def next(self, timeout: float | None = None) -> Event | None:
@@ -43,5 +42,5 @@ class SyncWatch(Iterator["Event"]):
         while (event := self._watching.pop()) is None:
             if self._watching.now_ms() >= due_ms:
                 return None
-            self._begin(self._watching.fetch(due_ms)).result()
+            self._fetch_events(self._watching.fetch(due_ms), timeout)
         return event

@@ -29,6 +29,7 @@ _METHODS = ((Client, "_begin"), (Client, "_run"), (aio.Client, "_begin"), (aio.C
 """The methods that start the plans of calls. They run in the caller's context, which has the parent span."""
 
 _SHARED_BY_CALLS = (
+    "AsyncRunner._",
     "Database._",
     "_Reads._",
     "Transaction._run",
@@ -53,14 +54,14 @@ class FlareDBInstrumentor:
         """Trace all calls from now on. Without a provider, the global one is used. Doing it twice changes nothing."""
         tracer = get_tracer("flaredb", __version__, tracer_provider)
 
-        def traced(start: Callable[[Any, Plan[object]], Any]) -> Callable[[Any, Plan[object]], Any]:
-            def start_traced(client: Any, plan: Plan[object]) -> Any:
+        def traced(start: Callable[..., Any]) -> Callable[..., Any]:
+            def start_traced(client: Any, plan: Plan[object], timeout: float | None = None) -> Any:
                 name = _name_of_call(plan)
                 if name:
                     span = tracer.start_span(name, kind=SpanKind.CLIENT)
                     if span.is_recording():
                         plan = cast("Plan[object]", _TracedCall(plan, span, name))
-                return start(client, plan)
+                return start(client, plan, timeout)
 
             return start_traced
 
@@ -113,6 +114,11 @@ class _TracedPart:
         elif isinstance(step, Together):
             step.plans = cast("Sequence[Plan[object]]", [_TracedPart(plan, self._notes) for plan in step.plans])
         return step
+
+    def throw(self, error: BaseException) -> Any:
+        """Raise an error in the plan. Returns its next step."""
+        self._step = None
+        return self._plan.throw(error)
 
     def close(self) -> None:
         """Give the plan up."""

@@ -11,7 +11,7 @@ from flaredb.client.database.sync_database import Database
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.client.views.joining import joined
 from flaredb.client.views.sync_transaction import TypedTransaction
-from flaredb.errors import NotSupportedError, WatchLostError
+from flaredb.errors import NotSupportedError, WatchLostError, WrongLoopError
 from flaredb.recipes.threads import Db, Event, is_set_within
 
 Txn = Transaction | TypedTransaction[Any, Any]
@@ -86,5 +86,8 @@ class Alarm:
                 has_rung |= matters(event.key, event.value)
         except WatchLostError:
             self._watch, self.is_set = None, False
+            return True
+        except WrongLoopError:  # in a finalizer: poll
+            self._watch = None
             return True
         return has_rung

@@ -10,7 +10,7 @@ from typing import TypeVar
 from flaredb.client.clock import now_s
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
 from flaredb.recipes.calls import POLL_S, Alarm, seconds_until
-from flaredb.recipes.threads import Db, Event, is_set_within
+from flaredb.recipes.threads import Db, Event, is_set_within, whole
 
 T = TypeVar("T")
 
@@ -74,22 +74,22 @@ class Line:
                         raise unreached
                     return None
         finally:
-            self._leave()
+            whole(self._leave)
 
     def _step(self, attempt: Callable[[], T | None], due_s: float | None, stop: Event) -> T | None:
         """Try if it is this waiter's turn; else wait until it may be."""
         if not self._ticket:
-            found = attempt() if self._is_empty() else None
+            found = whole(attempt) if self._is_empty() else None
             if found is not None or seconds_until(due_s, 1) <= 0:
                 return found
-        ahead = self._stand()
+        ahead = whole(self._stand)
         awaited = [ahead] if ahead else self._places
         bounds = min(awaited), max(awaited) + b"\x00"
         if self._alarm is None or self._alarm.range != bounds:
             self._alarm = Alarm(self._db, *bounds)
         if not self._alarm.is_set:
             self._alarm.set()
-        if not ahead and (found := attempt()) is not None:
+        if not ahead and (found := whole(attempt)) is not None:
             return found
         # The stores report an expiry only when they delete the key, seconds later.
         wake_s = self._renew_s

@@ -13,7 +13,7 @@ from flaredb.recipes.calls import Txn
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
 from flaredb.recipes.line import Line
-from flaredb.recipes.threads import Db, Event, Turns, caller_id, check_client
+from flaredb.recipes.threads import Db, Event, Turns, caller_id, check_client, whole
 
 
 class Lock:
@@ -120,7 +120,7 @@ class Lock:
         except IndexError:
             return
         try:
-            self._lease.release()
+            whole(self._lease.release)
         finally:
             self._turns.give()
 

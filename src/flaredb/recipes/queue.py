@@ -16,7 +16,7 @@ from flaredb.recipes.calls import Txn, transaction_of
 from flaredb.recipes.claims import Claim
 from flaredb.recipes.database_jobs import DatabaseJobs
 from flaredb.recipes.raw_jobs import RawJobs
-from flaredb.recipes.threads import Counted, Db, check_client
+from flaredb.recipes.threads import Counted, Db, check_client, whole
 
 
 @dataclass
@@ -84,7 +84,7 @@ class Queue(Counted):
         except BaseException:  # such as a cancellation: nobody will work on it
             for claim in claims:
                 with contextlib.suppress(ClientError):
-                    self._jobs.unclaim(claim)
+                    whole(self._jobs.unclaim, claim)
             raise
         return next((Job(claim.id, claim.data, claim.tries, self, claim.owner) for claim in claims), None)
 
@@ -100,14 +100,14 @@ class Queue(Counted):
 
     def revive(self, job_id: bytes) -> None:
         """Make a job of a dead letter again."""
-        self._jobs.revive(job_id)
+        whole(self._jobs.revive, job_id)
 
     # ------------------------------------------------ what jobs call
 
     def finish(self, job_id: bytes, owner: bytes, *, txn: Txn | None = None) -> None:
         """Remove a job."""
         if txn is None:
-            self._jobs.finish(job_id, owner)
+            whole(self._jobs.finish, job_id, owner)
             return
         joined = transaction_of(self._db, txn)
         assert isinstance(self._jobs, DatabaseJobs)
@@ -117,7 +117,7 @@ class Queue(Counted):
         """End a claim at once, or after ``after`` seconds."""
         after = seconds_of(after)
         check_at_least(0, after=after)
-        self._jobs.give_back(job_id, owner, after)
+        whole(self._jobs.give_back, job_id, owner, after)
 
     def extend(self, job_id: bytes, owner: bytes, deadline: float | timedelta) -> bool:
         """Prolong a claim. False if it has expired."""

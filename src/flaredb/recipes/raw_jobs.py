@@ -6,10 +6,12 @@ import secrets
 import time
 from contextlib import suppress
 
+from flaredb.client.clock import now_s
 from flaredb.client.core.errors import ClientError, partial_write
 from flaredb.client.sync_calls import SyncCalls
 from flaredb.recipes.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.claims import Claim
+from flaredb.recipes.threads import whole
 
 LOOK_S = 1.0
 """How often a waiting worker looks for jobs whose claim has expired. New jobs wake it at once, except on TiKV."""
@@ -110,8 +112,8 @@ class RawJobs:
         if self._take_one(claims, self._existing(told)) or self._take_woken(claims):
             return True
         ways = [self._take_new, self._take_swept]
-        if time.monotonic() >= self._sweep_s:  # so that new jobs cannot keep old ones waiting for ever
-            self._sweep_s = time.monotonic() + LOOK_S
+        if now_s() >= self._sweep_s:  # so that new jobs cannot keep old ones waiting for ever
+            self._sweep_s = now_s() + LOOK_S
             ways.reverse()
         return ways[0](claims, ids[-1]) or ways[1](claims, ids[-1])
 
@@ -135,8 +137,8 @@ class RawJobs:
         return bool(claims)
 
     def _take_woken(self, claims: list[Claim]) -> bool:
-        now_s = int(time.time())
-        start, late, end = self._wake, self._wake_key(now_s - CLOCKS_APART_S), self._wake_key(now_s + 1)
+        unix_s = int(time.time())
+        start, late, end = self._wake, self._wake_key(unix_s - CLOCKS_APART_S), self._wake_key(unix_s + 1)
         for _ in range(WAKE_PAGES_MAX):
             hints = [key for key, _ in self._db.scan(start, end, limit=PAGE_JOBS)]
             ids = self._existing([key.rpartition(b"/")[2] for key in hints])
@@ -154,7 +156,7 @@ class RawJobs:
         """Claim the first of these jobs that is free."""
         owners = self._db.get_many([self._claims + job_id for job_id in ids]) if ids else []
         for job_id, owner in zip(ids, owners, strict=True):
-            if not owner and self._take(claims, job_id):
+            if not owner and whole(self._take, claims, job_id):
                 if is_hinted:
                     self._hint(job_id, self._deadline)
                 return True

@@ -13,7 +13,7 @@ from flaredb.recipes.calls import Txn
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
 from flaredb.recipes.line import Line
-from flaredb.recipes.threads import Db, Event, check_client
+from flaredb.recipes.threads import Db, Event, check_client, whole
 
 
 class Semaphore:
@@ -71,10 +71,10 @@ class Semaphore:
 
         try:
             self._lease = Line(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
-            release_others()
+            whole(release_others)
         except BaseException:
             self._lease = None
-            release_others()
+            whole(release_others)
             raise
         finally:
             if self._lease is None:
@@ -86,7 +86,7 @@ class Semaphore:
         lease, self._lease = self._lease, None
         if lease is not None and not lease.is_inherited:
             try:
-                lease.release()
+                whole(lease.release)
             finally:
                 self._in_use.release()
 

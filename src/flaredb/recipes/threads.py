@@ -5,11 +5,17 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Callable
+from concurrent.futures import Future
+from contextvars import copy_context
 from threading import Event as Event
-from typing import Any
+from typing import Any, TypeVar
 
 from flaredb.client.database.sync_database import Database
+from flaredb.client.green_threads import is_in_hub
+from flaredb.client.poll_loop import start_thread
 from flaredb.client.sync_calls import SyncCalls
+
+T = TypeVar("T")
 
 Db = Database | SyncCalls
 
@@ -29,6 +35,38 @@ def check_client(db: Any) -> Db:
 def is_set_within(event: Event, timeout: float) -> bool:
     """Wait for an event. False after ``timeout`` seconds."""
     return event.wait(timeout)
+
+
+def whole(work: Callable[..., T], *arguments: Any) -> T:
+    """Run ``work`` to its end even if the caller is interrupted meanwhile, as by Ctrl-C; only then that is raised.
+
+    A write whose caller is interrupted may still be applied, and later than what the caller does to undo it. A second
+    interruption ends the wait.
+    """
+    unstarted, outcome, ended = [copy_context()], Future[T](), threading.Lock()
+    ended.acquire()
+
+    def run() -> None:
+        try:
+            context = unstarted.pop()
+        except IndexError:
+            return
+        try:
+            outcome.set_result(context.run(work, *arguments))
+        except BaseException as error:
+            outcome.set_exception(error)
+        ended.release()
+
+    try:
+        if is_in_hub() or not start_thread(run):
+            run()
+        ended.acquire()
+    except BaseException:
+        run()  # if its thread has not begun to
+        if not outcome.done():
+            ended.acquire()
+        raise
+    return outcome.result()
 
 
 class Background:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import time
-
-from flaredb.client.clock import now_s
+from flaredb.client.clock import now_s, wall_s
 
 DRIFT = 0.01
 """The share of a ttl that is left to the cluster's rounding, and to clocks that differ a little."""
@@ -18,7 +16,7 @@ class Validity:
 
     def __init__(self, ttl: float) -> None:
         valid_s = ttl * (1 - DRIFT)
-        self._until_s, self._until_unix_s = now_s() + valid_s, time.time() + valid_s
+        self._until_s, self._until_wall_s = now_s() + valid_s, wall_s() + valid_s
 
     @property
     def left_s(self) -> float:
@@ -27,4 +25,4 @@ class Validity:
 
     def is_above(self, seconds: float) -> bool:
         """True if both clocks say that more than so much is left."""
-        return self.left_s > seconds and self._until_unix_s - time.time() > seconds
+        return self.left_s > seconds and self._until_wall_s - wall_s() > seconds

@@ -1,20 +1,42 @@
-"""The sockets of this process's gRPC clients, which a forked child lets go of."""
+"""The sockets of this process's gRPC clients.
+
+A forked child lets go of them. A program may also close them by their numbers, as a daemon does, and then get the same
+numbers for files of its own, which must be left alone.
+"""
 
 from __future__ import annotations
 
 import os
 import socket
 from contextlib import suppress
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
-_sockets: WeakSet[socket.socket] = WeakSet()
+_sockets: WeakKeyDictionary[socket.socket, os.stat_result] = WeakKeyDictionary()
 
 
 def own(sock: socket.socket) -> socket.socket:
     """Make a socket non-blocking, and keep it from forked children. Returns it."""
     sock.setblocking(False)
-    _sockets.add(sock)
+    _sockets[sock] = os.fstat(sock.fileno())
     return sock
+
+
+def is_own(sock: socket.socket) -> bool:
+    """Whether the socket's descriptor still is the one that ``own`` has seen."""
+    known = _sockets.get(sock)
+    try:
+        return known is not None and os.path.samestat(os.fstat(sock.fileno()), known)
+    except OSError as error:
+        if error.errno is None:
+            raise  # a signal handler's TimeoutError
+        return False
+
+
+def close_own(sock: socket.socket) -> None:
+    """Close a socket, or only forget its descriptor if that belongs to something else by now."""
+    if sock.fileno() >= 0 and not is_own(sock):
+        sock.detach()
+    sock.close()
 
 
 def disown_all() -> None:
@@ -23,12 +45,12 @@ def disown_all() -> None:
     A copy would keep a connection open after the parent has closed it. The numbers stay taken, by /dev/null, because
     an inherited event loop may still watch them.
     """
-    inherited = [sock for sock in _sockets if sock.fileno() >= 0]
+    detached = [(is_own(sock), sock.detach()) for sock in list(_sockets) if sock.fileno() >= 0]
     _sockets.clear()
-    if inherited:
+    if inherited := [fd for is_ours, fd in detached if is_ours]:
         with suppress(OSError), open(os.devnull, "rb") as nothing:
-            for sock in inherited:
-                os.dup2(nothing.fileno(), sock.detach(), inheritable=False)
+            for fd in inherited:
+                os.dup2(nothing.fileno(), fd, inheritable=False)
 
 
 if hasattr(os, "register_at_fork"):

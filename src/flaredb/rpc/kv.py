@@ -125,10 +125,6 @@ class KvLinks:
         self.on_sweep: Callable[[int], None] = lambda _elapsed_ms: None
         """Called regularly while calls wait."""
 
-    def take_over_from(self, former: KvLinks) -> None:
-        """Have new connections fence those of ``former``."""
-        self._tokens, self._made = former._tokens, former._made
-
     def all(self) -> list[KvLink]:
         """The links that have not ended."""
         return list(self._links.values())

@@ -132,8 +132,9 @@ class PdClient:
         self._cluster_id = cluster_id
         self.tls = tls
         self.channels = PdChannels(tls, self.times.call_timeout_ms / 1000)
-        is_of_directory = isinstance(endpoints, MovingEndpoints | AdvisedEndpoints)
-        self.endpoints = endpoints if is_of_directory else tuple(map(address_of_url, endpoints))
+        if not isinstance(endpoints, MovingEndpoints | AdvisedEndpoints):  # those are a directory's
+            endpoints = tuple(map(address_of_url, endpoints))
+        self.endpoints: tuple[str, ...] = endpoints
         self.tracker = PdLeader(self.endpoints, self._get_members, self._on_found, self.times.refresh_ms / 1000)
         self._heard_s: dict[str, float] = {}
         """Time of the last answer of each member."""

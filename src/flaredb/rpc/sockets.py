@@ -1,7 +1,7 @@
 """A connection on a socket: dialling, TLS, reading and writing, and pings.
 
 Of the event loop it needs only timers, ``getaddrinfo`` and callbacks for file descriptors. So it works on asyncio's
-loops, on uvloop, and on the synchronous client's (client/turn_loop.py).
+loops, on uvloop, and on the synchronous client's (client/poll_loop.py).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any
 
 from flaredb.model.address import Address
 from flaredb.rpc.connection import GREETING, Connection
-from flaredb.rpc.descriptors import own
+from flaredb.rpc.descriptors import close_own, own
 from flaredb.wire.http2 import ConnectionFault, Status
 
 UNIX = "unix:"
@@ -79,7 +79,7 @@ class Line:
         if self._socket.fileno() >= 0:  # else it is the parent's (descriptors.py)
             self._loop.remove_reader(self._fd)
             self._loop.remove_writer(self._fd)
-            self._socket.close()
+            close_own(self._socket)
         if not self.ready.done():
             self.ready.set_result(error or HandshakeFailed(why))
         self.on_closed(self)
@@ -270,7 +270,7 @@ async def _connect(family: int, target: Any) -> socket.socket:
         if code:
             raise OSError(code, os.strerror(code))
     except BaseException:
-        sock.close()
+        close_own(sock)
         raise
     return sock
 

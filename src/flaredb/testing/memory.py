@@ -222,6 +222,7 @@ class _Ended:
     def __init__(self, result: Any, error: Exception | None) -> None:
         self._result = result
         self._error = error
+        self.has_failed = error is not None
 
     def result(self) -> Any:
         if self._error is not None:
@@ -230,7 +231,9 @@ class _Ended:
 
 
 class _Begun:
-    """A plan that runs when it is waited for."""
+    """A plan that runs when it is waited for. It cannot be waited for again."""
+
+    has_failed = True
 
     def __init__(self, run: Callable[[], Awaitable[Any]]) -> None:
         self._run = run
@@ -271,11 +274,11 @@ class MemoryClient(_OnStore, MappingCalls):
     def __iter__(self) -> Iterator[bytes]:
         return super().__iter__()
 
-    def _run(self, plan: Plan[T]) -> T:
+    def _run(self, plan: Plan[T], _timeout: float | None = None) -> T:
         self._check_open()
         return self.store.run(self._core, plan, self._check_open)
 
-    def _begin(self, plan: Plan[T]) -> SyncPending[T]:
+    def _begin(self, plan: Plan[T], _timeout: float | None = None) -> SyncPending[T]:
         try:
             return _Ended(self._run(plan), None)
         except Exception as error:
@@ -297,9 +300,9 @@ class AsyncMemoryClient(_OnStore, AsyncCalls):
     ) -> None:
         await self.close()
 
-    async def _run(self, plan: Plan[T]) -> T:
+    async def _run(self, plan: Plan[T], _timeout: float | None = None) -> T:
         self._check_open()
         return await self.store.run_async(self._core, plan, self._check_open)
 
-    def _begin(self, plan: Plan[T]) -> AsyncPending[T]:
+    def _begin(self, plan: Plan[T], _timeout: float | None = None) -> AsyncPending[T]:
         return _Begun(lambda: self._run(plan))

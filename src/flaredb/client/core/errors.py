@@ -185,7 +185,7 @@ class GreenThreadsError(ClientError):
 
 class WrongLoopError(ClientError):
     """The client cannot be used here: an asyncio client on another event loop than the one that has its connections,
-    a synchronous one on the thread that serves its connections, or a transaction inside one of its own calls.
+    a synchronous one's watch where the thread that serves it cannot run, or a transaction inside one of its own calls.
     """
 
 

@@ -22,7 +22,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeVar
+from functools import partial
+from typing import Any, NoReturn, Protocol, TypeVar
 
 from flaredb.client.core.region_cache import Route
 from flaredb.model.commands import Command
@@ -147,6 +148,25 @@ class Background:
     """Closing the client waits a moment for the plan's end."""
 
 
+class GivenUp(BaseException):
+    """Raised in a plan in place of an outcome, if its caller has left meanwhile. It may then yield only Background."""
+
+
 Step = AskStore | AskPd | Wait | Together | AnyOf | AskTimestamp | KeepVersions | Background
 Plan = Generator[Step, Any, T]
 """``Plan[X]`` ends with a result of type X."""
+
+
+class Immediate(Generator[Step, Any, T]):
+    """A plan without steps, which touches nothing but its caller's transaction. The caller's own thread may run it."""
+
+    def __init__(self, work: Callable[..., T], *arguments: Any) -> None:
+        self.run = partial(work, *arguments)
+
+    def send(self, _outcome: Any) -> NoReturn:
+        """End with the result."""
+        raise StopIteration(self.run())
+
+    def throw(self, error: Any, *_rest: Any) -> NoReturn:
+        """End with the error."""
+        raise error

@@ -70,15 +70,15 @@ class Database(AsyncWrites, AsyncDictReads, AsyncDictWrites, Viewing):
     def _operations(self) -> single_calls.SingleCalls:  # type: ignore[override]
         return single_calls.SingleCalls(txn_core(self._client._core))  # a forked child has another core
 
-    def _run(self, plan: Plan[T]) -> Awaitable[T]:
-        return self._client._run(plan)
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
+        return self._client._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T]) -> Pending[T]:
-        return self._client._begin(plan)
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+        return self._client._begin(plan, timeout)
 
     async def _repeated(self, call: single_calls.Call[T], timeout: float | None, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""
-        return await self._client._run(single_calls.repeated(self._operations.core(cf), call, timeout))
+        return await self._client._run(single_calls.repeated(self._operations.core(cf), call, timeout), timeout)
 
     # ------------------------------------------------------------ transactions
 
@@ -161,5 +161,5 @@ class Database(AsyncWrites, AsyncDictReads, AsyncDictWrites, Viewing):
         behind = after.ts if isinstance(after, Snapshot) else after
         watching, begin = new_watch(self._operations.core(), start, end, prefix, behind, old_values, timeout)
         watch = DatabaseWatch(self._client, watching)
-        await self._client._run(begin)
+        await self._client._run(begin, timeout)
         return watch

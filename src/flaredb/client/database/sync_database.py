@@ -68,15 +68,15 @@ class Database(SyncWrites, DictReads, DictWrites, Viewing):
     def _operations(self) -> single_calls.SingleCalls:  # type: ignore[override]
         return single_calls.SingleCalls(txn_core(self._client._core))  # a forked child has another core
 
-    def _run(self, plan: Plan[T]) -> T:
-        return self._client._run(plan)
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+        return self._client._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T]) -> Pending[T]:
-        return self._client._begin(plan)
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+        return self._client._begin(plan, timeout)
 
     def _repeated(self, call: single_calls.Call[T], timeout: float | None, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""
-        return self._client._run(single_calls.repeated(self._operations.core(cf), call, timeout))
+        return self._client._run(single_calls.repeated(self._operations.core(cf), call, timeout), timeout)
 
     # ------------------------------------------------------------ transactions
 
@@ -159,5 +159,5 @@ class Database(SyncWrites, DictReads, DictWrites, Viewing):
         behind = after.ts if isinstance(after, Snapshot) else after
         watching, begin = new_watch(self._operations.core(), start, end, prefix, behind, old_values, timeout)
         watch = DatabaseWatch(self._client, watching)
-        self._client._run(begin)
+        self._client._run(begin, timeout)
         return watch

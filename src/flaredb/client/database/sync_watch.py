@@ -68,6 +68,6 @@ class DatabaseWatch(Iterator["CommitEvent"]):
     def _take(self, pop: Callable[[], T | None], timeout: float | None, whole: bool) -> T | None:
         due_ms = self._watching.due_ms(timeout)
         if (found := pop()) is None:
-            self._client._begin(self._watching.fetch(due_ms, whole)).result()
+            self._client._fetch_events(self._watching.fetch(due_ms, whole), timeout)
             return pop()
         return found

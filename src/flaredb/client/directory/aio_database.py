@@ -20,13 +20,13 @@ class _Client(Client):
         super().__init__(options=directory.client_options(options))
         self._check_in_place = directory.check_in_place
 
-    async def _run(self, plan: Plan[T]) -> T:
+    async def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
         self._check_in_place()
-        return await super()._run(plan)
+        return await super()._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T]) -> AsyncPending[T]:
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> AsyncPending[T]:
         self._check_in_place()
-        return super()._begin(plan)
+        return super()._begin(plan, timeout)
 
 
 class DirectoryDatabase(Database):

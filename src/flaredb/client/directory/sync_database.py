@@ -18,13 +18,17 @@ class _Client(Client):
         super().__init__(options=directory.client_options(options))
         self._check_in_place = directory.check_in_place
 
-    def _run(self, plan: Plan[T]) -> T:
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
         self._check_in_place()
-        return super()._run(plan)
+        return super()._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T]) -> SyncPending[T]:
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> SyncPending[T]:
         self._check_in_place()
-        return super()._begin(plan)
+        return super()._begin(plan, timeout)
+
+    def _fetch_events(self, plan: Plan[None], timeout: float | None) -> None:
+        self._check_in_place()
+        super()._fetch_events(plan, timeout)
 
 
 class DirectoryDatabase(Database):

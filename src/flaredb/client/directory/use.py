@@ -10,7 +10,6 @@ import _queue
 import contextlib
 import fcntl
 import os
-import sys
 import time
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING
@@ -22,6 +21,7 @@ from flaredb.client.directory import layout
 from flaredb.client.directory.descriptors import Descriptor
 from flaredb.client.directory.launch import BUSY, Launch, reap
 from flaredb.client.directory.locks import USERS, Locks
+from flaredb.client.green_threads import is_in_hub
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.model.pd_errors import PdAbsent, PdClusterMismatch
 
@@ -259,20 +259,11 @@ def wait(waiting: Waiting) -> None:
     """Wait in this thread."""
     with contextlib.closing(waiting):
         for _, pause_s in zip(waiting, _pauses(), strict=False):
-            if _is_in_hub():
+            if is_in_hub():
                 with contextlib.suppress(_queue.Empty):
                     _queue.SimpleQueue().get(timeout=pause_s)  # neither library replaces this wait
             else:
                 time.sleep(pause_s)  # noqa: TID251  # other processes give no sign
-
-
-def _is_in_hub() -> bool:
-    """True in the event loop of gevent or eventlet, where signal handlers and finalizers run, and nothing may sleep."""
-    library = str(getattr(time.sleep, "__module__", "")).partition(".")[0]  # noqa: TID251
-    if library not in ("gevent", "eventlet"):
-        return False
-    hub = sys.modules["gevent"].get_hub() if library == "gevent" else sys.modules["eventlet.hubs"].get_hub().greenlet
-    return sys.modules["greenlet"].getcurrent() is hub
 
 
 async def wait_async(waiting: Waiting) -> None:

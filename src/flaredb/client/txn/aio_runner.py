@@ -12,8 +12,13 @@ class AsyncRunner:
 
     _core: Core
 
-    async def _run(self, plan: Plan[T]) -> T:
+    async def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+        """The plan keeps its own deadline. ``timeout`` repeats it for a caller whose plans run in another thread."""
         raise NotImplementedError
 
-    def _begin(self, plan: Plan[T]) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
         raise NotImplementedError
+
+    async def _fetch_events(self, plan: Plan[None], _timeout: float | None) -> None:
+        """Run a plan of a watch, which goes on with plans that earlier ones have left. A timeout of None is endless."""
+        await self._run(plan)

@@ -32,11 +32,11 @@ class _Reads(AsyncReads, AsyncDictReads):
         self._client = client
         self._operations = operations
 
-    def _run(self, plan: Plan[T]) -> Awaitable[T]:
-        return self._client._run(plan)
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
+        return self._client._run(plan, self._operations.seconds_for(timeout))
 
-    def _begin(self, plan: Plan[T]) -> Pending[T]:
-        return self._client._begin(plan)
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+        return self._client._begin(plan, self._operations.seconds_for(timeout))
 
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
@@ -68,17 +68,17 @@ class Snapshot(_Reads):
     ) -> AsyncIterator[tuple[bytes, bytes, float | None]]:
         """Like scan, and as fast, for (key, value, Unix time in seconds at which it expires or None if it stays)."""
         cursor = self._operations.cursor(start, end, prefix, reverse, False, limit)
-        return AsyncScan(lambda: self._client._begin(self._operations.page_with_expiry(cursor)), cursor)
+        return AsyncScan(lambda: self._begin(self._operations.page_with_expiry(cursor)), cursor)
 
     async def __aenter__(self) -> Snapshot:
         """Errors: SnapshotTooOldError; ValueError for a time that has not come yet."""
-        await self._client._run(self._operations.open_snapshot())
+        await self._run(self._operations.open_snapshot())
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
-        await self._client._run(self._operations.roll_back())
+        await self._run(self._operations.roll_back())
 
 
 class Transaction(_Reads, AsyncWrites, AsyncDictWrites):
@@ -105,14 +105,14 @@ class Transaction(_Reads, AsyncWrites, AsyncDictWrites):
         super().__init__(
             client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
         )
-        self._order = AsyncCallOrder(client, self._operations.core)
+        self._order = AsyncCallOrder(client, self._operations)
         self._participation = Participation(self._operations.txn, self._order)
 
-    def _run(self, plan: Plan[T]) -> Awaitable[T]:
-        return self._order.read(plan)
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
+        return self._order.read(plan, timeout)
 
-    def _change(self, plan: Plan[T]) -> Awaitable[T]:
-        return self._order.change(plan)
+    def _change(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
+        return self._order.change(plan, timeout)
 
     def join(self) -> Participation[AsyncCallOrder]:
         """What a recipe needs to take part in this transaction; its attributes are internal. Errors: ClosedError."""
@@ -170,7 +170,7 @@ class Transaction(_Reads, AsyncWrites, AsyncDictWrites):
 
     async def rollback(self) -> None:
         """Give all writes and locks up. Does nothing after the end."""
-        await self._client._run(self._operations.roll_back())
+        await self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
 
     async def __aenter__(self) -> Transaction:
         return self
@@ -201,7 +201,7 @@ async def run(
         try:
             async with txn:
                 if repeats.needs_turn:
-                    await client._run(repeats.take_turn(txn._operations.txn))
+                    await client._run(repeats.take_turn(txn._operations.txn), txn._operations.seconds_for(None))
                 return _finished(await work(txn))
         except TransactionError as error:
             if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's

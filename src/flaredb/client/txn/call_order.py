@@ -11,9 +11,9 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client.core.errors import WrongLoopError
+from flaredb.client.core.errors import TimeoutError, WrongLoopError
 from flaredb.client.core.steps import Plan, T
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.operations import TxnOperations
 
 if TYPE_CHECKING:
     from flaredb.client.txn.aio_runner import AsyncRunner
@@ -27,7 +27,7 @@ class AsyncCallOrder:
 
     __slots__ = ("_client", "_lock", "_owner", "_reads", "_reads_ended")
 
-    def __init__(self, client: AsyncRunner, _core: TxnCore) -> None:
+    def __init__(self, client: AsyncRunner, _operations: TxnOperations) -> None:
         self._client = client
         self._lock = asyncio.Lock()
         self._owner: asyncio.Task[Any] | None = None
@@ -35,7 +35,7 @@ class AsyncCallOrder:
         self._reads = 0
         self._reads_ended: asyncio.Event | None = None
 
-    async def read(self, plan: Plan[T]) -> T:
+    async def read(self, plan: Plan[T], _timeout: float | None = None) -> T:
         """Run a plan that only reads."""
         if self._is_owner():
             return await self._client._run(plan)
@@ -48,7 +48,7 @@ class AsyncCallOrder:
             if not self._reads and self._reads_ended is not None:
                 self._reads_ended.set()
 
-    async def change(self, plan: Plan[T]) -> T:
+    async def change(self, plan: Plan[T], _timeout: float | None = None) -> T:
         """Run a plan alone."""
         if self._is_owner():
             return await self._client._run(plan)
@@ -80,17 +80,17 @@ class AsyncCallOrder:
 class SyncCallOrder:
     """The calls of several threads run one after the other."""
 
-    __slots__ = ("_client", "_core", "_is_running", "_lock")
+    __slots__ = ("_client", "_is_running", "_lock", "_operations")
 
-    def __init__(self, client: SyncRunner, core: TxnCore) -> None:
+    def __init__(self, client: SyncRunner, operations: TxnOperations) -> None:
         self._client = client
-        self._core = core
+        self._operations = operations
         self._lock = threading.RLock()
         self._is_running = False
 
-    def change(self, plan: Plan[T]) -> T:
+    def change(self, plan: Plan[T], timeout: float | None = None) -> T:
         """Run a plan alone. Errors: WrongLoopError inside another call of the transaction; ForkError."""
-        self._acquire()
+        timeout = self._acquire(timeout)
         was_running = self._is_running
         try:
             if was_running:
@@ -99,7 +99,7 @@ class SyncCallOrder:
                     "finalizer, and was not carried out; give it a transaction of its own"
                 )
             self._is_running = True
-            return self._client._run(plan)
+            return self._client._run(plan, timeout)
         finally:
             self._is_running = was_running
             self._lock.release()
@@ -109,12 +109,17 @@ class SyncCallOrder:
     @contextmanager
     def alone(self) -> Iterator[None]:
         """Let the calls that this thread makes in the block count as one."""
-        self._acquire()
+        self._acquire(None)
         try:
             yield
         finally:
             self._lock.release()
 
-    def _acquire(self) -> None:
-        while not self._lock.acquire(timeout=LOOK_S):
-            self._core.now_ms()  # raises in a forked child, which lacks the thread that holds the lock
+    def _acquire(self, timeout: float | None) -> float:
+        """Returns the call's timeout. Errors: TimeoutError; ForkError in a child, which lacks the holder's thread."""
+        timeout = left_s = self._operations.seconds_for(timeout)
+        while not self._lock.acquire(timeout=max(0, min(left_s, LOOK_S))):
+            self._operations.core.now_ms()
+            if (left_s := left_s - LOOK_S) <= 0:
+                raise TimeoutError("the deadline passed while another call of this transaction ran in another thread")
+        return timeout

@@ -8,6 +8,7 @@ from flaredb.client import forks
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.past import Moment
 from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.thread_context import behind, is_proxy, proxy_of
 
 
 def timestamp_at(at: datetime | int | None) -> Moment | int | None:
@@ -24,6 +25,8 @@ def timestamp_at(at: datetime | int | None) -> Moment | int | None:
 
 def txn_core(core: Core) -> TxnCore:
     """The TxnCore of the client whose core is ``core``. Safe in any thread."""
+    if is_proxy(core):
+        return proxy_of(txn_core(behind(core)))
     forks.notice()
     if core.txn is None:
         vars(core).setdefault("txn", TxnCore(core))  # atomic

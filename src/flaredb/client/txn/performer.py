@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
 from flaredb.client.core.txn.keeping import keep_all, stop_keeping
-from flaredb.client.core.txn.locking import release
+from flaredb.client.core.txn.releasing import release
 from flaredb.client.core.txn.state import Phase
 from flaredb.client.lookups import Lookups
 from flaredb.client.plan_driver import PlanDriver, PlanRun
@@ -59,9 +60,10 @@ class TxnPerformer:
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    def resume_keeping(self) -> None:
-        """Look after the open transactions from here. The driver that did so has ended."""
-        self._core.is_keeping = False
+    def take_over_from(self, former: Core) -> None:
+        """Look after the open transactions of a core whose driver has ended. Its commits' locks expire."""
+        kept = list(txn_core(former).kept.values())
+        self._core.kept.update((txn.id, txn) for txn in kept if txn.phase is Phase.OPEN)
         self._driver.begin_background(Background(keep_all(self._core), is_finished=False))
 
     async def close(self) -> None:

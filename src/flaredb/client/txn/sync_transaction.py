@@ -32,11 +32,11 @@ class _Reads(SyncReads, DictReads):
         self._client = client
         self._operations = operations
 
-    def _run(self, plan: Plan[T]) -> T:
-        return self._client._run(plan)
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+        return self._client._run(plan, self._operations.seconds_for(timeout))
 
-    def _begin(self, plan: Plan[T]) -> Pending[T]:
-        return self._client._begin(plan)
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+        return self._client._begin(plan, self._operations.seconds_for(timeout))
 
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
@@ -68,15 +68,15 @@ class Snapshot(_Reads):
     ) -> Iterator[tuple[bytes, bytes, float | None]]:
         """Like scan, and as fast, for (key, value, Unix time in seconds at which it expires or None if it stays)."""
         cursor = self._operations.cursor(start, end, prefix, reverse, False, limit)
-        return SyncScan(lambda: self._client._begin(self._operations.page_with_expiry(cursor)), cursor)
+        return SyncScan(lambda: self._begin(self._operations.page_with_expiry(cursor)), cursor)
 
     def __enter__(self) -> Snapshot:
         """Errors: SnapshotTooOldError; ValueError for a time that has not come yet."""
-        self._client._run(self._operations.open_snapshot())
+        self._run(self._operations.open_snapshot())
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        self._client._run(self._operations.roll_back())
+        self._run(self._operations.roll_back())
 
 
 class Transaction(_Reads, SyncWrites, DictWrites):
@@ -103,14 +103,14 @@ class Transaction(_Reads, SyncWrites, DictWrites):
         super().__init__(
             client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
         )
-        self._order = SyncCallOrder(client, self._operations.core)
+        self._order = SyncCallOrder(client, self._operations)
         self._participation = Participation(self._operations.txn, self._order)
 
-    def _run(self, plan: Plan[T]) -> T:
-        return self._order.read(plan)
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+        return self._order.read(plan, timeout)
 
-    def _change(self, plan: Plan[T]) -> T:
-        return self._order.change(plan)
+    def _change(self, plan: Plan[T], timeout: float | None = None) -> T:
+        return self._order.change(plan, timeout)
 
     def join(self) -> Participation[SyncCallOrder]:
         """What a recipe needs to take part in this transaction; its attributes are internal. Errors: ClosedError."""
@@ -168,7 +168,7 @@ class Transaction(_Reads, SyncWrites, DictWrites):
 
     def rollback(self) -> None:
         """Give all writes and locks up. Does nothing after the end."""
-        self._client._run(self._operations.roll_back())
+        self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
 
     def __enter__(self) -> Transaction:
         return self
@@ -197,7 +197,7 @@ def run(
         try:
             with txn:
                 if repeats.needs_turn:
-                    client._run(repeats.take_turn(txn._operations.txn))
+                    client._run(repeats.take_turn(txn._operations.txn), txn._operations.seconds_for(None))
                 return _finished(work(txn))
         except TransactionError as error:
             if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's

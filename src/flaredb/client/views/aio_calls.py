@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import nullcontext, suppress
 from datetime import timedelta
@@ -11,6 +10,7 @@ from itertools import starmap, tee
 from operator import methodcaller
 from typing import Any, Literal, TypeVar, Unpack, overload
 
+from flaredb.client.clock import now_s
 from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
 from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult
@@ -137,13 +137,13 @@ class _Attempts:
     def __init__(self, name: bytes, timeout: float | None) -> None:
         self._name = name
         self._timeout = timeout
-        self._began_s = time.monotonic()
+        self._began_s = now_s()
         self._lost = 0
 
     def note_lost(self) -> None:
         """Errors: TimeoutError if no time is left for another one."""
         self._lost += 1
-        if self._timeout is not None and time.monotonic() - self._began_s >= self._timeout:
+        if self._timeout is not None and now_s() - self._began_s >= self._timeout:
             raise TimeoutError(
                 f"the deadline passed because of conflicts with other writers of key {shown(self._name)} "
                 f"(attempts lost: {self._lost:,}); nothing was applied. A longer deadline: timeout=",

@@ -15,6 +15,7 @@ import secrets
 import time
 from typing import NamedTuple
 
+from flaredb.client.clock import now_s
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.database.aio_database import Database
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction
@@ -228,7 +229,7 @@ class DatabaseJobs:
         alarm = Alarm(self._db, self._due, prefix_end(self._due))
         search = _Search(self._due, self._position)
         while True:
-            if time.monotonic() >= self._sweep_s:
+            if now_s() >= self._sweep_s:
                 search.start = None
             is_from_head = search.start is None
             try:
@@ -261,8 +262,8 @@ class DatabaseJobs:
                 keys = now.scan(low, high, keys_only=True, limit=PAGE_JOBS)
                 places = [key.removeprefix(self._due) async for key in keys]
             due = [place for place in places if _ts_of(place) <= search.ts]
-            if head is not None and time.monotonic() >= self._sweep_s:
-                self._sweep_s = time.monotonic() + SWEEP_S
+            if head is not None and now_s() >= self._sweep_s:
+                self._sweep_s = now_s() + SWEEP_S
                 await self._move_head(head, due, search.ts)
             self._position = search.start = due[0] if due else _place(search.ts)
             if await self._take_one(claims, due):
@@ -278,13 +279,13 @@ class DatabaseJobs:
         if pins:  # their jobs have come
             await self._db.delete_many([self._due + pin for pin in pins])
         while places:
-            is_crowded = time.monotonic() < self._crowded_until_s
+            is_crowded = now_s() < self._crowded_until_s
             place = places.pop(self._random.randrange(len(places)) if is_crowded else 0)
             try:
                 if await whole(self._take(claims, place)):
                     return True
             except (ConflictError, LockTimeoutError):
-                self._crowded_until_s = time.monotonic() + SWEEP_S
+                self._crowded_until_s = now_s() + SWEEP_S
         return False
 
     async def _take(self, claims: list[Claim], place: bytes) -> bool:

@@ -15,6 +15,7 @@ import time
 from contextlib import suppress
 
 from flaredb.client.aio_calls import AsyncCalls
+from flaredb.client.clock import now_s
 from flaredb.client.core.errors import ClientError, partial_write
 from flaredb.recipes.aio.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.aio.tasks import whole
@@ -119,8 +120,8 @@ class RawJobs:
         if await self._take_one(claims, await self._existing(told)) or await self._take_woken(claims):
             return True
         ways = [self._take_new, self._take_swept]
-        if time.monotonic() >= self._sweep_s:  # so that new jobs cannot keep old ones waiting for ever
-            self._sweep_s = time.monotonic() + LOOK_S
+        if now_s() >= self._sweep_s:  # so that new jobs cannot keep old ones waiting for ever
+            self._sweep_s = now_s() + LOOK_S
             ways.reverse()
         return await ways[0](claims, ids[-1]) or await ways[1](claims, ids[-1])
 
@@ -144,8 +145,8 @@ class RawJobs:
         return bool(claims)
 
     async def _take_woken(self, claims: list[Claim]) -> bool:
-        now_s = int(time.time())
-        start, late, end = self._wake, self._wake_key(now_s - CLOCKS_APART_S), self._wake_key(now_s + 1)
+        unix_s = int(time.time())
+        start, late, end = self._wake, self._wake_key(unix_s - CLOCKS_APART_S), self._wake_key(unix_s + 1)
         for _ in range(WAKE_PAGES_MAX):
             hints = [key async for key, _ in self._db.scan(start, end, limit=PAGE_JOBS)]
             ids = await self._existing([key.rpartition(b"/")[2] for key in hints])

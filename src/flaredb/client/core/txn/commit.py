@@ -29,9 +29,9 @@ from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import AGAIN, error_of, rolled_back
-from flaredb.client.core.txn.locking import release
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
+from flaredb.client.core.txn.releasing import release
 from flaredb.client.core.txn.repeats import Repeats, lock_rest
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.client.core.txn.validation import needs_validation, validate, validate_locked_reads

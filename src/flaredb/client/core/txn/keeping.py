@@ -11,6 +11,7 @@ import logging
 from flaredb.client.core.errors import RequestRefusedError, SnapshotTooOldError, TimeoutError
 from flaredb.client.core.steps import Background, KeepVersions, Plan, Wait
 from flaredb.client.core.txn.regions import TxnCore, ask_region
+from flaredb.client.core.txn.releasing import release
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.txn.commands import TxnHeartBeat
 
@@ -85,6 +86,9 @@ def _tend_transactions(core: TxnCore) -> Plan[None]:
         is_left = txn.is_abandoned or (txn.kept_until_ms is not None and now_ms >= txn.kept_until_ms)
         if txn.phase not in (Phase.OPEN, Phase.COMMITTING) or is_left:
             core.kept.pop(txn.id, None)
+            if txn.phase is Phase.OPEN and (txn.locks or txn.asked):  # an interruption has prevented its rollback
+                txn.phase = Phase.ROLLED_BACK
+                yield Background(release(core, txn, [*txn.locks, *txn.asked], is_final=True))
         elif txn.primary is not None and now_ms - txn.kept_ms >= RENEWAL_MS and now_ms - txn.began_ms <= LIFE_MS_MAX:
             txn.kept_ms = now_ms
             yield Background(_beat(core, txn.primary, txn, now_ms))

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from flaredb.client.core.errors import ClientError, TransactionError
-from flaredb.client.core.steps import Background, Plan
+from flaredb.client.core.steps import Background, GivenUp, Plan
 from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import error_of
-from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
+from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
-from flaredb.client.core.txn.state import HeldLock, TxnState, changed_since_read
-from flaredb.txn.answers import Locked, PessimisticLockAnswer, PessimisticRollbackAnswer, WriteConflict
-from flaredb.txn.commands import MAX_TS, Assertion, Mutation, Op, PessimisticLock, PessimisticRollback
+from flaredb.client.core.txn.releasing import release
+from flaredb.client.core.txn.state import HeldLock, Phase, TxnState, changed_since_read
+from flaredb.txn.answers import Locked, PessimisticLockAnswer, WriteConflict
+from flaredb.txn.commands import Assertion, Mutation, Op, PessimisticLock
 
 SERVER_WAIT_MS = 1_000
 """How long the server holds a request that waits for a lock; the client repeats it until the deadline."""
@@ -56,6 +57,14 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
             txn.asked.difference_update(wanted)
         yield Background(release(core, txn, wanted))
         waits.blame(error)
+        raise
+    except GivenUp:
+        # A request that waited in the store may have got its lock after the transaction has released the others.
+        if txn.phase is Phase.OPEN:
+            yield from keep_alive(core, txn)
+        else:
+            late = [key for key in wanted if txn.phase is not Phase.COMMITTING or key not in txn.locks]
+            yield Background(release(core, txn, late, is_final=True))
         raise
     if txn.phase is not phase:
         # Another task has rolled the transaction back, or the caller was interrupted and has ended it.
@@ -152,22 +161,3 @@ def _check_scanned(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms:
         for key in scanned:
             if found.get(key) != txn.locks[key].value:
                 raise changed_since_read(key)
-
-
-def release(core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False) -> Plan[None]:
-    """Remove pessimistic locks. For the background: it goes on for CLEANUP_MS at most.
-
-    ``is_final``: the transaction will not lock these keys again, so that a late request can do no harm.
-    """
-    return _release(core, txn.start_ts, MAX_TS if is_final else txn.for_update_ts, keys)
-
-
-def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]) -> Plan[None]:
-    deadline_ms = core.now_ms() + CLEANUP_MS
-
-    def ask(items: Items) -> Plan[PessimisticRollbackAnswer]:
-        command = PessimisticRollback(start_ts, for_update_ts, [key for (key,) in items])
-        return ask_region(core, items, lambda: command, deadline_ms)
-
-    if keys:
-        yield from run_by_region(core, [(key,) for key in sorted(set(keys))], ask, deadline_ms)

@@ -22,7 +22,7 @@ from flaredb.client.core.limits import (
 from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.core.txn import commit, reads
 from flaredb.client.core.txn.expiry import expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
@@ -76,6 +76,12 @@ class TxnOperations:
         timed = copy(self)
         timed._timeout_ms = check_timeout(timeout, self._options)
         return timed
+
+    def seconds_for(self, timeout: float | None) -> float:
+        """How long a call with this ``timeout`` may take if it begins now."""
+        txn = self.txn
+        timeout = timeout or txn.timeout_ms / 1000
+        return timeout if txn.until_ms is None else min(timeout, (txn.until_ms - self.core.now_ms()) / 1000)
 
     def _deadline_ms(self) -> int:
         return self.txn.deadline_ms(self.core.now_ms(), self._timeout_ms)
@@ -312,6 +318,15 @@ class TxnOperations:
             self.txn.check_open()
 
     def _write(self, pairs: dict[bytes, Any], expiry: Expiry | None = None) -> Plan[None]:
+        if self.txn.is_pessimistic or not (expiry is None or self.core.features.has(Feature.EXPIRING_VERSIONS)):
+            return self._ask_and_write(pairs, expiry)
+        return Immediate(self._buffer, pairs, expiry)
+
+    def _buffer(self, pairs: dict[bytes, Any], expiry: Expiry | None) -> None:
+        self.txn.check_open()
+        self.txn.write_all(pairs, expiry)
+
+    def _ask_and_write(self, pairs: dict[bytes, Any], expiry: Expiry | None) -> Plan[None]:
         txn = self.txn
         txn.check_open()
         if expiry is not None and pairs:
@@ -509,10 +524,12 @@ class TxnOperations:
 
     def roll_back(self) -> Plan[None]:
         """Give all writes and locks up."""
+        if self.is_open:
+            self.abandon()  # in case the caller is interrupted before the plan runs
         return commit.roll_back(self.core, self.txn)
 
     def abandon(self) -> None:
-        """Stop keeping its locks and old versions alive."""
+        """Have the keeper give up its locks and old versions."""
         self.txn.is_abandoned = True
 
     @property

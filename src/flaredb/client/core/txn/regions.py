@@ -11,7 +11,7 @@ from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T
-from flaredb.client.core.txn.state import Barrier, Phase, TxnState
+from flaredb.client.core.txn.state import Barrier, TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
 from flaredb.model.keys import plain_key_from
@@ -68,11 +68,6 @@ class TxnCore(Core):
         if len(self._finished) >= FINISHED_MAX:
             del self._finished[next(iter(self._finished))]
         self._finished[start_ts] = commit_ts
-
-    def abandon_commits(self) -> None:
-        """Let the locks of the commits under way expire, because their plans are lost."""
-        for txn in list(self.kept.values()):
-            txn.is_abandoned |= txn.phase is Phase.COMMITTING
 
     def timestamp(self, deadline_ms: int) -> Plan[int]:
         """Get a new timestamp from PD. Errors: TimeoutError, ConnectionError."""

@@ -1,35 +1,43 @@
-"""A small asyncio event loop that threads run in turns (ADR 54).
+"""The event loop of a synchronous client's I/O thread (ADR 54).
 
-Unlike asyncio's own loops it is tied to no thread, keeps nothing in the kernel that a fork would share, and is "the
-running loop" only while it calls back: greenlets that run while it waits do not see it.
+asyncio's own loops do not fit every program: they keep state in the kernel that a fork would share, follow a clock that
+tests freeze, and stay "the running loop" while they wait, which other greenlets would see.
 """
 
 from __future__ import annotations
 
+import _socket
 import _thread
 import asyncio
 import logging
 import select
 import socket
 import sys
-import time
 from asyncio import _get_running_loop, _set_running_loop
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 from contextvars import Context
 from heapq import heapify, heappop, heappush
 from itertools import count
 from math import ceil
 from typing import Any
 
-from flaredb.rpc.descriptors import own
+from flaredb.client.clock import now_s
+from flaredb.client.green_threads import blocking_poll, is_in_hub
+from flaredb.rpc.descriptors import close_own, is_own, own
+from flaredb.rpc.sockets import NO_SIGNAL
 
 READ, WRITE = 1, 4
 """POLLIN and POLLOUT."""
 
 TIMERS_MIN = 64
 """Cancelled timers are removed when the heap has doubled, from this size on."""
+
+WAIT_S_MAX = 2.0
+"""The loop wakes at least this often, to notice that the program has closed its descriptors."""
+
+IDLE_S = 0.005
+"""After a wait that long it checks them before it uses any."""
 
 log = logging.getLogger(__name__)
 
@@ -72,125 +80,97 @@ class _Select:
         return [*((fd, READ) for fd in readable), *((fd, WRITE) for fd in (*writable, *failed))]
 
 
-def new_poll(masks: dict[int, int]) -> Any:
-    """A poll object for these file descriptors. ``select`` is looked at now, because gevent may have patched it."""
-    poll = getattr(select, "poll", _Select)()
-    for fd, mask in masks.items():
-        poll.register(fd, mask)
-    return poll
+class DescriptorsClosedError(Exception):
+    """The program has closed the loop's descriptors, as by ``os.closerange``. Their numbers may be its own by now."""
 
 
-class _Pair:
+class _Waker:
     """Two connected sockets. They close with the last reference, so never under a thread that uses them."""
 
     def __init__(self) -> None:
-        self.ends = tuple(map(own, socket.socketpair()))
+        self.reader, self.writer = map(own, socket.socketpair())
 
-    def __del__(self) -> None:
-        for end in getattr(self, "ends", ()):
-            end.close()
-
-
-class Bell:
-    """Wakes a thread that polls ``fd``."""
-
-    def __init__(self) -> None:
-        pair = _Pair()
-        self._pair: _Pair | None = pair
-        self.fd = pair.ends[0].fileno()
-
-    def ring(self) -> None:
-        """Safe in any thread, also after ``close``."""
-        try:
-            if (pair := self._pair) is not None:
-                pair.ends[1].send(b"\0")
-        except OSError as error:
-            if error.errno is None:
-                raise  # a signal handler's TimeoutError
-
-    def reset(self) -> None:
-        """Forget the rings so far."""
-        if (pair := self._pair) is not None:
-            with suppress(BlockingIOError):
-                pair.ends[0].recv(4096)
-
-    def close(self) -> None:
-        """Free the sockets."""
-        self._pair = None
+    def __del__(self, close: Callable[[socket.socket], None] = close_own) -> None:
+        for end in vars(self).values():
+            close(end)
 
 
-class TurnLoop(asyncio.AbstractEventLoop):
-    """As much of an event loop as tasks, futures and rpc/ need. One thread at a time uses it."""
+class PollLoop(asyncio.AbstractEventLoop):
+    """As much of an event loop as tasks, futures and rpc/ need. One thread runs it."""
 
-    def __init__(self, wake: Callable[[], None]) -> None:
-        """``wake`` is called by any thread that has added to ``ready``."""
-        self.ready: deque[_Handle] = deque()
-        """What ``call_soon`` has scheduled: mostly steps of tasks."""
-
-        self.gathered: deque[Callable[[], None]] = deque()
-        self.before_waiting = self.gathered.append
-        self.masks: dict[int, int] = {}
-        self.poll = new_poll({})
-        self.is_shareable = not isinstance(self.poll, _Select)
-        """Whether two threads may wait for one socket; eventlet refuses that."""
-
-        self.is_strict = False
-        """A caller runs the loop. Unexpected errors must reach it: they may come from a signal handler."""
-
-        self.tasks: set[asyncio.Task[Any]] = set()
-        self.time = time.monotonic  # type: ignore[method-assign]
-        self._wake = wake
+    def __init__(self, on_woken: Callable[[], None], blocks_hub: bool) -> None:
+        """``on_woken`` is called on the loop after ``wake``, once for any number of them. ``blocks_hub``: it is
+        run by the hub of gevent or eventlet.
+        """
+        self.time = now_s  # type: ignore[method-assign]
+        self._on_woken = on_woken
+        self._ready: deque[_Handle] = deque()
+        self._gathered: deque[Callable[[], None]] = deque()
+        self.before_waiting = self._gathered.append
+        self._poll: Any = blocking_poll() if blocks_hub else getattr(select, "poll", _Select)()
+        self._masks: dict[int, int] = {}
+        self._tasks: set[asyncio.Task[Any]] = set()
         self._readers: dict[int, Callable[[], object]] = {}
         self._writers: dict[int, Callable[[], object]] = {}
         self._timers: list[tuple[float, int, _Handle]] = []
         self._timers_max = TIMERS_MIN
         self._numbers = count()
         self._is_closed = False
+        waker = _Waker()
+        self._waker: _Waker | None = waker
+        self.add_reader(waker.reader.fileno(), self._take_wake)
 
-    # ------------------------------------------------------------ turns
+    def wake(self) -> None:
+        """End the loop's wait. Safe in any thread, also after ``close``."""
+        if (waker := self._waker) is not None and is_own(waker.writer):
+            try:
+                waker.writer.send(b"\0", NO_SIGNAL)
+            except OSError as error:
+                if error.errno is None:
+                    raise  # a signal handler's TimeoutError
 
-    def timeout_ms(self) -> int:
-        """How long a poll may wait for the sake of timers."""
-        timers = self._timers
+    def _take_wake(self) -> None:
+        if (waker := self._waker) is not None:
+            try:
+                waker.reader.recv(4096)
+            except BlockingIOError:
+                pass
+            except OSError as error:
+                raise DescriptorsClosedError from error
+        self._on_woken()
+
+    def wait(self) -> Events:
+        """Wait until there is something to do. Errors: DescriptorsClosedError."""
+        timers, began_s = self._timers, now_s()
         while timers and timers[0][2].callback is None:
             heappop(timers)
-        wait_s = timers[0][0] - time.monotonic() if timers else 60.0
-        return ceil(wait_s * 1000) if wait_s > 0 else 0
+        wait_s = min(timers[0][0] - began_s, WAIT_S_MAX) if timers else WAIT_S_MAX
+        events: Events = self._poll.poll(0 if self._ready or self._gathered or wait_s <= 0 else ceil(wait_s * 1000))
+        if now_s() - began_s > IDLE_S and self._waker is not None and not is_own(self._waker.reader):
+            raise DescriptorsClosedError
+        return events
 
-    def dispatch(self, events: Events) -> None:
-        """Call back for the events of a poll and for timers that are due, and send what has gathered.
-
-        Pre: this is the running loop. Errors: those of the callbacks; what was left out then is done the next time.
-        """
-        for fd, mask in events:
-            if mask != WRITE and (callback := self._readers.get(fd)) is not None:
-                callback()
-            if mask != READ and (callback := self._writers.get(fd)) is not None:
-                callback()
-        timers = self._timers
-        if timers:
-            now_s = time.monotonic()
-            while timers and timers[0][0] <= now_s:
-                heappop(timers)[2].run()
-        gathered = self.gathered
-        while gathered:
-            gathered.popleft()()
-
-    def turn(self, events: Events, work: deque[Callable[[], None]]) -> None:
-        """Like ``dispatch``, and run ``work`` and what is ready. Errors are logged."""
+    def run_once(self, events: Events) -> None:
+        """Call back for the events of ``wait``, for timers that are due and for what is ready. Errors are logged."""
         outer = _get_running_loop()
         _set_running_loop(self)
         try:
-            self.dispatch(events)
-            for _ in range(len(work)):
-                work.popleft()()
-            for _ in range(len(self.ready)):
-                self.ready.popleft().run()
-            while self.gathered:
-                self.gathered.popleft()()
-        except Exception as error:
+            for fd, mask in events:
+                if mask != WRITE and (callback := self._readers.get(fd)) is not None:
+                    callback()
+                if mask != READ and (callback := self._writers.get(fd)) is not None:
+                    callback()
+            timers, ready, gathered, began_s = self._timers, self._ready, self._gathered, now_s()
+            while timers and timers[0][0] <= began_s:
+                heappop(timers)[2].run()
+            for _ in range(len(ready)):
+                ready.popleft().run()
+            while gathered:
+                gathered.popleft()()
+        except DescriptorsClosedError:
+            raise
+        except Exception as error:  # what was left out is done the next time
             self.call_exception_handler({"message": "a callback of the client failed", "exception": error})
-            self._wake()  # for what was left out
         finally:
             _set_running_loop(outer)
 
@@ -199,18 +179,18 @@ class TurnLoop(asyncio.AbstractEventLoop):
     def call_soon(self, callback: Any, *arguments: Any, context: Context | None = None) -> Any:  # type: ignore[override]
         """See asyncio."""
         handle = _Handle(callback, arguments, context)
-        self.ready.append(handle)
+        self._ready.append(handle)
         return handle
 
     def call_soon_threadsafe(self, callback: Any, *arguments: Any, context: Context | None = None) -> Any:  # type: ignore[override]
         """See asyncio."""
         handle = self.call_soon(callback, *arguments, context=context)
-        self._wake()
+        self.wake()
         return handle
 
     def call_later(self, delay: float, callback: Any, *arguments: Any, context: Context | None = None) -> Any:  # type: ignore[override]
         """See asyncio."""
-        return self.call_at(time.monotonic() + delay, callback, *arguments, context=context)
+        return self.call_at(now_s() + delay, callback, *arguments, context=context)
 
     def call_at(self, when: float, callback: Any, *arguments: Any, context: Context | None = None) -> Any:  # type: ignore[override]
         """See asyncio."""
@@ -229,8 +209,8 @@ class TurnLoop(asyncio.AbstractEventLoop):
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
         """See asyncio."""
         task = asyncio.Task(coro, loop=self, **options)
-        self.tasks.add(task)
-        task.add_done_callback(self.tasks.discard)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
         return task
 
     def add_reader(self, fd: Any, callback: Any) -> None:  # type: ignore[override]
@@ -257,10 +237,10 @@ class TurnLoop(asyncio.AbstractEventLoop):
 
     def _register(self, fd: int) -> None:
         if mask := READ * (fd in self._readers) | WRITE * (fd in self._writers):
-            self.masks[fd] = mask
-            self.poll.register(fd, mask)
-        elif self.masks.pop(fd, 0):
-            self.poll.unregister(fd)
+            self._masks[fd] = mask
+            self._poll.register(fd, mask)
+        elif self._masks.pop(fd, 0):
+            self._poll.unregister(fd)
 
     def run_in_executor(self, _executor: Any, function: Any, *arguments: Any) -> asyncio.Future[Any]:  # type: ignore[override]
         """Run a function in a thread of its own; at the end of the process, where there are none, at once."""
@@ -282,6 +262,8 @@ class TurnLoop(asyncio.AbstractEventLoop):
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
         """See asyncio."""
+        if is_in_hub():
+            return _socket.getaddrinfo(host, port, **options)
         return await self.run_in_executor(None, lambda: socket.getaddrinfo(host, port, **options))
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
@@ -302,17 +284,22 @@ class TurnLoop(asyncio.AbstractEventLoop):
         return self._is_closed
 
     def close(self) -> None:
-        """Cancel the tasks, close the connections, and forget the timers. Nothing waits for the network."""
+        """Close the connections, cancel the tasks, and let the timers end early. Nothing waits for the network."""
         self._is_closed = True
+        waker, self._waker = self._waker, None
+        if waker is not None:
+            self._readers.pop(waker.reader.fileno(), None)
+        for _, _, timer in self._timers:
+            self._ready.append(timer)
         for _ in range(100):
-            for task in list(self.tasks):
-                task.cancel()
-            for reader in list(self._readers.values()):
-                self.call_soon(getattr(reader, "__self__").close, "the client was closed")  # noqa: B009
             self._timers.clear()
-            if not self.ready:
+            for reader in list(self._readers.values()):
+                self._ready.appendleft(_Handle(getattr(reader, "__self__").close, ("the client was closed",), None))  # noqa: B009
+            for task in list(self._tasks):
+                task.cancel()
+            if not self._ready:
                 break
-            self.turn([], deque())
+            self.run_once([])
 
 
 def start_thread(work: Callable[[], None]) -> bool:

@@ -1,0 +1,29 @@
+"""Removes the pessimistic locks of a transaction that does not commit them."""
+
+from __future__ import annotations
+
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.locks import CLEANUP_MS
+from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
+from flaredb.client.core.txn.state import TxnState
+from flaredb.txn.answers import PessimisticRollbackAnswer
+from flaredb.txn.commands import MAX_TS, PessimisticRollback
+
+
+def release(core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False) -> Plan[None]:
+    """Remove pessimistic locks. For the background: it goes on for CLEANUP_MS at most.
+
+    ``is_final``: the transaction will not lock these keys again, so that a late request can do no harm.
+    """
+    return _release(core, txn.start_ts, MAX_TS if is_final else txn.for_update_ts, keys)
+
+
+def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]) -> Plan[None]:
+    deadline_ms = core.now_ms() + CLEANUP_MS
+
+    def ask(items: Items) -> Plan[PessimisticRollbackAnswer]:
+        command = PessimisticRollback(start_ts, for_update_ts, [key for (key,) in items])
+        return ask_region(core, items, lambda: command, deadline_ms)
+
+    if keys:
+        yield from run_by_region(core, [(key,) for key in sorted(set(keys))], ask, deadline_ms)

@@ -1,0 +1,159 @@
+"""The client in programs that patch threads, sockets or clocks, or that close all their descriptors."""
+
+import subprocess
+import sys
+from importlib.util import find_spec
+
+import pytest
+
+from tests.patience import HANG_S
+
+pytestmark = pytest.mark.process
+
+PRELUDE = """
+import os, random, signal, socket, sys, time
+import flaredb
+from flaredb.client.core.txn import commit
+from flaredb.recipes import Lock, Queue
+
+def connect():
+    return flaredb.open(sys.argv[1], timeout=60)
+
+def new_key():
+    return b"host/" + os.urandom(8).hex().encode()
+
+def use(db):
+    key = new_key()
+    with Lock(db, key + b"/lock"), db.watch(key, key + b"\\0") as watch:
+        db.put(key, b"1", ttl=600)
+        assert watch.next(60).value == b"1"
+        assert watch.next(0.02) is None
+        assert db.run_transaction(lambda txn: txn.increment(key), pessimistic=True) == 2
+    jobs = Queue(db, key + b"/jobs")
+    for number in range(5):
+        jobs.put(b"%d" % number)
+    assert [jobs.claim(timeout=60).data for _ in range(5)] == [b"%d" % number for number in range(5)]
+"""
+
+GREEN = """
+commit.LOCK_TTL_MS = commit.TTL_MS_MIN = 3_600_000
+db, keys, locks = connect(), [], []
+
+def pessimistic():
+    keys.append(key := new_key())
+    with db.transaction(pessimistic=True) as txn:
+        txn._operations.txn.lock_ttl_ms = 3_600_000
+        txn.increment(key)
+
+def locked():
+    locks.append(lock := Lock(db, new_key(), ttl=3_600))
+    with lock:
+        pass
+
+def work(call):
+    chance, longest_s = random.Random(1), 0.02
+    for _ in range(30):
+        try:
+            with green.Timeout(chance.uniform(0, longest_s)):
+                call()
+            longest_s *= 0.7
+        except green.Timeout:
+            longest_s *= 1.2
+
+use(db)
+for worker in [green.spawn(work, call) for call in (pessimistic, locked) * 2] + [green.spawn(use, db)]:
+    worker.get() if green.__name__ == "gevent" else worker.wait()
+assert not any(lock.holder() is not None for lock in locks)
+with db.transaction(pessimistic=True) as txn:
+    txn.lock(*keys)
+
+def handler(*_):  # the hub runs it
+    db.put(key, b"1")
+    with flaredb.open(sys.argv[1].replace("127.0.0.1", "localhost"), timeout=60) as other:
+        seen.append(other.increment(key))
+    db.close()
+
+key, seen = new_key(), []
+signal.signal(signal.SIGALRM, handler)
+signal.setitimer(signal.ITIMER_REAL, 0.02)
+while not seen:
+    time.sleep(0.1)
+assert seen == [2]
+"""
+
+FROZEN = """
+db = connect()
+use(db)
+with Lock(db, new_key()), frozen("2020-01-01") as clock:
+    use(db)
+    with connect() as other, Lock(other, new_key()):
+        use(other)
+        clock.move_to("2040-01-01")
+    try:
+        flaredb.connect("127.0.0.1:1", timeout=0.1).get(b"k")
+    except flaredb.errors.ConnectionError:
+        pass
+use(db)
+db.close()
+"""
+
+DAEMON = """
+db = connect()
+use(db)
+FORK
+os.closerange(3, 1024)
+pairs = [socket.socketpair() for _ in range(10)]
+files = [os.open(os.devnull, os.O_WRONLY) for _ in range(10)]
+before = [os.fstat(fd) for fd in (*files, *(end.fileno() for pair in pairs for end in pair))]
+use(db)
+db.close()
+assert before == [os.fstat(fd) for fd in (*files, *(end.fileno() for pair in pairs for end in pair))]
+for one, other in pairs:
+    one.send(b"a"), other.send(b"b")
+    assert (one.recv(9), other.recv(9)) == (b"b", b"a")
+"""
+FORKS = """
+if child := fork():
+    os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+"""
+
+ENDED_GREENLET = """
+from flaredb.client.core.steps import Background
+def hit():
+    raise KeyboardInterrupt  # as its handler does if the client's greenlet runs just then
+    yield
+def plan():
+    yield Background(hit())
+db, key = connect(), new_key()
+with db.transaction(pessimistic=True) as txn:
+    txn.put(key, b"1")
+    try:
+        db._client._run(plan())
+    except KeyboardInterrupt:
+        use(db)
+    assert txn._operations.txn.id in db._client._runner._first._core.txn.kept, "it still has heartbeats"
+assert db.get(key) == b"1"
+db.close()
+"""
+
+GEVENT = "from gevent import monkey; monkey.patch_all(); import gevent as green\n" + PRELUDE
+PROGRAMS = {
+    "gevent": GEVENT + GREEN,
+    "gevent after the import": "import flaredb; flaredb.Client\n" + GEVENT + GREEN,
+    "gevent and Ctrl-C": GEVENT + "green.get_hub().exception_stream = None" + ENDED_GREENLET,
+    "eventlet": "import eventlet as green; green.monkey_patch()\n" + PRELUDE + GREEN,
+    "freezegun": "from freezegun import freeze_time as frozen\n" + PRELUDE + FROZEN,
+    "time_machine": "import time_machine; frozen = lambda at: time_machine.travel(at, tick=False)\n" + PRELUDE + FROZEN,
+    "os closes all descriptors": PRELUDE + DAEMON.replace("FORK", "time.sleep(0.1)"),
+    "os forks a daemon": PRELUDE + "fork = os.fork" + DAEMON.replace("FORK", FORKS),
+    "ctypes forks a daemon": PRELUDE + "import ctypes; fork = ctypes.PyDLL(None).fork" + DAEMON.replace("FORK", FORKS),
+}
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_program(name, shared_cluster):
+    if not find_spec(name.split()[0]):
+        pytest.skip("needs the extra dev")
+    arguments = [sys.executable, "-W", "ignore", "-c", PROGRAMS[name], shared_cluster.url]
+    ran = subprocess.run(arguments, capture_output=True, text=True, timeout=HANG_S)
+    assert (ran.returncode, ran.stderr) == (0, "")

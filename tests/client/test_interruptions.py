@@ -1,0 +1,190 @@
+"""Ctrl-C, gevent.Timeout and cancellation leave no lock behind, and lose no rows of a scan."""
+
+import asyncio
+import secrets
+import signal
+import threading
+from contextlib import contextmanager, suppress
+from unittest import mock
+
+import pytest
+
+import flaredb
+from flaredb import aio
+from flaredb.client import runner
+from flaredb.client.core.txn import commit, state
+from flaredb.client.plan_driver import PlanRun
+from flaredb.client.txn.performer import TxnPerformer
+from flaredb.errors import ClosedError
+from flaredb.local.waiting import wait_until
+from flaredb.recipes import Lock, Semaphore
+from flaredb.txn.commands import PessimisticLock, Prewrite
+from tests.patience import HANG_S
+
+pytestmark = pytest.mark.process
+
+HOUR_MS = 3_600_000
+
+
+class Interrupt(BaseException):
+    pass
+
+
+@pytest.fixture
+def db(shared_cluster, monkeypatch):
+    """A lock that it leaves behind outlasts the test."""
+    monkeypatch.setattr(commit, "LOCK_TTL_MS", HOUR_MS)
+    monkeypatch.setattr(commit, "TTL_MS_MIN", HOUR_MS)
+    with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
+        yield db
+
+
+@pytest.fixture
+def key():
+    return b"interruptions/" + secrets.token_hex(4).encode()
+
+
+def begin(db):
+    txn = db.transaction(pessimistic=True)
+    txn._operations.txn.lock_ttl_ms = HOUR_MS
+    return txn
+
+
+@contextmanager
+def interrupted_at(kind, monkeypatch):
+    """Interrupt the caller when the first request of this kind is to be sent. The block's value sends it, late."""
+    take, held = TxnPerformer.take, []
+
+    def hold(performer, step, run):
+        if held or not isinstance(getattr(step, "command", None), kind):
+            take(performer, step, run)
+            return
+        run_type = type("Sent", (type(run),), {"__slots__": (), "is_given_up": lambda _run: False})
+        run.__class__ = run_type
+        held.append(lambda: performer._driver.loop.call_soon_threadsafe(take, performer, step, run))
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+    def interrupt(*_):
+        raise Interrupt
+
+    monkeypatch.setattr(TxnPerformer, "take", hold)
+    before = signal.signal(signal.SIGUSR1, interrupt)
+    try:
+        yield held
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+
+
+def is_free(db, key):
+    with db.transaction(pessimistic=True) as txn:
+        txn.lock(key)
+    return True
+
+
+def test_a_lock_that_is_granted_after_the_rollback_is_released(db, key, monkeypatch):
+    ended = threading.Event()
+    with interrupted_at(PessimisticLock, monkeypatch) as held, pytest.raises(Interrupt), begin(db) as txn:
+        txn.put(key, b"1")
+    assert is_free(db, key), "the rollback has arrived"
+    give_up = PlanRun._give_up
+    monkeypatch.setattr(PlanRun, "_give_up", lambda run: (give_up(run), ended.set()))
+    held[0]()
+    assert ended.wait(HANG_S)
+    assert is_free(db, key)
+
+
+def test_an_interrupted_commit_goes_on(db, key, monkeypatch):
+    with interrupted_at(Prewrite, monkeypatch) as held, pytest.raises(Interrupt), begin(db) as txn:
+        txn.put(key, b"1")
+    held[0]()
+    assert is_free(db, key)
+    assert db.get(key) == b"1"
+
+
+@pytest.mark.parametrize("end", ["commit", "rollback"])
+def test_an_end_that_never_reaches_the_io_thread_frees_the_locks(end, db, key):
+    def interrupt(*_):
+        raise Interrupt
+
+    txn = begin(db)
+    txn.put(key, b"1")
+    with mock.patch.object(runner.Runner, "_offer", interrupt), pytest.raises(Interrupt):
+        getattr(txn, end)()
+    assert is_free(db, key)
+    assert txn._operations.txn.phase is state.Phase.ROLLED_BACK
+
+
+def test_a_transaction_that_is_dropped_frees_its_locks(db, key):
+    begin(db).put(key, b"1")
+    assert is_free(db, key)
+    assert db.get(key) is None
+
+
+@pytest.mark.parametrize("make", [Lock, lambda *given, ttl: Semaphore(*given, 1, ttl=ttl)], ids=["Lock", "Semaphore"])
+@pytest.mark.parametrize("when", ["acquire", "release"])
+def test_recipes_free_what_an_interrupted_call_has_taken(make, when, db, key, monkeypatch):
+    holder = make(db, key, ttl=3_600)
+    if when == "release":
+        holder.acquire()
+    with interrupted_at(Prewrite, monkeypatch) as held:
+        late = threading.Timer(0.1, lambda: wait_until(lambda: held, HANG_S) and held[0]())
+        late.start()
+        with pytest.raises(Interrupt):
+            getattr(holder, when)()
+    late.join()
+    assert is_free(db, key)
+    next_one = make(db, key, ttl=3_600)
+    assert next_one.acquire(timeout=0)
+    next_one.release()
+
+
+def test_a_scan_goes_on_after_an_interruption(db, key):
+    rows = {key + b"/%05d" % number: b"" for number in range(2_000)}
+    db.put_many(rows)
+    wait, interrupted = runner.Runner.wait, set()
+
+    def wait_and_interrupt(self, call, *arguments):
+        wait(self, call, *arguments)
+        if call not in interrupted:
+            interrupted.add(call)
+            raise Interrupt
+
+    scan, found = db.scan(prefix=key, keys_only=True), []
+    with mock.patch.object(runner.Runner, "wait", wait_and_interrupt):
+        for _ in range(20):
+            with suppress(Interrupt):
+                found.extend(scan)
+    assert len(interrupted) > 1
+    assert found == list(rows)
+
+
+def test_a_scan_that_may_have_lost_a_page_says_so(db, key):
+    def begin_and_interrupt(*arguments):
+        begin(*arguments)
+        raise Interrupt
+
+    scan, begin = db.scan(prefix=key), runner.Runner.begin
+    with mock.patch.object(runner.Runner, "begin", begin_and_interrupt), pytest.raises(Interrupt):
+        next(scan)
+    with pytest.raises(ClosedError, match="interrupted"):
+        next(scan)
+
+
+async def test_a_scan_goes_on_after_a_cancellation(shared_cluster, key):
+    rows = {key + b"/%05d" % number: b"" for number in range(2_000)}
+    async with aio.open(shared_cluster.url, timeout=HANG_S) as db:
+        await db.put_many(rows)
+        scan, found = db.scan(prefix=key, keys_only=True), []
+
+        async def read():
+            async for each in scan:
+                found.append(each)
+
+        while True:
+            task = asyncio.create_task(read())
+            await asyncio.sleep(0)
+            if not task.cancel():
+                break
+            await asyncio.wait([task])
+        await task
+    assert found == list(rows)

@@ -1,0 +1,247 @@
+"""Signal handlers, finalizers and logging handlers may call the client, close it, or wait for a thread that uses it."""
+
+import gc
+import logging
+import re
+import secrets
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+import flaredb
+from flaredb.client import runner, thread_context
+from flaredb.client.core.steps import Background, Wait
+from flaredb.errors import ClosedError, ConnectionError, TimeoutError, UndeterminedError, WrongLoopError
+from flaredb.local.waiting import wait_until
+from flaredb.recipes import Lock
+from tests.patience import HANG_S
+
+pytestmark = pytest.mark.process
+
+
+@pytest.fixture
+def db(shared_cluster):
+    with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
+        db.ping()
+        yield db
+
+
+@pytest.fixture
+def key():
+    return b"reentrance/" + secrets.token_hex(4).encode()
+
+
+def in_thread(work):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(work).result(HANG_S)
+
+
+def in_finalizer(db, work):
+    """The outcome of ``work`` in a __del__ method that the collector runs on the I/O thread, within a plan."""
+    outcome = []
+
+    class Garbage:
+        def __del__(self):
+            try:
+                outcome.append(work())
+            except Exception as error:
+                outcome.append(error)
+
+    def plan():
+        garbage = Garbage()
+        garbage.cycle = garbage
+        del garbage
+        gc.collect(1)
+        return
+        yield
+
+    db._client._fetch_events(plan(), None)
+    return outcome[0]
+
+
+def in_signal_handler(db, work):
+    """The outcome of ``work`` in a handler that has interrupted a call. That call ends only after the handler."""
+    outcome = []
+
+    def plan():
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        while not outcome:
+            yield Wait(1)
+
+    before = signal.signal(signal.SIGUSR1, lambda *_: outcome.append(work()))
+    try:
+        db._client._run(plan())
+    except ClosedError:
+        pass
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    return outcome[0]
+
+
+@contextmanager
+def blocked(db):
+    """Keep the first I/O thread in a finalizer."""
+    has_begun, may_end = threading.Event(), threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        ended = pool.submit(in_finalizer, db, lambda: (has_begun.set(), may_end.wait(HANG_S)))
+        assert has_begun.wait(HANG_S)
+        try:
+            yield
+        finally:
+            may_end.set()
+        ended.result(HANG_S)
+
+
+def use(db, key):
+    db._client.put(key, b"raw")
+    assert db._client.get_many([key]) == [db._client.get(key)] == [b"raw"]
+    db.put(key, b"1")
+    with Lock(db, key + b".lock"):
+        db.run_transaction(lambda txn: txn.increment(key), pessimistic=True)
+    return [value for _, value in db.scan(key, key + b"\0")]
+
+
+INTERRUPTERS = pytest.mark.parametrize("interrupter", [in_finalizer, in_signal_handler])
+
+
+@INTERRUPTERS
+def test_it_may_call_the_client(interrupter, db, key):
+    assert interrupter(db, lambda: use(db, key)) == [b"2"]
+    assert use(db, key) == [b"2"]
+
+
+@INTERRUPTERS
+def test_it_may_wait_for_a_thread_that_uses_the_client(interrupter, db, key):
+    assert interrupter(db, lambda: in_thread(lambda: use(db, key))) == [b"2"]
+
+
+@INTERRUPTERS
+def test_it_may_commit_a_transaction_that_began_before(interrupter, db, key):
+    txn = db.transaction(pessimistic=True)
+    txn.put(key, b"1")
+    assert interrupter(db, txn.commit) is None
+    assert db.get(key) == b"1"
+
+
+@INTERRUPTERS
+@pytest.mark.parametrize("by", [lambda close: close(), in_thread], ids=["itself", "by a thread"])
+def test_it_may_close_the_client(interrupter, by, db):
+    threads = list(db._client._runner._threads.values())
+    assert interrupter(db, lambda: by(db.close)) is None
+    with pytest.raises(ClosedError):
+        db.get(b"k")
+    assert wait_until(lambda: all(thread.has_ended for thread in threads), HANG_S)
+
+
+def test_the_threads_share_no_core(db):
+    def plan():
+        return db._client._core.cache
+        yield
+
+    first = db._client._first_core.cache
+    with blocked(db):
+        assert db._client._run(plan()) is not first
+    assert wait_until(lambda: db._client._run(plan()) is first, HANG_S), "calls return to the first thread"
+
+
+def test_timeouts_hold_while_the_thread_is_blocked(db, key, monkeypatch):
+    monkeypatch.setattr(runner, "MISSED_MAX", 3)
+    may_end = threading.Event()
+
+    def plan():
+        may_end.wait(HANG_S)
+        yield Wait(1)
+
+    with db.watch(prefix=key) as watch:
+        with blocked(db), pytest.raises(TimeoutError, match="was blocked"):
+            watch.next(0.01)
+        db.put(key, b"1")
+        assert watch.next(HANG_S).key == key
+    try:
+        with pytest.raises(UndeterminedError, match="was blocked"):
+            db._client._run(plan(), 0.01)
+    finally:
+        may_end.set()
+
+
+def test_every_call_tells_its_timeout(db, key, monkeypatch):
+    timeouts, run, begin = set(), runner.Runner.run, runner.Runner.begin
+    monkeypatch.setattr(runner.Runner, "run", lambda *a, **k: timeouts.add(round(a[2] or 0)) or run(*a, **k))
+    monkeypatch.setattr(runner.Runner, "begin", lambda *a: timeouts.add(round(a[2] or 0)) or begin(*a))
+    for data in (db, db._client):
+        data.put(key, b"1", timeout=77)
+        data.increment(key, timeout=77)
+        data.get_many([key], timeout=77)
+        data.count(prefix=key, timeout=77)
+        assert list(data.scan(prefix=key, timeout=77))
+        with data.transaction(pessimistic=True, timeout=77) as txn:
+            txn.put(key, b"2")
+            assert list(txn.scan(prefix=key))
+        with data.snapshot(timeout=77) as snapshot:
+            snapshot.get(key)
+    assert timeouts == {77}
+
+
+def test_a_finalizer_on_the_thread_of_watches_cannot_wait_for_one(db, key):
+    with db.watch(prefix=key) as watch:
+        assert isinstance(in_finalizer(db, lambda: watch.next(0)), WrongLoopError)
+
+
+def test_a_transaction_that_is_in_a_call_lets_other_threads_time_out(db, key):
+    with db.transaction(timeout=0.05) as txn, txn._order.alone(), pytest.raises(TimeoutError, match="another call"):
+        in_thread(lambda: txn.put(key, b"1"))
+
+
+class ToDatabase(logging.Handler):
+    def __init__(self, db, prefix):
+        super().__init__()
+        self.db, self.prefix = db, prefix
+
+    def emit(self, record):
+        self.db.put(self.prefix + record.getMessage().encode(), b"")
+
+
+def test_a_logging_handler_may_write_while_the_client_logs(shared_cluster, key, caplog):
+    """The handler's lock is held during its call, and hpack logs each header of a new connection."""
+    caplog.set_level(logging.DEBUG)
+
+    def logs():
+        logging.getLogger("flaredb.rpc.pd").warning("from the client")
+        yield Wait(1)
+
+    def plan():
+        yield Background(logs())
+
+    with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
+        handler = ToDatabase(db, key)
+        logging.root.addHandler(handler)
+        try:
+            logging.getLogger("program").info("first")
+            with handler.lock:
+                db._client._run(plan())
+            assert wait_until(lambda: key + b"from the client" in db, HANG_S)
+        finally:
+            logging.root.removeHandler(handler)
+        assert list(db.keys(key)) == [key + b"first", key + b"from the client"]
+
+
+def test_the_clients_warnings_still_reach_handlers(caplog):
+    with flaredb.connect("127.0.0.1:1", timeout=0.05) as db, pytest.raises(ConnectionError):
+        db.get(b"k")
+    assert wait_until(lambda: "reaching PD failed" in caplog.text, HANG_S)
+
+
+def test_all_loggers_of_io_threads_are_listed():
+    top = Path(flaredb.__file__).parent
+    paths = [path for folder in ("client", "rpc", "security") for path in (top / folder).rglob("*.py")]
+    names = {
+        ".".join(path.relative_to(top.parent).with_suffix("").parts)
+        for path in paths
+        if re.search(r"getLogger\(__name__\)", path.read_text())
+    }
+    only_of_stores = {"flaredb.rpc.order_refusals", "flaredb.rpc.pd_heartbeats"}
+    assert names - only_of_stores == set(thread_context.LOGGERS)
