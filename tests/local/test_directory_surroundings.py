@@ -11,11 +11,13 @@ import posix
 import shutil
 import signal
 import sys
+import sysconfig
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
+import flaredb
 from flaredb.client.directory import use
 from flaredb.client.directory.descriptors import Descriptor
 from flaredb.client.directory.use import Directory
@@ -68,6 +70,19 @@ def test_the_servers_get_no_hook_setting_or_module_of_the_program(shop, tmp_path
 def test_flags_of_the_interpreter(shop, tmp_path, flags):
     broken = modules(tmp_path / "broken", dataclasses="1 / 0")
     assert output_of(ONCE, shop, flags=flags.split(), PYTHONPATH=broken, PYTHONHOME="/nowhere") == "1"
+
+
+@process
+@thorough
+@pytest.mark.parametrize("place", ["sys.path", "relative sys.path", "relative PYTHONPATH"])
+def test_the_servers_prefer_the_installed_packages_that_the_program_prefers(shop, tmp_path, place):
+    """As after ``pip install --target vendor`` for a Python that has other versions of the same packages."""
+    (tmp_path / "vendor").symlink_to(sysconfig.get_path("platlib"))
+    system = modules(tmp_path / "site-packages", rocksdict="1 / 0")
+    first = {"sys.path": [str(tmp_path / "vendor")], "relative sys.path": ["vendor"]}.get(place, [])
+    paths = [*first, str(Path(flaredb.__file__).parents[1]), system]
+    code = f"import os, sys; sys.path += {paths}; import flaredb, hpack; os.chdir('/')\n{ONCE}"
+    assert output_of(code, shop, flags=["-S"], cwd=tmp_path, PYTHONPATH="" if first else "vendor") == "1"
 
 
 @process

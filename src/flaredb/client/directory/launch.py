@@ -149,9 +149,24 @@ def _command(directory: Path) -> tuple[list[str], dict[str, str]]:
 def _modules() -> list[str]:
     """Where the servers look after the standard library. The program's own modules come last, and so hide nothing."""
     named = [os.path.normpath(path) for path in os.environ.get("PYTHONPATH", "").split(os.pathsep)]
-    paths = [path for path in sys.path if isinstance(path, str) and os.path.isabs(path)]
-    paths.sort(key=lambda path: not (path in named or path.endswith("-packages")))
+    paths = []
+    for path in sys.path:
+        if isinstance(path, str):
+            searched = getattr(sys.path_importer_cache.get(path), "path", path)  # a relative one, before any chdir
+            with contextlib.suppress(FileNotFoundError):  # the working directory is gone
+                paths.append(os.path.abspath(searched))
+    paths.sort(key=lambda path: not (path in named or _has_packages(path)))
     return [*paths, str(Path(__file__).parents[3])]
+
+
+def _has_packages(path: str) -> bool:
+    """True for a directory into which packages are installed, also by ``pip install --target``."""
+    try:
+        return path.endswith("-packages") or any(name.endswith(".dist-info") for name in os.listdir(path))
+    except OSError as error:
+        if error.errno is None:  # from a signal handler
+            raise
+        return False
 
 
 def _environment(wanted: tuple[str, ...]) -> dict[str, str]:
