@@ -25,7 +25,7 @@ from flaredb.local.certificates import LocalCertificates
 from flaredb.local.directory_lifetime import _Data
 from flaredb.local.directory_servers import local_locking
 from flaredb.local.waiting import wait_until
-from tests.local.directories import kill_servers, no_servers, opened, output_of, servers_of
+from tests.local.directories import kill_servers, no_servers, opened, output_of, servers_of, wrapped_python
 from tests.patience import HANG_S
 
 process, thorough = pytest.mark.process, pytest.mark.thorough
@@ -186,6 +186,33 @@ def test_helper_files_are_removed_beside_writes(shop, pattern):
         kill_servers(shop)
         assert db.get(b"n") == b"%d" % count
     assert no_servers(shop)
+
+
+REMOVING_HOOK = """
+import os, shutil, sys
+
+def remove_once(frame, event, _):
+    if event == "call" and frame.f_code.co_qualname == {step!r} and not os.path.exists({done!r}):
+        open({done!r}, "w").close()
+        shutil.rmtree("certs")
+
+sys.setprofile(remove_once)
+"""
+
+
+@process
+@thorough
+@pytest.mark.parametrize(
+    "step", ["LocalCertificates.owners", "PdNode.__init__", "StoreNode.__init__", "Lifetime.serve"]
+)
+def test_certificates_are_removed_during_the_start(shop, tmp_path, monkeypatch, step):
+    done = tmp_path / "done"
+    (tmp_path / "sitecustomize.py").write_text(REMOVING_HOOK.format(step=step, done=str(done)))
+    python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
+    monkeypatch.setenv("FLAREDB_PYTHON", python)
+    with opened(shop) as db:
+        assert db.increment(b"n") == 1
+    assert done.exists()
 
 
 @process

@@ -102,7 +102,7 @@ class Lifetime:
         self._end_in_order("a signal has asked for it")
 
     def _missing(self) -> str:
-        changed = [path for path, version in self._helpers.items() if _version(path) != version]
+        changed = [path for path, version in self._helpers.items() if not version or _version(path) != version]
         changed += [f"the write-ahead log in {data.part}/" for data in self._data if not data.has_log()]
         if _version(layout.MARKER) is None:
             changed.append(layout.MARKER)

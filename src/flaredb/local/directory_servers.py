@@ -47,6 +47,7 @@ def main() -> NoReturn:
     locks = Locks(HERE)
     lifetime = Lifetime(locks)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    certificates: tuple[str, ...] = ()
     try:
         _take_servers_lock(locks)
         lifetime.begin()
@@ -60,13 +61,14 @@ def main() -> NoReturn:
         import flaredb.pd_member.member  # noqa: F401  # after it, the starter has loaded its client, and a core is free
 
         with renewing_certificates():
-            from flaredb.local.lone_node import serve
+            from flaredb.local.lone_node import CERTIFICATES, serve
 
+        certificates = (CERTIFICATES.node.cert, CERTIFICATES.node.key, *layout.client_files(HERE).values())
         gc.freeze()
         gc.enable()
         status = serve(lifetime)
     except (FlareDBError, EngineError, OSError) as error:
-        end(1, _explained(error))
+        end(1, _explained(error) if all(map(os.path.exists, certificates)) else BUSY)  # the next start makes new ones
     end(status)
 
 
