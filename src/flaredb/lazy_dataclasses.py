@@ -69,6 +69,10 @@ def _compared(cls: Any, whose: str) -> str:
     return f"({''.join(f'{whose}.{each.name},' for each in dataclasses.fields(cls) if each.compare)})"
 
 
+def _no_init(_self: object) -> None:
+    """Stands in while the slots are made: Python 3.14.1 fails there unless ``__init__`` is written in Python."""
+
+
 def _refuse(_self: object, name: str, _value: object = None) -> NoReturn:
     raise dataclasses.FrozenInstanceError(f"cannot change field {name!r}")
 
@@ -87,13 +91,15 @@ else:
 
         def decorate(plain):
             plain.__doc__ = plain.__doc__ or plain.__name__  # else it is made from a signature, which is slow
+            if "__init__" not in vars(plain):
+                plain.__init__ = _no_init
             cls = dataclasses.dataclass(plain, init=False, repr=False, eq=False, slots=True)
             fields = dataclasses.fields(cls)
             if not slots or any(not each.init or each.kw_only or each.hash is not None for each in fields):
                 raise TypeError(f"{cls.__name__} needs dataclasses.dataclass")
             sources = {"__init__": _init, "__repr__": _repr, **({"__eq__": _eq} if eq else {})}
             for name, source in sources.items():
-                if name not in vars(cls):
+                if vars(cls).get(name, _no_init) is _no_init:
                     setattr(cls, name, _Deferred(cls, name, source))
             if eq and vars(cls).get("__hash__") is None:
                 cls.__hash__ = _Deferred(cls, "__hash__", _hash) if frozen else None
