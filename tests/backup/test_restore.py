@@ -6,6 +6,7 @@ import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -13,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 import flaredb
-from flaredb.backup import create, restore
+from flaredb.backup import cluster_rows, create, restore
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.manifest import find_backup, write_manifest
 from flaredb.backup.storage import DirectoryStorage, StorageError
@@ -131,6 +132,23 @@ def test_outcomes_that_an_old_range_backup_lacks_are_not_guessed(shop, old):
     for choice, numbers in (("rollback", (0, 6, 7)), ("commit", range(8))):
         assert f"assuming {choice}" in shop.backup("restore", old / "orders", "--replace", "--undecided", choice)
         assert shop.committed() == {b"order/%d" % number: LONG for number in numbers}
+
+
+@pytest.mark.parametrize("refusals", [10, 10**6])
+def test_a_restore_waits_for_space_and_otherwise_says_what_is_left(shop, old, monkeypatch, refusals):
+    calls = count()
+
+    async def call(self, command, true=StoreAdmin.call):
+        if isinstance(command, WriteFamilies) and next(calls) < refusals:
+            if refusals > 10:
+                monkeypatch.setattr(cluster_rows, "REFUSALS_MAX", 0)
+            raise CommandRefused("the store refuses: the disk of store 1 is full: 9 MiB of 96 MiB are left")
+        return await true(self, command)
+
+    monkeypatch.setattr(cluster_rows, "RETRY_PAUSE_S", 0.001)
+    monkeypatch.setattr(StoreAdmin, "call", call)
+    told = shop.backup("restore", old / "all", *PREFIX, "--replace", code=int(refusals > 10))
+    assert ("was emptied, and has only a part" in told) == (refusals > 10) == (shop.committed() != ORDERS)
 
 
 async def test_a_pd_backup_of_the_last_release(tmp_path):

@@ -12,8 +12,10 @@ import pytest
 import flaredb
 from flaredb.errors import DiskFullError
 from flaredb.recipes import Lock
+from flaredb.testing import Cluster
 from tests.chaos import needs
 from tests.chaos.disks import NEEDS, LoopDisk
+from tests.cli.rig import run
 from tests.docs.blocks import blocks_of
 from tests.docs.shell import Shell
 from tests.docs.test_blocks import run_block
@@ -60,6 +62,23 @@ def test_a_cluster(tmp_path):
             stack.enter_context(disk.full())
         run_block(shell, replace(BLOCKS[0], text=BLOCKS[0].text.partition("$ flaredb kv put")[0]))
         run_block(shell, FULL_DISK)
+
+
+def test_a_restore_that_would_be_refused_deletes_nothing(tmp_path):
+    with (
+        LoopDisk(tmp_path / "disk", 96 << 20) as disk,
+        Cluster(1, directory=disk.mount_point / "cluster", split_keys=["m"]) as cluster,
+        cluster.connect(timeout=HANG_S) as db,
+    ):
+        place = (str(tmp_path / "backups"), "--pd", cluster.url)
+        db.put(b"key", b"old")
+        assert run("backup", "create", *place).code == 0
+        db.put(b"key", b"new")
+        with disk.full():
+            write_until_refused(db)
+            ran = run("backup", "restore", *place, "--replace")
+            assert (ran.code, db.get(b"key")) == (1, b"new")
+            assert "nothing was changed" in ran.err
 
 
 def test_a_directory(tmp_path):

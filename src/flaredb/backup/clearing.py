@@ -1,11 +1,14 @@
-"""Makes room for a restore: checks that a range is empty for readers, and deletes what it holds."""
+"""Makes room for a restore: checks that a range is empty for readers and takes data, and deletes what it holds."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
+from contextlib import suppress
 
 from flaredb.backup.cluster_rows import PATIENCE_S, ClusterRows
 from flaredb.client.aio_client import Client
+from flaredb.client.core.errors import LimitError, RequestRefusedError
 from flaredb.client.txn.upkeep import finish_dependent_locks
 from flaredb.model.commands import TXN_CFS, TXN_LOCK
 from flaredb.model.keys import rows_range
@@ -38,6 +41,17 @@ async def has_txn_values(rows: ClusterRows, start: bytes, end: bytes) -> bool:
         async for _ in snapshot.scan(start or None, end or None, limit=1):
             return True
     return False
+
+
+async def check_takes_data(rows: ClusterRows, start: bytes, end: bytes) -> None:
+    """Ask each region of [start, end) for a swap that cannot succeed: it changes nothing, but counts as new data.
+
+    Errors: DiskFullError. A region that refuses the question itself, for example for lack of rights, passes.
+    """
+    async with await _client(rows.pd) as db:
+        async for key in rows.first_keys(start, rows_range(TXN_LOCK, start, end)[1]):
+            with suppress(LimitError, RequestRefusedError):
+                await db.compare_and_swap(key or b"\x00", os.urandom(32), b"-")
 
 
 async def delete_txn_rows(rows: ClusterRows, start: bytes, end: bytes) -> None:

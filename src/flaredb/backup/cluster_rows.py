@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
@@ -21,7 +22,7 @@ from flaredb.rpc.pd import PdClient
 from flaredb.wire.admin import NO_COMMAND, DeleteRows, ReadRows, RowsCommand, Target, WriteFamilies, WriteRows
 
 PATIENCE_S = 60.0
-"""How long a call is repeated while its region has no leader, or is moved or split."""
+"""How long a call is repeated while its region has no leader or no space, or is moved or split."""
 
 RETRY_PAUSE_S = 0.2
 REFUSALS_MAX = 5
@@ -66,6 +67,15 @@ class ClusterRows:
             if not start:
                 return
 
+    async def first_keys(self, start: bytes, end: bytes) -> AsyncIterator[bytes]:
+        """The lowest key of [start, end) that each region could hold."""
+        while True:
+            place, _ = await self._call(start, partial(_read, 0, start, start + b"\x00", 1))
+            yield start
+            start = place.region.end_key
+            if not start or (end and start >= end):
+                return
+
     async def delete(self, families: Sequence[int], start: bytes, end: bytes) -> None:
         """Delete [start, end) in these column families."""
         is_partial = bool(start or end)
@@ -106,7 +116,7 @@ class ClusterRows:
             except (CommandDenied, PdDenied):
                 raise
             except FlareDBError as error:
-                refusals += not error.retryable
+                refusals += not (error.retryable or is_disk_full(error))  # deleted rows free their space late
                 if refusals >= REFUSALS_MAX or NO_COMMAND in str(error) or time.monotonic() > deadline_s:
                     raise
             if place is not None and place in self._places:
@@ -132,6 +142,11 @@ class ClusterRows:
         if address not in self._stores:
             self._stores[address] = StoreAdmin(address, self.pd.tls)
         return self._stores[address]
+
+
+def is_disk_full(error: FlareDBError) -> bool:
+    """True for a store's DiskFull, of which only the text arrives."""
+    return isinstance(error, CommandRefused) and re.search(r"the disks? of stores? .* full", str(error)) is not None
 
 
 def _read(cf: int, start: bytes, end: bytes, limit: int, place: _Place) -> ReadRows:

@@ -12,7 +12,7 @@ from itertools import chain
 from typing import Literal
 
 from flaredb.backup.as_of import shown_time
-from flaredb.backup.clearing import delete_txn_rows, family_with_rows, has_txn_values
+from flaredb.backup.clearing import check_takes_data, delete_txn_rows, family_with_rows, has_txn_values
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.contents import is_key
 from flaredb.backup.gaps import gaps_after_restore, gaps_in, shown_gap
@@ -23,6 +23,7 @@ from flaredb.backup.outcomes import Inquiry, Outcomes, Row, WrittenKeys
 from flaredb.backup.sections import stored_sections
 from flaredb.backup.selection import Selection, Write, batches
 from flaredb.backup.storage import Storage, StorageError
+from flaredb.client.core.errors import DiskFullError
 from flaredb.model.commands import CLIENT_CFS, DATA_CFS, PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
 from flaredb.model.features import Feature, Features
@@ -124,11 +125,15 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
                     f"timestamps are {early_ms // 1_000} s further ahead of the clock than when the backup was made: "
                     "the backup's transactional values expire that much earlier"
                 )
-            await _split_like(pd, manifest, start, end)
-            raw_keys = () if options.as_of else selection.raw_keys(now_ms)
-            now_ts = await pd.min_ts()
-            keys = chain(raw_keys, selection.txn_keys(outcomes, options.as_of, now_ts))
-            told = await _write_all(rows, batches(keys), now_ts, options.on_progress)
+            try:
+                await _split_like(pd, manifest, start, end)
+                raw_keys = () if options.as_of else selection.raw_keys(now_ms)
+                now_ts = await pd.min_ts()
+                keys = chain(raw_keys, selection.txn_keys(outcomes, options.as_of, now_ts))
+                told = await _write_all(rows, batches(keys), now_ts, options.on_progress)
+            except Exception:
+                options.warn(_incomplete(start, end, options.replaces))
+                raise
             if versions != "untouched":
                 is_foreign = versions == "replaced" and manifest.cluster_id != pd.cluster_id
                 await _note_gaps(pd, None if is_foreign else manifest, start, end, options)
@@ -136,6 +141,14 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
         await asyncio.to_thread(marker.remove, lambda _text: None)
     told.expired = selection.expired
     return told
+
+
+def _incomplete(start: bytes, end: bytes, was_emptied: bool) -> str:
+    return (
+        f"the restore is incomplete: {format_range(start, end)} {'was emptied, and ' if was_emptied else ''}has only a "
+        "part of the backup. Keep clients away from it, remove the cause (for a full disk, add space or delete other "
+        "data), and repeat the command with --replace"
+    )
 
 
 async def _check_live_rows(
@@ -213,6 +226,7 @@ async def _prepare(
             await _check_empty(rows, start, end, options.as_of)
         for chunk in chunks:
             await asyncio.to_thread(read_chunk, storage, chunk)
+    await _check_space(rows, start, end)
     has_txn_rows = await family_with_rows(rows, TXN_CFS, start, end) is not None
     if not options.replaces:
         await _check_empty(rows, start, end, options.as_of)  # last, because reading the chunks may have taken long
@@ -226,6 +240,16 @@ async def _prepare(
     if options.replaces and not options.as_of:
         await rows.delete(RAW_CFS, start, end)
     return "replaced" if deletes else "added" if brings_txn_rows else "untouched"
+
+
+async def _check_space(rows: ClusterRows, start: bytes, end: bytes) -> None:
+    try:
+        await check_takes_data(rows, start, end)
+    except DiskFullError as error:
+        raise CannotRestore(
+            f"the cluster takes no new data, so nothing was changed: {error}. If the range itself fills the disks, "
+            'empty it first by "flaredb kv delete". Then repeat the command'
+        ) from error
 
 
 async def _note_gaps(pd: PdClient, source: Manifest | None, start: bytes, end: bytes, options: Options) -> bool:
