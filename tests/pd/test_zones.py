@@ -179,6 +179,23 @@ def test_leaders_stay_away_from_a_sick_store_and_return_once_it_has_settled(tell
     assert 9_000 <= cluster.run_until(lambda: leading(cluster) == {"a": 1}) <= 13_000
 
 
+@pytest.mark.parametrize(("zones", "near"), [("abc", 0), ("aab", 4)])
+def test_a_full_store_in_a_leader_zone_gets_no_leader_until_it_has_room(zones, near):
+    cluster = zoned(zones, regions=4, leader_zones=("a",))
+    cluster.run(15_000)
+    cluster.stores[1].fields["is_full"] = True
+    cluster.run(2_000)
+    for made in cluster.regions.values():  # the store hands its regions over at their next writes
+        made.leader, made.term, made.must_report = made.region.peer_on(zones.index("b") + 1), made.term + 1, True
+    for _ in range(40):
+        cluster.run(1_000)
+        assert not cluster.leaders()[1]
+    assert leading(cluster)["a"] == near
+    assert len(cluster.peers_on(1)) == 4
+    del cluster.stores[1].fields["is_full"]
+    cluster.run_until(lambda: cluster.leaders()[1] and leading(cluster) == {"a": 4}, 60_000)
+
+
 def test_a_leader_that_leaves_again_and_again_returns_ever_later():
     cluster = zoned("abc", regions=1, leader_zones=("a",))
     cluster.run(15_000)
