@@ -111,6 +111,26 @@ def test_what_a_leader_has_answered_before_its_own_sync_survives_a_power_cut(kee
     cluster.run_until(lambda: len(cluster.regions_of(1)) == 2 and cluster.rows(1) == [(b"k", b"v")])
 
 
+@pytest.mark.parametrize("keep", ["synced", "prefix"])
+@pytest.mark.parametrize("gone", [1, 3])
+def test_a_move_that_a_leader_has_applied_before_its_own_sync_survives_a_power_cut(keep, gone):
+    cluster = Disks(spare_stores=1)
+    cluster.run_for(500)
+    cluster.sync_ms[1] = HANGS
+    cluster.write()
+    cluster.change(1, (ChangeKind.ADD_LEARNER_NODE, Peer(14, 4)))
+    cluster.run_until(lambda: cluster.rows(4) == [(b"k", b"v")])
+    cluster.change(1, (ChangeKind.ADD_NODE, Peer(14, 4)))
+    assert cluster.leader_of(1).id == 1
+    for store_id in cluster.nodes:
+        cluster.crash(store_id, keep)
+    cluster.mend()
+    for store_id in cluster.nodes.keys() - {gone}:
+        cluster.restart(store_id)
+    cluster.run_until(lambda: all(cluster.rows(node.id) == [(b"k", b"v")] for node in cluster.live()), 20_000)
+    assert cluster.put(cluster.newest(1), b"k", b"w") is None
+
+
 def test_a_leader_runs_only_so_far_ahead_of_its_disk():
     cluster = Disks(config=StoreConfig(apply_unsynced_max=2))
     cluster.run_for(500)
