@@ -108,7 +108,7 @@ from flaredb.store.txn.deciding import settle
 from flaredb.store.txn.riding import end_rides
 from flaredb.store.upkeep import Upkeep
 from flaredb.store.watches.watching import close_watches, notify_watches, tend_histories, tick_watches
-from flaredb.store.writes.full_disks import withhold_responses
+from flaredb.store.writes.full_disks import withhold_commits, withhold_responses
 from flaredb.store.writes.proposing import propose, release_delayed_writes
 from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.envelopes import RaftEnvelope
@@ -582,6 +582,8 @@ class Store(StoreState):
     def _send(self) -> None:
         outbox = self.outbox
         if outbox.by_store:
+            if self.space.is_any_full:
+                withhold_commits(self)
             if self.space.muted:
                 withhold_responses(self)
             for store_id, envelopes in outbox.by_store.items():

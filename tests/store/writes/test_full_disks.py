@@ -14,7 +14,7 @@ from flaredb.store.messages import FULL, NOT_FULL
 from flaredb.store.writes.full_disks import refusal_of_snapshot
 from flaredb.txn.commands import BatchRollback, Mutation, Op, Prewrite
 from flaredb.wire.long_writes import add_part
-from tests.store.harness import put
+from tests.store.harness import CONFIG, put
 from tests.store.txn.rig import KEY, Rig, commit, lock, prewrite
 
 RESERVE = 128 * KIB
@@ -151,3 +151,34 @@ def test_a_write_that_would_overfill_the_disk_is_refused_before_the_next_tick(ri
     assert isinstance(rig.do(put(b"k", bytes(64 * KIB))), NotLeader)
     rig.leader = rig.await_leader(1)
     assert isinstance(rig.do(put(b"k", bytes(64 * KIB))), DiskFull)
+
+
+@pytest.mark.parametrize("message_bytes", [1, MIB])
+def test_a_follower_that_stayed_behind_catches_up_if_the_other_one_has_no_room_at_all(message_bytes):
+    rig = Rig(CONFIG.changed(raft_max_size_per_msg_bytes=message_bytes))
+    behind, other = followers(rig)
+    fill(rig, behind, left_bytes=RESERVE // 4)
+    for _ in range(3):
+        assert rig.do(put(b"k", b"v")) is None
+    rig.run_for(500)
+    fill(rig, other, left_bytes=0)
+    await_delete(rig)
+
+
+def test_a_follower_that_stayed_behind_catches_up_if_the_others_do_not_reach_each_other(rig):
+    behind, _ = followers(rig)
+    fill(rig, behind, left_bytes=RESERVE // 4)
+    for _ in range(3):
+        assert rig.do(put(b"k", b"v")) is None
+    rig.drop = lambda envelope: behind.id not in (envelope.from_store, envelope.to_store)
+    await_delete(rig)
+
+
+def await_delete(rig):
+    for _ in range(10):
+        leader = rig.leader_of(1) or rig.leader
+        token = rig.send(leader, rig.region, Write([(DELETE, 0, b"k")], 1))
+        rig.run_for(1_500)
+        if leader.answers.get(token, "waits") is None:
+            return
+    pytest.fail("the delete is never committed")

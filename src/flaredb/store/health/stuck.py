@@ -57,6 +57,11 @@ class StuckReplicas:
         self.region_ids = stuck
         return effects
 
+    def has_waited(self, peer: Peer) -> bool:
+        """True if the replica has got nowhere for an election timeout or more."""
+        index, looks = self._waiting.get(peer.region.id, (0, 0))
+        return looks > 1 and index == peer.applied_index
+
 
 def _is_waiting(peer: Peer) -> bool:
     return peer.applied_index < peer.last_index if peer.is_leader else not peer.hears_leader()

@@ -144,6 +144,27 @@ def _is_away(store: StoreState, other: StoreId) -> bool:
     return store.liveness.is_silent(other) or store.speed.is_as_if_down(other)
 
 
+def withhold_commits(store: StoreState) -> None:
+    """Let leaders that cannot commit send entries to full stores as if these were not committed, which is always safe.
+
+    A follower that stays behind sees only old entries, and would take them for proof that the others do without it.
+    """
+    for store_id, envelopes in store.outbox.by_store.items():
+        if not store.space.says_full(store_id):
+            continue
+        for envelope in envelopes:
+            if type(envelope) is not RaftEnvelope or envelope.message.msg_type is not MessageType.MsgAppend:
+                continue
+            peer, message = store.awake.get(envelope.region_id), envelope.message
+            if peer is not None and message.entries and _cannot_commit(store, peer):
+                message.commit = min(message.commit, message.index)
+
+
+def _cannot_commit(store: StoreState, leader: Peer) -> bool:
+    node = leader.node
+    return node.committed < leader.last_index and (store.stuck.has_waited(leader) or not node.commit_to_current_term())
+
+
 # ------------------------------------------------ followers
 
 
@@ -159,6 +180,7 @@ def drops_append(store: StoreState, peer: Peer, message: Message) -> bool:
     can_stay_behind = space.is_full and _can_do_without(store, region, is_committed)
     if can_stay_behind and not is_committed:
         # Only a commit proves that the others do without it. One that has room may wait for a snapshot.
+        space.unmute(region.id)
         can_stay_behind = not space.is_needed(region.id, store.now_ms, store.speed.election_ms)
     if space.fits(space.taken_bytes, 0) and not (can_stay_behind and any(map(_grows, message.entries))):
         return False
