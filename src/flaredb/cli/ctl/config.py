@@ -12,6 +12,9 @@ from flaredb.cli.output import Column, Table
 
 SECTIONS = {"schedule": "/config/schedule", "replication": "/config/replicate"}
 
+NAME_LISTS = ("leader-zones", "location-labels")
+"""Settings whose values stay text: some clouds name their zones 1, 2 and 3."""
+
 
 @click.group(cls=CommonGroup, short_help="settings: show, set")
 def config() -> None:
@@ -41,7 +44,7 @@ def show_config(session: Session, section: str) -> None:
 @pass_session
 def set_config(session: Session, name: str, value: str) -> None:
     """Change a setting, such as region-schedule-limit 8. It is kept over a restart."""
-    session.say(session.pd.post("/config", {name: _number_or_text(value)}))
+    session.say(session.pd.post("/config", {name: value if name.endswith(NAME_LISTS) else _number_or_text(value)}))
 
 
 def _number_or_text(value: str) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -89,6 +90,10 @@ def cancel_delete(session: Session, words: tuple[str, ...]) -> None:
     session.say(session.pd.post(f"/store/{store_id}/state?state=Up"))
 
 
+_LABEL_COMMA = re.compile(r",\s*(?=[^,=]+=)")
+"""Separates labels that are written as for --labels: zone=east,host=h1."""
+
+
 @store.command("label")
 @click.argument("store_id", metavar="ID", type=ID)
 @click.argument("labels", metavar="KEY=VALUE...", nargs=-1, required=True)
@@ -101,7 +106,7 @@ def label(session: Session, store_id: int, labels: tuple[str, ...], rewrite: boo
         for key in labels:
             session.say(session.pd.delete(f"/store/{store_id}/label", key))
         return
-    pairs = [text.partition("=") for text in labels]
+    pairs = [part.partition("=") for text in labels for part in _LABEL_COMMA.split(text)]
     for key, equals, value in pairs:
         if not (key and equals and value):
             raise click.UsageError(f'"{key}{equals}{value}" is no label: write KEY=VALUE, such as zone=east')
