@@ -174,7 +174,9 @@ def test_leaders_stay_away_from_a_sick_store_and_return_once_it_has_settled(tell
     cluster.ask(AddOperator(TransferLeaderOp(made.region.id, 2)))
     cluster.run(30_000)
     assert leading(cluster) == {"b": 1}
-    assert "outside the leader-zones" in cluster.ask(Why(region_id=made.region.id))
+    why = cluster.ask(Why(region_id=made.region.id))
+    assert "outside the leader-zones" in why
+    assert ("Store 1 gets no leaders: its disk is slow" in why) == health.is_slow
     del cluster.stores[teller].fields["health"]
     assert 9_000 <= cluster.run_until(lambda: leading(cluster) == {"a": 1}) <= 13_000
 

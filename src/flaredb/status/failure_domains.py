@@ -131,7 +131,8 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
         who = "every region" if len(ids) == len(facts.regions) else some_regions(ids)
         is_unsure = any("" in group[0] for group in groups if _needed(*group, domains))
         verb = "may need" if is_unsure else "needs" if len(ids) in (1, len(facts.regions)) else "need"
-        parts.append(f"{who} {verb} {_named(kind, regions, 'or')}")
+        conjunction = "and" if all(each == ids for each in regions.values()) else "or"
+        parts.append(f"{who} {verb} {_named(kind, regions, conjunction)}")
     if of_pd:
         parts.append(f"PD {'may need' if '' in sound_pd else 'needs'} {_named(kind, of_pd, 'and')}")
     return Survival(0, needed, f"Survives no {kind} failure: {', and '.join(parts)}.")

@@ -85,7 +85,11 @@ class LeaderPlacer:
             return f"Its leader {fault}, and is about to move."
         if wait_ms := self._returns.wait_ms(record.region.id, self._view.now_ms):
             return f"Its leader {fault}. It has left them again after a return, so it stays for {wait_ms // 1000} s."
-        return f"Its leader {fault}, but no replica on a better store is ready to lead."
+        view = self._view
+        others = (meta.store_id for meta in record.region.peers if not self._fault(meta.store_id))
+        reasons = ((store_id, leader_target_refusal(view, store_id, BALANCE_TARGET)) for store_id in others)
+        causes = "".join(f" Store {store_id} gets no leaders: {reason}." for store_id, reason in reasons if reason)
+        return f"Its leader {fault}, but no replica on a better store is ready to lead.{causes}"
 
     def _begin_round(self) -> None:
         view = self._view
