@@ -77,6 +77,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full or has less than a tenth left. New data is refused once most replicas of a region are on full disks: make room, delete data, or add a store."
 
+      - alert: FlareDBPdDiskFull
+        expr: flaredb_pd_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of PD on {{ $labels.instance }} is full or nearly so. Make room there: the member stops working once its ballast is used up."
+
       - alert: FlareDBDiskSlow
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(tikv_raftstore_append_log_duration_seconds_bucket[5m]))) > 0.1
         for: 5m

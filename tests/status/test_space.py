@@ -2,6 +2,7 @@
 
 import pytest
 
+from flaredb.status.facts import PdMemberFacts
 from flaredb.status.verdict import Level, advice, judge, store_state
 from tests.status.cluster_facts import cluster, store
 
@@ -31,3 +32,9 @@ def test_a_full_majority_refuses_new_data():
     verdict = judge(cluster((store(1), store(2, is_full=True), store(3, is_full=True))))
     assert verdict.level is Level.DEGRADED
     assert "are full, so new data is refused in 2 regions" in verdict.sentence
+
+
+def test_a_member_of_pd_with_a_full_disk_is_named():
+    members = (PdMemberFacts("one"), PdMemberFacts("two", is_full=True), PdMemberFacts("three"))
+    (note,) = judge(cluster(pd_members=members)).notes
+    assert note.startswith("The disk of PD's member two is full or nearly so: make room there")

@@ -180,6 +180,11 @@ class PdMember:
         others = {record.id for record in self.members() if speed.of(StoreId(record.id)).is_slow}
         return others | {self.me.id} if speed.own.is_slow else others
 
+    def full_ids(self) -> set[int]:
+        """The members whose disks are full or nearly so."""
+        space = self.store.space
+        return {*space.members_lacking, *([self.me.id] if space.lacks_reserve else [])}
+
     def learner_ids(self) -> set[int]:
         """The members that have no vote yet, because they have not caught up."""
         peer = self._peer()

@@ -118,6 +118,7 @@ class PdMemberFacts:
     """Its labels."""
 
     address_host: str = ""
+    is_full: bool = False
 
 
 @dataclass(frozen=True, slots=True)

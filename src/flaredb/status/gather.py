@@ -200,6 +200,7 @@ def member_of(member: Member) -> PdMemberFacts:
         zone=label_value(member.labels, ZONE_LABEL),
         host=label_value(member.labels, HOST_LABEL),
         address_host=address.rpartition(":")[0],
+        is_full=member.is_full,
     )
 
 

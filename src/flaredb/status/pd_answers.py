@@ -215,6 +215,7 @@ class Member(NamedTuple):
     raw: Json
     is_learner: bool = False
     labels: tuple[tuple[str, str], ...] = ()
+    is_full: bool = False
 
 
 def decode_member(raw: Json) -> Member:
@@ -228,6 +229,7 @@ def decode_member(raw: Json) -> Member:
         is_slow=bool(raw.get("is_slow")),
         raw=raw,
         is_learner=bool(raw.get("is_learner")),
+        is_full=bool(raw.get("is_full")),
         labels=tuple((label["key"], label["value"]) for label in raw.get("labels") or ()),
     )
 

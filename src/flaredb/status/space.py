@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from flaredb.model.cluster import SpaceState
-from flaredb.status.facts import StoreFacts
+from flaredb.status.facts import PdMemberFacts, StoreFacts
+from flaredb.status.words import listed
 
 LOW_SPACE = 0.10
 """A disk with less left is named whatever PD says: that of FlareDB 0.3 says nothing."""
+
+MAKE_ROOM_FOR_PD = "make room there, because a member stops working once its ballast is used up"
 
 
 def space_note(store: StoreFacts, can_drain: bool) -> str:
@@ -24,3 +29,11 @@ def space_note(store: StoreFacts, can_drain: bool) -> str:
         return f"{has}, so it gets no more replicas: make room there, or {add}."
     other_way = "drain the store" if can_drain else "add a store"
     return f"{has}: make room there, or {other_way}." if left < LOW_SPACE else ""
+
+
+def full_members(members: Iterable[PdMemberFacts]) -> str:
+    """Which members of PD have full disks, as a sentence without its full stop; "" if none has."""
+    names = [member.name for member in members if member.is_full and member.is_well]
+    if len(names) > 1:
+        return f"The disks of PD's members {listed(names)} are full or nearly so"
+    return f"The disk of PD's member {names[0]} is full or nearly so" if names else ""

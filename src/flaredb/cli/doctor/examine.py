@@ -26,6 +26,7 @@ from flaredb.status.pd_answers import (
 )
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, restart_pd
+from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members
 from flaredb.status.stalls import CHECK_SILENT
 from flaredb.status.store_pages import ask_store, is_loopback, is_own_host
 from flaredb.status.verdict import Level, Verdict, advice, judge
@@ -56,6 +57,8 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         if verdict.pd_sentence:
             absent = missing(facts.pd_members)
             yield warning("pd", verdict.pd_sentence, restart_pd(absent)) if absent else ok("pd", verdict.pd_sentence)
+        if full := full_members(facts.pd_members):
+            yield problem("disk", full, MAKE_ROOM_FOR_PD)
     except (PdUnreachable, PdRefused) as error:
         failure = error
     yield from _versions()

@@ -154,7 +154,11 @@ def judge_disk(path: str, free_bytes: int, total_bytes: int, low_space_ratio: fl
     share = free_bytes / total_bytes if total_bytes else 0.0
     shown = f"{size(free_bytes)} of {size(total_bytes)} are free at {path} ({100 * share:.0f} %)"
     if share < FREE_PROBLEM or free_bytes < FREE_BYTES_PROBLEM:
-        return problem("disk", f"{shown}; a store whose disk is full stops", "make room, or move the data directory")
+        return problem(
+            "disk",
+            f"{shown}, which leaves little above the reserve; a full store takes no more data",
+            "make room, delete data, or use a larger disk (docs/recovery.md, A disk is full)",
+        )
     if share < 1 - low_space_ratio:
         return warning(
             "disk",

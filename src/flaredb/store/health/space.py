@@ -32,6 +32,8 @@ class StoreSpace:
         "_offers",
         "disk",
         "is_full",
+        "lacks_reserve",
+        "members_lacking",
         "muted",
         "taken_bytes",
     )
@@ -46,6 +48,10 @@ class StoreSpace:
         self._offers: dict[RegionId, int] = {}
         self.disk = DiskSpace()
         self.is_full = False
+        self.lacks_reserve = False
+        """For one that refuses nothing, like a member of PD: its disk is below the reserve."""
+        self.members_lacking: set[StoreId] = set()
+        """The others that said so in their last heartbeats. Both are only shown to people."""
         self.taken_bytes = 0
         """Entries of other leaders that this step has taken, and not written yet."""
         self.muted: dict[RegionId, int] = {}
@@ -65,6 +71,7 @@ class StoreSpace:
         """Ask the engine. Errors: EngineFailed."""
         disk = self._engine.space()
         self.disk = disk if self._heeds else DiskSpace()
+        self.lacks_reserve = not self._heeds and disk.spare_bytes < 0
         self.is_full = self.disk.spare_bytes < (self.disk.reserve_bytes // RESUME_SHARE if self.is_full else 0)
         self.is_full |= self._lacking_ticks > 0
         self._credit_bytes = self.disk.last_bytes // WRITE_FACTOR if self.disk.capacity_bytes else self.disk.room_bytes
@@ -98,14 +105,15 @@ class StoreSpace:
 
     def tell(self, beat: Beat) -> None:
         """Put into a heartbeat of this store whether it is full."""
-        beat.is_answer = self.is_full
+        beat.is_answer = self.is_full or self.lacks_reserve
 
     def hear(self, beat: Beat) -> None:
         """Take that from the heartbeat of another store. Those before version 0.4 never seem full."""
+        full = self._full_stores if self._heeds else self.members_lacking
         if beat.is_answer:
-            self._full_stores.add(beat.from_store)
-        elif self._full_stores:
-            self._full_stores.discard(beat.from_store)
+            full.add(beat.from_store)
+        elif full:
+            full.discard(beat.from_store)
 
     def says_full(self, store_id: StoreId) -> bool:
         """True if another store was full at its last heartbeat."""

@@ -78,7 +78,7 @@ class PdApi:
     def health(self) -> list[dict[str, Any]]:
         """Health of every member: whether the leader has heard from it lately."""
         alive, slow = self.loop.member.alive_ids(), self.loop.member.slow_ids()
-        learners = self.loop.member.learner_ids()
+        learners, full = self.loop.member.learner_ids(), self.loop.member.full_ids()
         return [
             {
                 "name": record.name,
@@ -87,6 +87,7 @@ class PdApi:
                 "health": record.id in alive,
                 **({"is_slow": True} if record.id in slow else {}),
                 **({"is_learner": True} if record.id in learners else {}),
+                **({"is_full": True} if record.id in full else {}),
                 **member_labels(record),
             }
             for record in self.loop.member.members()
@@ -150,8 +151,10 @@ class PdApi:
 
     def metrics(self) -> str:
         """Prometheus text."""
-        is_slow = self.loop.member.store.speed.own.is_slow
-        metrics = [*member_metrics(self.loop.serves, self.connections_refused, is_slow), *process_metrics(self._tls)]
+        store = self.loop.member.store
+        is_slow, is_full = store.speed.own.is_slow, store.space.lacks_reserve
+        metrics = member_metrics(self.loop.serves, self.connections_refused, is_slow, is_full)
+        metrics += process_metrics(self._tls)
         if self.loop.serves:
             health = {member["name"]: int(member["health"]) for member in self.health()}
             orders = {"sent": self._orders.sent, "dropped": self._orders.dropped}

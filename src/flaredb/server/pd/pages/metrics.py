@@ -13,7 +13,7 @@ from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.server.observe.prometheus import Metric, Sample, counter, disk_stalled, gauge, plain
 
 
-def member_metrics(is_leader: bool, connections_refused: int, is_slow: bool) -> list[Metric]:
+def member_metrics(is_leader: bool, connections_refused: int, is_slow: bool, is_full: bool) -> list[Metric]:
     """What every member knows."""
     leads = float(is_leader)
     return [
@@ -21,6 +21,7 @@ def member_metrics(is_leader: bool, connections_refused: int, is_slow: bool) -> 
         plain("etcd_server_is_leader", "gauge", "1: this member leads PD", leads),
         plain("flaredb_connections_refused_total", "counter", "Connections over the limit", connections_refused),
         disk_stalled(is_slow),
+        plain("flaredb_pd_disk_full", "gauge", "1: the disk of this member is full or nearly so", int(is_full)),
     ]
 
 
