@@ -110,6 +110,7 @@ USAGE_ERRORS = [
     ("a bad number", ["demo", "--stores", "0"], ["--stores", "1<=x<=64"]),
     ("a bad level", ["pd", "--log-level", "loud"], ["log.level", '"loud"', '"info"']),
     ("a bad address", ["server", "--addr", "here"], ["server.addr", "host:port"]),
+    ("a node's labels", ["node", "db", "--labels", "zone=a\a"], ["--labels", "printable"]),
     ("bad labels", ["server", "--labels", "zone"], ["--labels", "zone=east"]),
     ("no such file", ["server", "--config", "/no/such.toml"], ["/no/such.toml", "No such file"]),
 ]

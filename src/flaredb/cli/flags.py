@@ -93,13 +93,15 @@ def comma_list(text: str | None) -> list[str] | None:
 def labels(text: str | None) -> dict[str, str] | None:
     """Parse labels in tikv-server's form, "zone=east,host=h1". One without a value, as templates make it, is left out.
 
-    Errors: ConfigError for a part without "=".
+    Errors: ConfigError for a part without "=", or one that is not printable.
     """
     parts = comma_list(text)
     if parts is None:
         return None
     pairs = [part.partition("=") for part in parts]
-    for name, equals, _ in pairs:
+    for name, equals, value in pairs:
+        if not (name + value).isprintable():
+            raise ConfigError(f"--labels {text!a}: labels must be printable text, such as zone=east")
         if not (name and equals):
             raise ConfigError(
                 f'--labels "{text}": write name=value pairs with commas between, such as zone=east,host=h1'
