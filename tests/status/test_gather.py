@@ -26,6 +26,7 @@ from flaredb.status.pd_answers import (
 )
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import Page, ask_store, ask_stores, is_own_host
+from flaredb.status.verdict import judge
 from tests.server.order_rig import OrderRig, running_rig
 from tests.server.pd_rig import running_pd
 
@@ -330,3 +331,23 @@ def test_wrong_use_is_told_before_anybody_is_asked() -> None:
     code, out, err = run("-u", "https://pd")
     assert (code, out) == (2, "")
     assert "https needs certificates" in err
+
+
+@pytest.mark.parametrize(("is_full", "point", "is_named"), [(True, 7, True), (True, 8, False), (False, 7, False)])
+def test_what_keeps_deleted_data_on_a_full_disk_is_named(is_full, point, is_named):
+    store = a_store(1).raw
+    store["status"]["is_full"] = is_full
+    points = [{"service_id": "gc_worker", "safe_point": 7}, {"service_id": "flaredb-client-1", "safe_point": point}]
+    pages = {
+        "/stores": {"stores": [store]},
+        "/regions": {"regions": [{"id": 2, "peers": [{"id": 9, "store_id": 1}]}]},
+        "/operators": [],
+        "/operators/records": [],
+        "/config/schedule": {"max-store-down-time": "30m"},
+        "/config/replicate": {"max-replicas": 1},
+        "/cluster/status": {"is_initialized": True},
+        "/health": [],
+        "/gc/safepoint": {"service_gc_safe_points": points},
+    }
+    notes = " ".join(judge(gather(CannedPd(pages))).notes)
+    assert ("while flaredb-client-1 needs old versions" in notes) == is_named

@@ -194,3 +194,5 @@ class ClusterFacts:
 
     location_labels: tuple[str, ...] = ()
     leader_zones: tuple[str, ...] = ()
+    gc_holders: tuple[str, ...] = ()
+    """The barriers that hold garbage collection back. Asked for only while a store is short of space."""

@@ -127,6 +127,7 @@ def facts_of(
         wrong_clocks=clocks.wrong,
         timestamps_ahead_s=clocks.timestamps_ahead_s,
         halted=schedule.is_halted,
+        gc_holders=pd.gc_holders() if any(item.is_full or item.space for item in listed) else (),
     )
 
 

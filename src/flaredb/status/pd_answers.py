@@ -359,3 +359,10 @@ def _bytes(text: str) -> int:
         digits = text.rstrip("KMGTPEiB")
         unit = text[len(digits) :]
         return int(float(digits or 0)) * parse_size_bytes(f"1{unit}" if unit else "1")
+
+
+def decode_gc_holders(raw: Json) -> tuple[str, ...]:
+    """From the answer to /gc/safepoint: the names of the barriers that garbage collection has come up against."""
+    points = {one["service_id"]: one["safe_point"] for one in raw["service_gc_safe_points"]}
+    reached = points.pop("gc_worker", 0)
+    return tuple(name for name, point in points.items() if point <= reached)

@@ -150,6 +150,13 @@ class Pd:
         except PdRefused:
             return answers.Clocks(self.now_s())
 
+    def gc_holders(self) -> tuple[str, ...]:
+        """The names of the barriers that hold garbage collection back; none if PD does not say."""
+        try:
+            return self._read("/gc/safepoint", answers.decode_gc_holders)
+        except PdRefused:
+            return ()
+
     def explanation(self, path: str) -> answers.Explanation:
         """One of the pages below /why. TiKV's PD refuses this."""
         return self._read(path, answers.decode_explanation)

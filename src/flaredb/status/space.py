@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from flaredb.model.cluster import SpaceState
 from flaredb.status.facts import PdMemberFacts, StoreFacts
@@ -37,3 +37,13 @@ def full_members(members: Iterable[PdMemberFacts]) -> str:
     if len(names) > 1:
         return f"The disks of PD's members {listed(names)} are full or nearly so"
     return f"The disk of PD's member {names[0]} is full or nearly so" if names else ""
+
+
+def held_versions_note(holders: Sequence[str]) -> str:
+    """Why deletes free no space; "" if nothing holds garbage collection back."""
+    if not holders:
+        return ""
+    return (
+        f"Deleted transactional data keeps its space while {holders[0]} needs old versions: close long snapshots "
+        "and transactions, and watches that nobody reads, or let the backup finish."
+    )

@@ -14,7 +14,7 @@ from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import Survival, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
-from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members, space_note
+from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members, held_versions_note, space_note
 from flaredb.status.stalls import (
     CHECK_SILENT,
     blocked_regions,
@@ -456,6 +456,8 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     yield from stall_notes(facts, gone)
     if gone and any(spare(region, gone) < 0 for region in facts.regions):
         yield f"Bring the missing stores back; {last_resort(gone)}."
+    if note := held_versions_note(facts.gc_holders):
+        yield note
     if full := full_members(facts.pd_members):
         yield f"{full}: {MAKE_ROOM_FOR_PD}."
     can_drain = _staying(facts, gone) > facts.replicas_wanted
