@@ -144,6 +144,16 @@ def test_a_renamed_directory_serves_under_its_new_name_only(shop):
     assert not shop.exists()
 
 
+@process
+@thorough
+def test_a_copy_by_hard_links_does_not_lead_to_the_servers_of_its_original(shop):
+    with opened(shop) as db:
+        copy = shutil.copytree(shop, shop.with_name("copy"), copy_function=os.link)
+        with pytest.raises(ConfigError, match=r"hard links.*cp -a"), opened(copy) as other:
+            other.put(b"k", b"meant for the copy")
+        assert db.get(b"k") is None
+
+
 HELPERS = [
     "run/users.lock",
     "run/servers.lock",

@@ -106,10 +106,11 @@ class Locks:
     def serves_here(self, address: str) -> bool:
         """False if the servers at ``address`` have other data than is in the directory now; they are about to end.
 
-        Errors: OSError; ConfigError if they listen on the 127.0.0.1 of another machine or container.
+        Errors: OSError; ConfigError if they listen on the 127.0.0.1 of another machine or container, or serve
+        another directory that has the same files.
         """
         try:
-            published, network, host, data = (self.run / ORIGIN).read_text(encoding="utf-8").split("\n")
+            published, network, host, data, store = (self.run / ORIGIN).read_text(encoding="utf-8").split("\n")
         except (FileNotFoundError, ValueError):
             return True
         if published != address:
@@ -119,14 +120,24 @@ class Locks:
                 f"{self._directory} is open on another machine, or in a container with another network ({host}): "
                 "close it there first, or make it a cluster by flaredb grow"
             )
-        return data == self._data()
+        if data != self._data():
+            return False
+        if store != self._store():
+            raise ConfigError(
+                f"{self._directory} shares its files, by hard links, with a database that is open: close that one, and "
+                "copy it by cp -a"
+            )
+        return True
+
+    def _store(self) -> str:
+        return str((self._directory / STORE).stat().st_ino)
 
     def _data(self) -> str:
         return str((version_of(self._directory / IDENTITY) or ())[1:])  # the device differs between mounts
 
     def publish(self, address: str) -> None:
         """Make ``address`` valid until ``withdraw``, or the end of this process."""
-        origin = (address, _network(), os.uname().nodename, self._data())
+        origin = (address, _network(), os.uname().nodename, self._data(), self._store())
         (self.run / ORIGIN).write_text("\n".join(origin), encoding="utf-8")
         unfinished = self.run / f"{ADDRESS}.new"
         unfinished.write_text(f"{address}\n", encoding="utf-8")
