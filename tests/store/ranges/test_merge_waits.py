@@ -6,8 +6,8 @@ from itertools import count
 import pytest
 
 from flaredb.model.commands import TxnWrite
-from flaredb.model.errors import EpochNotMatch, RegionError
-from flaredb.model.orders import MergeInto, RegionOrder
+from flaredb.model.errors import EpochNotMatch, NotLeader, RegionError
+from flaredb.model.orders import MergeInto, RegionOrder, TransferLeader
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import OrderReceived, Sync, SyncDone
 from flaredb.store.ranges.merging import HOLD_FROM_MS, HOLD_UNTIL_MS, MERGED, PATIENCE_MS
@@ -131,3 +131,37 @@ def test_an_order_for_an_old_epoch_makes_the_leader_report_its_region():
     assert not rig.is_merged()
     rig.order_as_pd()
     rig.run_until(rig.is_merged, 1_000)
+
+
+@pytest.mark.parametrize("keep", ["synced", "prefix"])
+def test_a_merge_that_a_leader_has_applied_before_its_own_sync_survives_a_power_cut(keep):
+    rig = Rig()
+    rig.sync_ms = {1: 60_000}
+    assert rig.put(RIGHT, b"z", b"w") is None
+    rig.order_as_pd()
+    rig.run_until(rig.is_merged, 1_000)
+    assert rig.call(rig.leader, now(rig, 2), put(b"a", b"w")) is None
+    for store_id in rig.nodes:
+        rig.crash(store_id, keep)
+    rig.sync_ms, rig._syncs = {}, {}
+    rig.restart(1)
+    rig.restart(2)
+    rig.run_until(lambda: len(rig.regions_of(1)) == 1 and rig.rows(1) == [(b"a", b"w"), (b"z", b"w")], 30_000)
+
+
+@pytest.mark.parametrize("kind", ["raw", "transactional"])
+def test_held_writes_are_answered_truly_if_the_leader_changes(kind):
+    rig = Rig()
+    rig.drop = lambda envelope: (envelope.region_id, envelope.from_store) == (1, 3)
+    rig.write_for(200, kind)
+    rig.order_as_pd()
+    rig.write_for(HOLD_FROM_MS - 100, kind)
+    rig.run_for(300)
+    prewrite = TxnWrite(Prewrite([Mutation(Op.PUT, b"held", b"v")], b"held", rig.take_ts(), 60_000, 1), 10)
+    token = rig.send(rig.leader, now(rig, 1), put(b"held", b"v") if kind == "raw" else prewrite)
+    rig.run_for(100)
+    assert token not in rig.leader.answers
+    rig.order(1, TransferLeader((LEFT.peer_on(2),)))
+    rig.run_for(HOLD_UNTIL_MS)
+    assert isinstance(rig.leader.answers[token], NotLeader)
+    assert not any(key.startswith(b"held") for key, _ in rig.rows(2) + rig.rows(2, "txn-lock"))
