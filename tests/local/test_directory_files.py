@@ -144,6 +144,35 @@ def test_a_renamed_directory_serves_under_its_new_name_only(shop):
     assert not shop.exists()
 
 
+FINISHING_HOOK = """
+import sys
+
+def note(frame, event, _):
+    if event == "call" and frame.f_code.co_qualname == "DirectoryUpkeep.finish":
+        open("finished", "w").close()
+
+sys.setprofile(note)
+"""
+
+
+def hook_servers(tmp_path, monkeypatch, source):
+    (tmp_path / "sitecustomize.py").write_text(source)
+    python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
+    monkeypatch.setenv("FLAREDB_PYTHON", python)
+
+
+@process
+@thorough
+def test_servers_that_were_set_aside_do_not_serve_on_for_their_upkeep(shop, tmp_path, monkeypatch):
+    hook_servers(tmp_path, monkeypatch, FINISHING_HOOK)
+    with opened(shop):
+        shop.rename(moved := shop.with_name("moved"))
+        assert no_servers(moved)
+    assert not (moved / "finished").exists()
+    opened(moved).close()
+    assert (moved / "finished").exists()
+
+
 @process
 @thorough
 def test_a_copy_by_hard_links_does_not_lead_to_the_servers_of_its_original(shop):
@@ -217,9 +246,7 @@ sys.setprofile(remove_once)
 )
 def test_certificates_are_removed_during_the_start(shop, tmp_path, monkeypatch, step):
     done = tmp_path / "done"
-    (tmp_path / "sitecustomize.py").write_text(REMOVING_HOOK.format(step=step, done=str(done)))
-    python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
-    monkeypatch.setenv("FLAREDB_PYTHON", python)
+    hook_servers(tmp_path, monkeypatch, REMOVING_HOOK.format(step=step, done=str(done)))
     with opened(shop) as db:
         assert db.increment(b"n") == 1
     assert done.exists()

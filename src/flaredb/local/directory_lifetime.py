@@ -43,6 +43,8 @@ class Lifetime:
     def __init__(self, locks: Locks) -> None:
         """Pre: in the main thread."""
         self._locks = locks
+        self.is_unused = False
+        """True once the last user has gone."""
         self._stop: Callable[[], object] | None = None
         self._stop_at_s = math.inf
         self._helpers: dict[str, object] = {}
@@ -88,6 +90,7 @@ class Lifetime:
     def _await_last_user(self) -> None:
         """The lock is kept to the end of the process, so a new user waits and then starts new servers."""
         fcntl.flock(self._users, fcntl.LOCK_EX)
+        self.is_unused = True
         self._end_in_order("")
 
     def _watch(self) -> None:

@@ -68,6 +68,9 @@ class DirectoryUpkeep:
         self._ended_s = time.monotonic()
         self._is_ending.set()
         await asyncio.wait([self._running], timeout=COMPACT_S)
+
+    async def stop(self) -> None:
+        """Leave the rest to the next run."""
         for part in (self._background, self._tables, self._pd_tables):
             await part.stop()
 

@@ -57,11 +57,13 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
         if not layout.read_marker(Path()).has_served:
             layout.write_marker(Path())
         upkeep = DirectoryUpkeep(pd, store)
-        started.push_async_callback(upkeep.finish)
+        started.push_async_callback(upkeep.stop)
         store.after_each_sync(lifetime.check_store)
         lifetime.serve(pd.address, lambda: loop.call_soon_threadsafe(stop.set))
         keep_code()  # while the first user connects
         await stop.wait()
+        if lifetime.is_unused:  # else users wait for the next start, or still write to a directory that was moved
+            await upkeep.finish()
     return 0
 
 
