@@ -33,7 +33,7 @@ def space_note(store: StoreFacts, can_drain: bool) -> str:
 
 def full_members(members: Iterable[PdMemberFacts]) -> str:
     """Which members of PD have full disks, as a sentence without its full stop; "" if none has."""
-    names = [member.name for member in members if member.is_full and member.is_well]
+    names = sorted(member.name for member in members if member.is_full and member.is_well)
     if len(names) > 1:
         return f"The disks of PD's members {listed(names)} are full or nearly so"
     return f"The disk of PD's member {names[0]} is full or nearly so" if names else ""

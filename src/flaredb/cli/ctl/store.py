@@ -101,7 +101,7 @@ _LABEL_COMMA = re.compile(r",\s*(?=[^,=]+=)")
 @click.option("-d", "--delete", "drop", is_flag=True, help="drop the labels whose KEYs are named")
 @pass_session
 def label(session: Session, store_id: int, labels: tuple[str, ...], rewrite: bool, drop: bool) -> None:
-    """Label a store, such as zone=east host=h1."""
+    """Label a store, such as zone=east host=h1, or zone=east,host=h1."""
     if drop:
         for key in labels:
             session.say(session.pd.delete(f"/store/{store_id}/label", key))
