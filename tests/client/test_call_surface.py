@@ -112,3 +112,18 @@ async def test_the_asyncio_database_takes_the_arguments_too():
             assert await txn.increment(b"n", idempotent=True, timeout=60) == 6
         with pytest.raises(ValueError, match="without column families"):
             await db.get(b"n", cf="write")
+
+
+@pytest.mark.parametrize("make", [MemoryClient, MemoryDatabase])
+def test_every_call_of_a_view_takes_options_that_are_none(make):
+    with make() as db:
+        view, none = db.view(b"v/"), {"cf": None, "idempotent": None}
+        assert view.put_if_absent(b"n", b"1", **none)
+        assert view.get_and_set(b"n", b"2", **none) == b"1"
+        assert view.compare_and_swap(b"n", b"2", b"3", **none)
+        assert (view.minimum(b"n", 2, **none), view.maximum(b"n", 4, **none)) == (2, 4)
+        assert view.append(b"n", b"0", **none) == 2
+        assert view.get_many([b"n"], **none) == [view.get(b"n", **none)] == [b"40"]
+        assert dict(view.scan(**none)) == view.get_dict([b"n"], **none)
+        assert view.count(**none) == 1
+        assert view.get_and_delete(b"n", **none) == b"40"

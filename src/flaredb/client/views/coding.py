@@ -28,6 +28,11 @@ class RawOptions(TypedDict, total=False):
     idempotent: bool | None
 
 
+def given(raw: RawOptions, timeout: float | None, **more: Any) -> dict[str, Any]:
+    """The arguments to pass on. Any call of a view takes ``idempotent=None``, but not every call below it does."""
+    return {name: value for name, value in raw.items() if value is not None} | {"timeout": timeout} | more
+
+
 @dataclass(frozen=True, slots=True)
 class TypedSwapResult(Generic[V]):
     """Result of a view's compare_and_swap; true if it swapped."""

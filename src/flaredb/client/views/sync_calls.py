@@ -13,7 +13,7 @@ from typing import Any, Literal, TypeVar, Unpack, overload
 from flaredb.client.clock import now_s
 from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
-from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult
+from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import TypedDictReads, TypedDictWrites
 from flaredb.client.views.joining import client_of
 
@@ -44,17 +44,17 @@ class TypedReads(TypedDictReads[K, V]):
     def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
         """The value of a key; None if it has none."""
         name = self._coding.name(key)
-        return self._coding.value(name, self._calls.get(name, timeout=timeout, **raw))
+        return self._coding.value(name, self._calls.get(name, **given(raw, timeout)))
 
     def get_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> list[V | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
         asked, names = tee(self._coding.names(keys))
-        found = self._calls.get_many(asked, timeout=timeout, **raw)
+        found = self._calls.get_many(asked, **given(raw, timeout))
         return [self._coding.value(name, data) for name, data in zip(names, found, strict=True)]
 
     def get_dict(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> dict[K, V]:
         """The pairs of those keys that have a value."""
-        found = self._calls.get_dict(self._coding.names(keys), timeout=timeout, **raw)
+        found = self._calls.get_dict(self._coding.names(keys), **given(raw, timeout))
         return dict(map(self._coding.pair, found.items()))
 
     def ttl(self, key: K, *, timeout: float | None = None) -> float | None:
@@ -72,7 +72,7 @@ class TypedReads(TypedDictReads[K, V]):
         **raw: Unpack[RawOptions],
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all in the view."""
-        rows: int = self._calls.count(*self._coding.range(start, end, prefix), timeout=timeout, **raw)
+        rows: int = self._calls.count(*self._coding.range(start, end, prefix), **given(raw, timeout))
         return rows
 
     @overload
@@ -118,7 +118,7 @@ class TypedReads(TypedDictReads[K, V]):
         """Iterate over (key, value) in [start, end) or with a prefix, in the order of the keys' bytes; with
         ``keys_only``, over the keys."""
         low, high = self._coding.range(start, end, prefix)
-        rows = self._calls.scan(low, high, reverse=reverse, keys_only=keys_only, limit=limit, timeout=timeout, **raw)
+        rows = self._calls.scan(low, high, reverse=reverse, keys_only=keys_only, limit=limit, **given(raw, timeout))
         return _decoded(rows, self._coding.key if keys_only else self._coding.pair)
 
 
@@ -215,18 +215,18 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     ) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
         row = self._coding.row(key, value)
-        written: bool = self._calls.put_if_absent(*row, ttl=ttl, timeout=timeout, **raw)
+        written: bool = self._calls.put_if_absent(*row, ttl=ttl, **given(raw, timeout))
         return written
 
     def get_and_set(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> V | None:
         """Write a pair and return the value before. One that does not decode stays."""
-        return self._exchange(*self._coding.row(key, value), ttl, dict(raw, timeout=timeout))
+        return self._exchange(*self._coding.row(key, value), ttl, given(raw, timeout))
 
     def get_and_delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
         """Remove a key and return the value that it had. One that does not decode stays."""
-        return self._exchange(self._coding.name(key), None, None, dict(raw, timeout=timeout))
+        return self._exchange(self._coding.name(key), None, None, given(raw, timeout))
 
     def compare_and_swap(
         self,
@@ -242,7 +242,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
 
         A stored value that decodes to ``old`` matches, even if another program has spelled it differently.
         """
-        coding, options = self._coding, dict(raw, ttl=ttl, timeout=timeout)
+        coding, options = self._coding, given(raw, timeout, ttl=ttl)
         name = coding.name(key) if new is None else coding.new_name(key)
         wanted, data = coding.data(name, old), coding.data(name, new)
         expected = wanted
@@ -287,19 +287,19 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
 
         Errors: TypeError if the codec holds neither integers nor text; RequestRefusedError for another value.
         """
-        return self._count("increment", int.__add__, key, by, dict(raw, ttl=ttl, timeout=timeout))
+        return self._count("increment", int.__add__, key, by, given(raw, timeout, ttl=ttl))
 
     def minimum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
-        return self._count("minimum", min, key, number, dict(raw, ttl=ttl, timeout=timeout))
+        return self._count("minimum", min, key, number, given(raw, timeout, ttl=ttl))
 
     def maximum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
-        return self._count("maximum", max, key, number, dict(raw, ttl=ttl, timeout=timeout))
+        return self._count("maximum", max, key, number, given(raw, timeout, ttl=ttl))
 
     def append(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
@@ -308,7 +308,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
 
         Errors: TypeError for another ``value``; RequestRefusedError if the key's value is of another kind.
         """
-        name, options = self._coding.new_name(key), dict(raw, ttl=ttl, timeout=timeout)
+        name, options = self._coding.new_name(key), given(raw, timeout, ttl=ttl)
         if self._coding.joins_bytes(value):
             length: int = self._calls.append(*self._coding.row(key, value), **options)
             return length
