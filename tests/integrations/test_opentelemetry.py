@@ -127,3 +127,15 @@ async def test_the_calls_of_a_database_have_their_names(cluster, traces):
     async with aio.open(cluster.url) as db:
         await db.get_many([b"n"])
     assert traces.take_names() == ["put", "increment", "count", "get_many"]
+
+
+@pytest.mark.process
+async def test_the_calls_of_a_directory_have_their_names(tmp_path, traces):
+    with flaredb.open(tmp_path / "db") as db:
+        db.increment(b"n")
+        db.view("v/", codec="json").get_and_set("k", 1)
+        with db.transaction() as txn:
+            txn.put(b"n", b"2")
+        async with aio.open(tmp_path / "db") as other:
+            await other.increment(b"n")
+    assert traces.take_names() == ["increment", "get_and_set", "put", "commit", "increment"]

@@ -30,6 +30,7 @@ _METHODS = ((Client, "_begin"), (Client, "_run"), (aio.Client, "_begin"), (aio.C
 
 _SHARED_BY_CALLS = (
     "AsyncRunner._",
+    "_Client._",
     "Database._",
     "_Reads._",
     "Transaction._run",
@@ -83,8 +84,8 @@ def _name_of_call(plan: Plan[object]) -> str:
     caller = sys._getframe(2)  # behind this function and start_traced
     while caller.f_back is not None and caller.f_code.co_qualname.startswith(_SHARED_BY_CALLS):
         caller = caller.f_back
-        if caller.f_code.co_name == "_exchange":  # of a view
-            caller = sys._getframe(4)
+        if caller.f_code.co_name == "_exchange" and caller.f_back is not None:  # of a view
+            caller = caller.f_back
     owner, _, method = caller.f_code.co_qualname.partition(".")
     if owner.endswith("Watch"):
         return ""  # it waits for changes for as long as there are none
