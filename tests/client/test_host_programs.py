@@ -6,6 +6,7 @@ from importlib.util import find_spec
 
 import pytest
 
+import flaredb
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
@@ -157,3 +158,29 @@ def test_program(name, shared_cluster):
     arguments = [sys.executable, "-W", "ignore", "-c", PROGRAMS[name], shared_cluster.url]
     ran = subprocess.run(arguments, capture_output=True, text=True, timeout=HANG_S)
     assert (ran.returncode, ran.stderr) == (0, "")
+
+
+LAST_FINALIZER = """
+import os, sys
+import flaredb
+
+class Last:
+    def __del__(self, write=os.write, exists=flaredb.errors.KeyExistsError):
+        self.db.increment(b"host/last")
+        try:
+            self.db.run_transaction(lambda txn: txn.insert(b"host/last", b""), pessimistic=True)
+        except exists:
+            write(1, self.db.get(b"host/last"))
+
+last = Last()
+last.db = flaredb.open(sys.argv[1], timeout=20)
+last.db.put(b"host/last", b"1")
+"""
+
+
+@pytest.mark.parametrize("where", ["cluster", "directory"])
+def test_a_finalizer_uses_a_database_when_nothing_can_be_imported_any_more(where, shared_cluster, tmp_path):
+    address = shared_cluster.url if where == "cluster" else tmp_path / "db"
+    ran = subprocess.run([sys.executable, "-c", LAST_FINALIZER, address], capture_output=True, timeout=HANG_S)
+    flaredb.open(address).close()  # waits for a directory's servers to end
+    assert (ran.stdout, ran.stderr) == (b"2", b"")

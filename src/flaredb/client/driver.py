@@ -8,6 +8,8 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable
+from functools import cache
+from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.clock import now_ms
@@ -95,9 +97,7 @@ class Driver(PlanDriver):
     def transactional(self) -> TxnPerformer:
         """What carries out the steps of transactions. Its code is loaded with the first one."""
         if self._transactional is None:
-            from flaredb.client.txn.performer import TxnPerformer
-
-            self._transactional = TxnPerformer(self, self.pd, self.links)
+            self._transactional = transaction_code().TxnPerformer(self, self.pd, self.links)
         return self._transactional
 
     async def close(self) -> None:
@@ -165,6 +165,14 @@ class Driver(PlanDriver):
 
     def _forget_address(self, store_id: int) -> None:
         self._addresses.pop(store_id, None)
+
+
+@cache
+def transaction_code() -> ModuleType:
+    """Loaded with the first transaction, and remembered: at the end of the process every ``import`` fails."""
+    from flaredb.client.txn import performer
+
+    return performer
 
 
 def no_copy_error() -> TypeError:

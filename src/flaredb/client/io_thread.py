@@ -15,7 +15,7 @@ from typing import Any
 from flaredb.client import thread_context
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
-from flaredb.client.driver import Driver, make_core
+from flaredb.client.driver import Driver, make_core, transaction_code
 from flaredb.client.poll_loop import DescriptorsClosedError, PollLoop
 
 CLOSE_DEADLINE_S = 10.0
@@ -162,9 +162,7 @@ class IoThread:
         if core is self._clients_core:
             return self._core
         if core is self._clients_core.txn:
-            from flaredb.client.txn.cores import txn_core
-
-            return txn_core(self._core)
+            return self._core.txn or transaction_code().txn_core(self._core)
         return core  # another client's, or that of the parent process
 
     async def _close(self) -> None:

@@ -11,6 +11,7 @@ Calls also raise TypeError and ValueError for invalid arguments, before anything
 from __future__ import annotations
 
 import builtins
+import sys
 
 from flaredb.model.errors import FlareDBError
 
@@ -209,6 +210,8 @@ def partial_write(cause: ClientError, what_was_done: str) -> PartialWriteError:
 
 def shown(key: bytes) -> str:
     """A key for an error's text, shortened."""
+    if sys.is_finalizing():  # every import fails
+        return repr(key[:KEY_BYTES_SHOWN])
     from flaredb.model.keys import format_key  # the launch of a directory does not wait for it
 
     return format_key(key) if len(key) <= KEY_BYTES_SHOWN else f"{format_key(key[:KEY_BYTES_SHOWN])}..."

@@ -11,7 +11,8 @@ import contextlib
 import fcntl
 import os
 import time
-from collections.abc import Generator, Iterator
+from collections.abc import Awaitable, Callable, Generator, Iterator
+from functools import cache
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
@@ -268,8 +269,15 @@ def wait(waiting: Waiting) -> None:
 
 async def wait_async(waiting: Waiting) -> None:
     """Wait on the running event loop."""
-    import asyncio
-
+    sleep = _async_sleep()
     with contextlib.closing(waiting):
         for _, pause_s in zip(waiting, _pauses(), strict=False):
-            await asyncio.sleep(pause_s)
+            await sleep(pause_s)
+
+
+@cache
+def _async_sleep() -> Callable[[float], Awaitable[None]]:
+    """A launch need not wait for asyncio. It is remembered, because at the end of the process every import fails."""
+    import asyncio
+
+    return asyncio.sleep
