@@ -17,6 +17,7 @@ from flaredb.client import runner, thread_context
 from flaredb.client.core.steps import Background, Wait
 from flaredb.errors import ClosedError, ConnectionError, TimeoutError, UndeterminedError, WrongLoopError
 from flaredb.local.waiting import wait_until
+from flaredb.model.timestamps import Offset
 from flaredb.recipes import Lock
 from tests.patience import HANG_S
 
@@ -146,6 +147,15 @@ def test_the_threads_share_no_core(db):
     with blocked(db):
         assert db._client._run(plan()) is not first
     assert wait_until(lambda: db._client._run(plan()) is first, HANG_S), "calls return to the first thread"
+
+
+def test_the_second_thread_knows_how_far_timestamps_are_ahead(db, key):
+    db.put(key, b"1", ttl=3_600)
+    with db.snapshot() as snapshot:
+        db._client._runner._first._driver.pd.offset = Offset(60_000, 0)
+        rows = list(snapshot.scan_with_expiry(prefix=key))
+        with blocked(db):
+            assert list(snapshot.scan_with_expiry(prefix=key)) == rows
 
 
 def test_timeouts_hold_while_the_thread_is_blocked(db, key, monkeypatch):

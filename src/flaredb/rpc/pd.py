@@ -201,6 +201,7 @@ class PdClient:
         """Accept only the cluster of ``other``, and look for its leader among the members that ``other`` knows."""
         self._cluster_id = other.cluster_id
         self.tracker.members = other.tracker.members
+        self.offset = other.offset
 
     async def _get_members(self, address: str) -> Membership:
         response = await self._attempt(address, "GetMembers", {})
