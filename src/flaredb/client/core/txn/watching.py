@@ -393,9 +393,10 @@ class CommitWatching:
             raise self._skip(lost, done.ts)
         if not self._ready:
             self._position = self._complete
-        self._complete = complete = min(part.reached for part in parts)
+        complete = min(part.reached for part in parts)
         taken = [_take_up_to(part.changes, complete) for part in parts if part.changes]
         self._ready += merge(*taken, key=itemgetter(0))
+        self._complete = complete  # only now: an interrupted caller may read the revision meanwhile
         self._plan_round(done)
         reported = {lock.start_ts for part in parts for lock in part.last.locks}
         self._inquiries = {ts: each for ts, each in self._inquiries.items() if each.is_running or ts in reported}
