@@ -3,8 +3,11 @@
 import asyncio
 import secrets
 import signal
+import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from itertools import count
 from unittest import mock
 
 import pytest
@@ -17,7 +20,7 @@ from flaredb.client.plan_driver import PlanRun
 from flaredb.client.txn.performer import TxnPerformer
 from flaredb.errors import ClosedError
 from flaredb.local.waiting import wait_until
-from flaredb.recipes import Lock, Semaphore
+from flaredb.recipes import Lock, Semaphore, lease
 from flaredb.txn.commands import PessimisticLock, Prewrite
 from tests.patience import HANG_S
 
@@ -136,6 +139,107 @@ def test_recipes_free_what_an_interrupted_call_has_taken(make, when, db, key, mo
     next_one = make(db, key, ttl=3_600)
     assert next_one.acquire(timeout=0)
     next_one.release()
+
+
+@pytest.mark.parametrize("make", [Lock, lambda *given, ttl: Semaphore(*given, 1, ttl=ttl)], ids=["Lock", "Semaphore"])
+def test_recipes_free_what_they_get_after_a_second_interruption(make, db, key, monkeypatch):
+    has_left, is_taken, occupy = threading.Event(), threading.Event(), lease.occupy
+
+    def interrupt(*_):
+        if sys._getframe(1).f_code.co_name == "whole" and not has_left.is_set() and next(sent) < 2:
+            raise Interrupt
+
+    def occupy_late(*arguments):
+        while not has_left.wait(0.01):
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        result = occupy(*arguments)
+        is_taken.set()
+        return result
+
+    sent, before = count(), signal.signal(signal.SIGUSR1, interrupt)
+    monkeypatch.setattr(lease, "occupy", occupy_late)
+    try:
+        with pytest.raises(Interrupt):
+            make(db, key, ttl=3_600).acquire()
+    finally:
+        has_left.set()
+        assert is_taken.wait(HANG_S)
+        signal.signal(signal.SIGUSR1, before)
+    assert wait_until(lambda: not db.get(key) and not db.get(key + b"/0"), HANG_S)
+
+
+def test_recipes_leave_no_thread_in_the_programs_list(db, key):
+    before = set(threading.enumerate())
+    with Lock(db, key):
+        pass
+    assert wait_until(lambda: set(threading.enumerate()) <= before, HANG_S)
+
+
+def interrupt_at(number, work, spared=()):
+    """Raise at one of the places where signal handlers run: a function begins, or one in C has returned.
+
+    Returns the exception, which keeps all objects of the work alive; None if the work has fewer places.
+    """
+    places = count()
+
+    def profile(frame, event, _argument):
+        caller = frame
+        while caller.f_code is not work.__code__:
+            if caller.f_back is None or caller.f_code.co_name in ("__del__", "remove", "_remove"):
+                return  # an exception in a finalizer is ignored
+            caller = caller.f_back
+        if event == "c_return" or (event == "call" and frame.f_code.co_qualname not in spared):
+            if next(places) == number:
+                raise Interrupt
+
+    sys.setprofile(profile)
+    try:
+        work()
+    except Interrupt as error:
+        return error
+    finally:
+        sys.setprofile(None)
+    return None
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ["with", "run_transaction"])
+def test_a_transaction_frees_its_locks_wherever_it_is_interrupted(kind, db, key):
+    def put(txn):
+        txn._operations.txn.lock_ttl_ms = HOUR_MS
+        txn.put(key, b"1")
+
+    def work():
+        if kind == "run_transaction":
+            return db.run_transaction(put, pessimistic=True)
+        with db.transaction(pessimistic=True) as txn:
+            return put(txn)
+
+    work()
+    for number in count():
+        if not (_kept := interrupt_at(number, work, ["Transaction.__exit__"] if kind == "with" else [])):
+            break
+        assert is_free(db, key)
+    assert number > 50
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("make", [Lock, lambda *given, ttl: Semaphore(*given, 1, ttl=ttl)], ids=["Lock", "Semaphore"])
+def test_a_recipe_is_free_wherever_it_is_interrupted(make, db, key):
+    holder = make(db, key, ttl=3_600)
+    entries = ["Lock.__exit__", "Lock.release", "Semaphore.__exit__", "Semaphore.release", "whole"]
+
+    def work():
+        with holder:
+            pass
+
+    with ThreadPoolExecutor(1) as pool:
+        for number in count():
+            if not interrupt_at(number, work, entries):
+                break
+            assert pool.submit(holder.acquire, 0).result(HANG_S), number
+            holder.release()
+    assert number > 50
 
 
 def test_a_scan_goes_on_after_an_interruption(db, key):

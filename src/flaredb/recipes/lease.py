@@ -42,6 +42,8 @@ class Lease:
         self._pid = os.getpid()
         self._is_released = Event()
         self._renewals: Background | None = None
+        self.is_left = False
+        """Set after ``release``, which repeated interruptions can prevent. The renewals give the lease up then."""
         self.lost = Event()
         """Set once the lease has ended without being released."""
 
@@ -58,7 +60,7 @@ class Lease:
     @property
     def is_held(self) -> bool:
         """Whether the holder may still rely on the lease."""
-        is_over = self._is_released.is_set() or self.lost.is_set() or self.is_inherited
+        is_over = self._is_released.is_set() or self.lost.is_set() or self.is_left or self.is_inherited
         return not is_over and self._validity.is_above(0)
 
     @property
@@ -96,6 +98,9 @@ class Lease:
     def _renew_on(self) -> None:
         try:
             self._renew_in_time()
+            if self.is_left:
+                self._is_released.set()
+                self._vacate()
         finally:  # also if its task is cancelled
             if not self._is_released.is_set():
                 log.warning("the lease %r is lost", self._key)
@@ -104,7 +109,7 @@ class Lease:
     def _renew_in_time(self) -> None:
         """Returns when the lease is released or has ended. A wall clock that has jumped only brings a renewal on."""
         third_s, has_failed = self._ttl / 3, False
-        while not self.lost.is_set():
+        while not (self.lost.is_set() or self.is_left):
             pause_s = RETRY_S if has_failed else min(LOOK_S, max(0, self._validity.left_s - 2 * third_s))
             if is_set_within(self._is_released, pause_s):
                 return
@@ -131,6 +136,9 @@ class Lease:
         self._is_released.set()
         if self._renewals is not None:
             self._renewals.join()
+        self._vacate()
+
+    def _vacate(self) -> None:
         if self._may_be_ours:
             with contextlib.suppress(ClientError):
                 try:

@@ -13,7 +13,7 @@ from flaredb.recipes.calls import Txn
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
 from flaredb.recipes.line import Line
-from flaredb.recipes.threads import Db, Event, Turns, caller_id, check_client, whole
+from flaredb.recipes.threads import Db, Event, caller_id, check_client, is_set_within, whole
 
 
 class Lock:
@@ -33,23 +33,20 @@ class Lock:
         self._ttl = seconds_of(ttl)
         self._name = name.encode()
         self._lease = Lease(db, self._key, self._ttl, self._name)
-        self._callers: dict[int, tuple[Turns, list[object]]] = {}
-        """By process id: a forked child neither has nor frees the lock of its parent."""
+        self._user: object = None
+        """The caller that has asked for ``_lease``."""
+        self._turns_by_pid: dict[int, dict[Lease, Event]] = {}
+        """A forked child neither has nor frees the lock of its parent."""
         self.token = 0
         """The number of the last time that this object got the lock."""
 
     @property
-    def _turns(self) -> Turns:
-        """Taken by the caller that uses ``_lease``: from the beginning of ``acquire`` to ``release``."""
-        return self._callers_here()[0]
+    def _turns(self) -> dict[Lease, Event]:
+        """The callers of this object in the order of asking, each from the beginning of ``acquire`` to ``release``.
 
-    @property
-    def _user(self) -> list[object]:
-        """That caller, if there is one."""
-        return self._callers_here()[1]
-
-    def _callers_here(self) -> tuple[Turns, list[object]]:
-        return self._callers.get(os.getpid()) or self._callers.setdefault(os.getpid(), (Turns(), []))
+        The first has the turn. There is no mutex, which an interrupted caller could leave locked.
+        """
+        return self._turns_by_pid.setdefault(os.getpid(), {})
 
     @property
     def is_held(self) -> bool:
@@ -83,14 +80,11 @@ class Lock:
 
     def _acquire(self, timeout: float | None, stop: Event | None) -> int | None:
         due_s = None if timeout is None else now_s() + timeout
-        if self._user == [caller_id()]:
+        if self._user == caller_id() and self._lease in self._turns:
             if self.is_held:
                 raise RuntimeError("this thread or task has the lock already")
             self.release()  # the lock was lost
-        if not self._turns.take(timeout):
-            return None
-        self._user.append(caller_id())
-        self._lease = lease = Lease(self._db, self._key, self._ttl, self._name)
+        lease = Lease(self._db, self._key, self._ttl, self._name)
 
         def attempt() -> int | None:
             if not lease.take():
@@ -104,25 +98,39 @@ class Lock:
 
         token = None
         try:
-            line = Line(self._db, self._key, [self._key], self._ttl)
-            token = line.wait(attempt, None if due_s is None else due_s - now_s(), stop)
+            self._turns[lease] = called = Event()
+            if next(iter(self._turns.copy())) is lease or is_set_within(called, timeout):
+                self._lease, self._user = lease, caller_id()
+                line = Line(self._db, self._key, [self._key], self._ttl)
+                token = line.wait(attempt, None if due_s is None else due_s - now_s(), stop)
         finally:
             if token is None:
-                self.release()
+                try:
+                    whole(self._leave, lease)
+                finally:
+                    lease.is_left = True
         if token is not None:
             self.token = token
         return token
 
     def release(self) -> None:
         """Free the lock. Any thread or task may do that."""
+        lease = self._lease
         try:
-            self._user.pop()
-        except IndexError:
-            return
-        try:
-            whole(self._lease.release)
+            whole(self._leave, lease)
         finally:
-            self._turns.give()
+            lease.is_left = True
+
+    def _leave(self, lease: Lease) -> None:
+        """Give up a caller's lease, and its turn or its wait for one."""
+        turns = self._turns
+        try:
+            if lease in turns:
+                lease.release()
+        finally:
+            turns.pop(lease, None)
+            for called in list(turns.values())[:1]:
+                called.set()
 
     def __enter__(self) -> int:
         token = self.acquire()
@@ -131,7 +139,9 @@ class Lock:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         """Free the lock. Errors: LeaseLostError if it had ended before."""
-        was_held = self.is_held
-        self.release()
+        try:
+            was_held = self.is_held
+        finally:  # even if it is interrupted just there
+            self.release()
         if not was_held and error is None:
             raise LeaseLostError(f"the lock {self._key!r} ended before its work: others may have had it meanwhile")

@@ -81,12 +81,12 @@ class Queue(Counted):
         claims: list[Claim] = []
         try:
             self._jobs.claim(claims, None if timeout is None else now_s() + timeout)
+            return next((Job(claim.id, claim.data, claim.tries, self, claim.owner) for claim in claims), None)
         except BaseException:  # such as a cancellation: nobody will work on it
             for claim in claims:
                 with contextlib.suppress(ClientError):
                     whole(self._jobs.unclaim, claim)
             raise
-        return next((Job(claim.id, claim.data, claim.tries, self, claim.owner) for claim in claims), None)
 
     def count(self) -> int:
         """The number of jobs that are not done, claimed ones included. Reads all their keys."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import threading
 from datetime import timedelta
 from types import TracebackType
 
@@ -33,13 +32,8 @@ class Semaphore:
         self._places = [key + b"/%d" % number for number in range(count)]
         self._ttl = ttl
         self._lease: Lease | None = None
-        self._uses: dict[int, threading.Lock] = {}
-        """By process id: a forked child neither has nor frees the place of its parent."""
-
-    @property
-    def _in_use(self) -> threading.Lock:
-        """Held from the beginning of ``acquire`` to ``release``. Nobody waits for it."""
-        return self._uses.setdefault(os.getpid(), threading.Lock())
+        self._used_in = 0
+        """The process's id, from the beginning of ``acquire`` to ``release``: a forked child has no place yet."""
 
     @property
     def lost(self) -> Event:
@@ -53,8 +47,6 @@ class Semaphore:
 
     def acquire(self, timeout: float | None = None) -> bool:
         """Wait for a place. False after ``timeout`` seconds. Errors: ClientError."""
-        if not self._in_use.acquire(blocking=False):
-            raise RuntimeError("this object has a place already, or waits for one: make an object for each holder")
         leases = [Lease(self._db, place, self._ttl) for place in self._places]
 
         def attempt() -> Lease | None:
@@ -69,6 +61,9 @@ class Semaphore:
                 if lease is not self._lease:
                     lease.release()
 
+        if (pid := os.getpid()) == self._used_in:
+            raise RuntimeError("this object has a place already, or waits for one: make an object for each holder")
+        self._used_in = pid
         try:
             self._lease = Line(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
             whole(release_others)
@@ -78,17 +73,27 @@ class Semaphore:
             raise
         finally:
             if self._lease is None:
-                self._in_use.release()
+                self._used_in = 0
+                for lease in leases:
+                    lease.is_left = True
         return self._lease is not None
 
     def release(self) -> None:
         """Give the place up."""
+        lease = self._lease
+        try:
+            whole(self._release)
+        finally:
+            if lease is not None:
+                lease.is_left = True
+
+    def _release(self) -> None:
         lease, self._lease = self._lease, None
         if lease is not None and not lease.is_inherited:
             try:
-                whole(lease.release)
+                lease.release()
             finally:
-                self._in_use.release()
+                self._used_in = 0
 
     def __enter__(self) -> Semaphore:
         self.acquire()
@@ -96,7 +101,9 @@ class Semaphore:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         """Give the place up. Errors: LeaseLostError if it had ended before."""
-        was_held = self._lease is not None and self._lease.is_held
-        self.release()
+        try:
+            was_held = self._lease is not None and self._lease.is_held
+        finally:  # even if it is interrupted just there
+            self.release()
         if not was_held and error is None:
             raise LeaseLostError("the place ended before its work: others may have had it meanwhile")

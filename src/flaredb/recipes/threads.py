@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections import deque
 from collections.abc import Callable
-from concurrent.futures import Future
 from contextvars import copy_context
 from threading import Event as Event
 from typing import Any, TypeVar
@@ -32,7 +30,7 @@ def check_client(db: Any) -> Db:
     return db
 
 
-def is_set_within(event: Event, timeout: float) -> bool:
+def is_set_within(event: Event, timeout: float | None) -> bool:
     """Wait for an event. False after ``timeout`` seconds."""
     return event.wait(timeout)
 
@@ -43,8 +41,14 @@ def whole(work: Callable[..., T], *arguments: Any) -> T:
     A write whose caller is interrupted may still be applied, and later than what the caller does to undo it. A second
     interruption ends the wait.
     """
-    unstarted, outcome, ended = [copy_context()], Future[T](), threading.Lock()
-    ended.acquire()
+    results: list[T] = []
+    errors: list[BaseException] = []
+    try:
+        unstarted, ended = [copy_context()], threading.Lock()
+        ended.acquire()
+    except BaseException:
+        work(*arguments)
+        raise
 
     def run() -> None:
         try:
@@ -52,21 +56,27 @@ def whole(work: Callable[..., T], *arguments: Any) -> T:
         except IndexError:
             return
         try:
-            outcome.set_result(context.run(work, *arguments))
+            results.append(context.run(work, *arguments))
         except BaseException as error:
-            outcome.set_exception(error)
+            errors.append(error)
         ended.release()
 
-    try:
+    def start() -> None:
         if is_in_hub() or not start_thread(run):
             run()
+
+    try:
+        start()
         ended.acquire()
     except BaseException:
-        run()  # if its thread has not begun to
-        if not outcome.done():
+        if unstarted:
+            start()
+        if not (results or errors):
             ended.acquire()
         raise
-    return outcome.result()
+    if errors:
+        raise errors.pop()
+    return results[0]
 
 
 class Background:
@@ -79,34 +89,6 @@ class Background:
     def join(self) -> None:
         """Wait until it has returned."""
         self._thread.join()
-
-
-class Turns:
-    """A mutex that threads get in the order of asking, which threading.Lock does not promise."""
-
-    def __init__(self) -> None:
-        self._changed = threading.Condition()
-        self._line: deque[object] = deque()
-        """The first has the turn."""
-
-    def take(self, timeout: float | None) -> bool:
-        """Wait for the turn. False after ``timeout`` seconds."""
-        me, has_turn = object(), False
-        with self._changed:
-            self._line.append(me)
-            try:
-                has_turn = self._changed.wait_for(lambda: self._line[0] is me, timeout)
-            finally:
-                if not has_turn:
-                    self._line.remove(me)
-                    self._changed.notify_all()
-        return has_turn
-
-    def give(self) -> None:
-        """End the turn. Pre: somebody has it."""
-        with self._changed:
-            self._line.popleft()
-            self._changed.notify_all()
 
 
 class Counted:

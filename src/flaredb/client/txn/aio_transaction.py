@@ -178,12 +178,13 @@ class Transaction(_Reads, AsyncWrites, AsyncDictWrites):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
-        if not self._operations.is_open:
-            return
-        if kind is None:
-            await self.commit()
-        else:
-            await self.rollback()
+        try:
+            if kind is not None and self._operations.is_open:
+                await self.rollback()
+            elif self._operations.is_open:
+                await self.commit()
+        finally:
+            self._operations.leave()
 
 
 async def run(
@@ -216,6 +217,8 @@ async def run(
             failure = errors[0]
         except ClientError as error:
             raise repeats.explain(error) from error.__cause__
+        finally:
+            txn._operations.leave()  # an interruption can come before the first line of __exit__
         await client._run(repeats.pause(failure))
 
 

@@ -174,12 +174,13 @@ class Transaction(_Reads, SyncWrites, DictWrites):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        if not self._operations.is_open:
-            return
-        if kind is None:
-            self.commit()
-        else:
-            self.rollback()
+        try:
+            if kind is not None and self._operations.is_open:
+                self.rollback()
+            elif self._operations.is_open:
+                self.commit()
+        finally:
+            self._operations.leave()
 
 
 def run(
@@ -212,6 +213,8 @@ def run(
             failure = errors[0]
         except ClientError as error:
             raise repeats.explain(error) from error.__cause__
+        finally:
+            txn._operations.leave()  # an interruption can come before the first line of __exit__
         client._run(repeats.pause(failure))
 
 

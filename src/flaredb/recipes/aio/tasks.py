@@ -28,7 +28,7 @@ def check_client(db: Any) -> Db:
     return db
 
 
-async def is_set_within(event: Event, timeout: float) -> bool:
+async def is_set_within(event: Event, timeout: float | None) -> bool:
     """Wait for an event. False after ``timeout`` seconds."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout):
@@ -62,24 +62,6 @@ class Background:
     async def join(self) -> None:
         """Wait until it has returned."""
         await asyncio.wait([self._task])
-
-
-class Turns:
-    """A mutex that tasks get in the order of asking."""
-
-    def __init__(self) -> None:
-        self._lock = asyncio.Lock()
-
-    async def take(self, timeout: float | None) -> bool:
-        """Wait for the turn. False after ``timeout`` seconds."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
-                return await self._lock.acquire()
-        return False
-
-    def give(self) -> None:
-        """End the turn. Pre: somebody has it."""
-        self._lock.release()
 
 
 class Counted:

@@ -524,9 +524,13 @@ class TxnOperations:
 
     def roll_back(self) -> Plan[None]:
         """Give all writes and locks up."""
-        if self.is_open:
-            self.abandon()  # in case the caller is interrupted before the plan runs
+        self.leave()  # in case the caller is interrupted before the plan runs
         return commit.roll_back(self.core, self.txn)
+
+    def leave(self) -> None:
+        """Abandon it if it is still open. A commit under way keeps its heartbeats."""
+        if self.is_open:
+            self.abandon()
 
     def abandon(self) -> None:
         """Have the keeper give up its locks and old versions."""

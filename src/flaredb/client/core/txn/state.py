@@ -143,7 +143,7 @@ class TxnState:
     """start_ts of a one-phase commit of the same writes that may have taken effect: the commit goes on with that."""
 
     is_abandoned: bool = False
-    """Its object was collected before it ended: let its locks expire."""
+    """Its caller has left it, or its object was collected: the keeper gives up what it still has."""
 
     id: str = ""
     """Unique in the cluster."""
