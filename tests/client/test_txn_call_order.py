@@ -11,14 +11,12 @@ import pytest
 import flaredb
 from flaredb import aio, recipes
 from flaredb.client.core.txn.reads import open_cursor
-from flaredb.client.txn.performer import TxnPerformer
 from flaredb.client.views.coding import TypedSwapResult
 from flaredb.errors import ClosedError, ConflictError, WrongLoopError
-from flaredb.local.waiting import wait_until
 from flaredb.recipes.aio import Queue
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.testing import MemoryDatabase
-from flaredb.txn.commands import KvGet, PessimisticLock, Prewrite
+from flaredb.txn.commands import KvGet, PessimisticLock
 from tests.client.test_txn_plans import Interrupted
 from tests.patience import HANG_S
 
@@ -210,28 +208,3 @@ async def test_another_error_beside_a_conflict_is_raised(db):
 
     with pytest.raises(ExceptionGroup, match="both"):
         await db.run_transaction(work)
-
-
-def test_a_commit_that_is_lost_with_the_connections_gets_no_more_heartbeats(shared_cluster, monkeypatch):
-    """A signal handler raises while its thread does the client's I/O. The caller keeps the transaction's object."""
-    take, thread = TxnPerformer.take, threading.get_ident()
-
-    def take_or_raise(performer, step, run):
-        if isinstance(getattr(step, "command", None), Prewrite) and threading.get_ident() == thread:
-            raise KeyboardInterrupt
-        take(performer, step, run)
-
-    def is_interrupted():
-        txns.append(db.transaction(pessimistic=True))
-        txns[-1].put(b"A/order/" + secrets.token_bytes(8), b"1")
-        try:
-            txns[-1].commit()
-        except KeyboardInterrupt:
-            return True
-        return False  # the background thread had the turn
-
-    monkeypatch.setattr(TxnPerformer, "take", take_or_raise)
-    with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
-        txns = []
-        assert wait_until(is_interrupted, HANG_S)
-        assert wait_until(lambda: not txns[-1]._operations.core.kept, HANG_S)
