@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import flaredb
-from flaredb.client import runner, thread_context
+from flaredb.client import poll_loop, runner, thread_context
 from flaredb.client.core.steps import Background, Wait
 from flaredb.errors import ClosedError, ConnectionError, TimeoutError, UndeterminedError, WrongLoopError
 from flaredb.local.waiting import wait_until
@@ -136,6 +136,16 @@ def test_it_may_close_the_client(interrupter, by, db):
     with pytest.raises(ClosedError):
         db.get(b"k")
     assert wait_until(lambda: all(thread.has_ended for thread in threads), HANG_S)
+
+
+def test_the_collector_closes_the_descriptors_of_a_loop():
+    """The traceback of an interrupted call can make them part of a cycle."""
+    cycle = [poll_loop._Waker()]
+    cycle.append(cycle)
+    with cycle[0].reader.dup() as reader:
+        del cycle
+        gc.collect()
+        assert reader.recv(1) == b""
 
 
 def test_the_threads_share_no_core(db):

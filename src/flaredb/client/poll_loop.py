@@ -21,7 +21,7 @@ from contextvars import Context
 from heapq import heapify, heappop, heappush
 from itertools import count
 from math import ceil
-from typing import Any
+from typing import Any, ClassVar
 
 from flaredb.client.clock import now_s
 from flaredb.client.green_threads import blocking_poll, is_in_hub
@@ -88,11 +88,16 @@ class DescriptorsClosedError(Exception):
 class _Waker:
     """Two connected sockets. They close with the last reference, so never under a thread that uses them."""
 
+    _ends: ClassVar[set[socket.socket]] = set()
+    """If they were garbage too, the collector would clear the weak references by which ``close_own`` knows them."""
+
     def __init__(self) -> None:
         self.reader, self.writer = map(own, socket.socketpair())
+        self._ends.update((self.reader, self.writer))
 
     def __del__(self, close: Callable[[socket.socket], None] = close_own) -> None:
         for end in vars(self).values():
+            self._ends.discard(end)
             close(end)
 
 
