@@ -137,6 +137,13 @@ assert db.get(key) == b"1"
 db.close()
 """
 
+FIRST_CALL = """
+db = connect()
+loaded = set(sys.modules)
+db.put(new_key(), b"1")
+assert not [name for name in set(sys.modules) - loaded if "flaredb" in name], "a finalizer's call would wait for it"
+"""
+
 GEVENT = "from gevent import monkey; monkey.patch_all(); import gevent as green\n" + PRELUDE
 PROGRAMS = {
     "gevent": GEVENT + GREEN,
@@ -145,6 +152,7 @@ PROGRAMS = {
     "eventlet": "import eventlet as green; green.monkey_patch()\n" + PRELUDE + GREEN,
     "freezegun": "from freezegun import freeze_time as frozen\n" + PRELUDE + FROZEN,
     "time_machine": "import time_machine; frozen = lambda at: time_machine.travel(at, tick=False)\n" + PRELUDE + FROZEN,
+    "flaredb imports nothing in the first call": PRELUDE + FIRST_CALL,
     "os closes all descriptors": PRELUDE + DAEMON.replace("FORK", "time.sleep(0.1)"),
     "os forks a daemon": PRELUDE + "fork = os.fork" + DAEMON.replace("FORK", FORKS),
     "ctypes forks a daemon": PRELUDE + "import ctypes; fork = ctypes.PyDLL(None).fork" + DAEMON.replace("FORK", FORKS),

@@ -77,7 +77,9 @@ def open(
     if path is None:
         from flaredb.client.aio_client import Client
         from flaredb.client.database.aio_database import Database
+        from flaredb.client.driver import transaction_code
 
+        transaction_code()  # in the first call, a finalizer that uses the database would wait for this import
         assert not isinstance(location, os.PathLike)
         return Database(Client(location, timeout=timeout, options=options, ca=ca, cert=cert, key=key), isolation)
     from flaredb.client.directory.aio_opening import open_directory

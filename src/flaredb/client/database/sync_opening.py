@@ -76,8 +76,10 @@ def open(
     path = path_of(location, options)
     if path is None:
         from flaredb.client.database.sync_database import Database
+        from flaredb.client.driver import transaction_code
         from flaredb.client.sync_client import Client
 
+        transaction_code()  # in the first call, a finalizer that uses the database would wait for this import
         assert not isinstance(location, os.PathLike)
         return Database(Client(location, timeout=timeout, options=options, ca=ca, cert=cert, key=key), isolation)
     from flaredb.client.directory.sync_opening import open_directory
