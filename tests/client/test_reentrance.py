@@ -6,6 +6,7 @@ import re
 import secrets
 import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -162,7 +163,7 @@ def test_the_threads_share_no_core(db):
 def test_the_second_thread_knows_how_far_timestamps_are_ahead(db, key):
     db.put(key, b"1", ttl=3_600)
     with db.snapshot() as snapshot:
-        db._client._runner._first._driver.pd.offset = Offset(60_000, 0)
+        db._client._runner._first._driver.pd.offset = Offset(60_000, int(time.time() * 1000))
         rows = list(snapshot.scan_with_expiry(prefix=key))
         with blocked(db):
             assert list(snapshot.scan_with_expiry(prefix=key)) == rows
