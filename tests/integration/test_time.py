@@ -70,7 +70,7 @@ def test_time_passes_between_short_programs_after_a_clock_was_ahead(tmp_path):
 
     def program(ahead_s, call):
         code = f"import flaredb, sys\nwith flaredb.open(sys.argv[1], timeout={HANG_S}) as db: print({call})"
-        env = {**os.environ, "PYTHONPATH": str(tmp_path), "AHEAD_S": str(ahead_s)}
+        env = {**os.environ, "PYTHONPATH": str(tmp_path), "AHEAD_S": str(ahead_s), "FLAREDB_PYTHON": sys.executable}
         arguments = [sys.executable, "-c", code, str(tmp_path / "db")]
         return subprocess.run(arguments, env=env, capture_output=True, text=True, timeout=HANG_S, check=True).stdout
 
