@@ -248,7 +248,7 @@ def test_threads_share_a_client(filled: str) -> None:
 
 @pytest.mark.process
 async def test_many_calls_at_once(filled: str) -> None:
-    async with aio.connect(filled) as db:
+    async with aio.connect(filled, timeout=HANG_S) as db:
         values = await asyncio.gather(*(db.get(b"%03d" % (number % 100)) for number in range(2_000)))
         assert values == [b"v%d" % (number % 100) for number in range(2_000)]
         rows = [row async for row in db.scan(reverse=True, limit=3)]

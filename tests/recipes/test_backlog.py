@@ -93,6 +93,9 @@ def test_a_lock_reads_the_same_after_many_waiters(rig):
             line._leave()
         meter.rows = 0
         with Lock(rig.db, b"l"):
-            assert Lock(rig.db, b"l").acquire(0.01) is None
+            assert Lock(rig.db, b"l").acquire(0) is None
+            line = Line(rig.db, b"l", [b"l"], 10)  # as a waiter does, without its number of looks depending on time
+            assert line._stand() is None
+            line._leave()
         costs.append(meter.rows)
     assert 0 < costs[1] < 1.5 * costs[0]
