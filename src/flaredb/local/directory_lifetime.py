@@ -117,7 +117,8 @@ class Lifetime:
         self._check(self._data)
         self._locks.withdraw()
         if reason:
-            _say(2, f"the servers stop: {reason}")
+            with contextlib.suppress(OSError), open(layout.LOG, "ab") as log:  # by name: it may have been removed
+                _say(log.fileno(), f"the servers stop: {reason}")
         self._stop()
         for _ in range(round(STOP_S / LOOK_S)):
             _pause(LOOK_S)
