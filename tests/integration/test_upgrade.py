@@ -56,6 +56,13 @@ def environment_of(commit: str, tmp_path: Path) -> dict[str, str]:
     return {"PYTHONPATH": str(tmp_path / "former" / "src")}
 
 
+def drop_memory_limits(directory: Path) -> None:
+    """Releases before 0.3 refuse this setting, which a local cluster gives its stores."""
+    for path in directory.glob("store-*.toml"):
+        lines = path.read_text().splitlines(keepends=True)
+        path.write_text("".join(line for line in lines if "memory-usage-limit" not in line))
+
+
 SHORT_LOGS = {
     "raftstore": {
         "raft-log-gc-threshold": 5,
@@ -104,6 +111,7 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
 def test_processes_of_the_second_release_are_upgraded_one_by_one_under_load(tmp_path: Path) -> None:
     former = environment_of(SECOND, tmp_path)
     cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)
+    drop_memory_limits(tmp_path)
     children = [cluster.pd, *(store.child for store in cluster.stores)]
     for child in children:
         child.environment = former
@@ -217,6 +225,7 @@ def upgraded(directory: Path) -> int:
 
 def test_the_doctor_asks_for_a_full_stop_beside_the_first_release(tmp_path: Path) -> None:
     cluster, first = Cluster(tmp_path, 3), environment_of(FIRST, tmp_path)
+    drop_memory_limits(tmp_path)
     for store in cluster.stores:
         store.child.environment = first
     with cluster:
