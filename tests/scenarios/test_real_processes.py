@@ -135,7 +135,7 @@ def test_r07_wall_clocks_that_jump_by_an_hour_change_nothing(tmp_path: Path) -> 
                     assert wait_until(lambda: calls.timestamp() > hour_later, HANG_S), "the clocks did not jump"
                 for step in range(3):
                     value = b"%d %d" % (turn, step)
-                    client.put(KEY, value)
+                    client.put(KEY, value, idempotent=True)
                     promise(client.get(KEY) == value, f"a clock at {offset_s:+} s hides an acknowledged write")
                     stamp = calls.timestamp()
                     promise(stamp > newest, f"timestamps went back with the clock at {offset_s:+} s")
