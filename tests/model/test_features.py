@@ -9,6 +9,7 @@ from flaredb.wire.txn_client import _decode_get as decode_get
 from flaredb.wire.txn_replies import encode_get
 
 OF_0_3 = {"BASE", "RAW_BOUNDS", "ROUNDED_IDS", "EXPIRING_VERSIONS", "SINGLE_GETS", "COMMIT_WATCHES", "WATCHED_MERGES"}
+OF_0_4 = OF_0_3 | {"COUNTS", "RANGE_LOCKS"}
 
 
 def names(features):
@@ -17,7 +18,14 @@ def names(features):
 
 @pytest.mark.parametrize(
     ("version", "expected"),
-    [("", {"BASE"}), ("six", {"BASE"}), ("6.5.0", {"BASE"}), ("6.5.1", OF_0_3), ("v6.5.1+dirty", OF_0_3)],
+    [
+        ("", {"BASE"}),
+        ("six", {"BASE"}),
+        ("6.5.0", {"BASE"}),
+        ("6.5.1", OF_0_3),
+        ("v6.5.1+dirty", OF_0_3),
+        ("6.5.2", OF_0_4),
+    ],
 )
 def test_released_versions_keep_their_features(version, expected):
     assert names(Features(version)) == expected

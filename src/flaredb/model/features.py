@@ -27,6 +27,10 @@ class Feature(IntEnum):
     """Replicas note gaps, so transactional data can be watched (ADR 57)."""
     WATCHED_MERGES = auto()
     """Regions with a history for raw watches can be merged (ADR 45)."""
+    COUNTS = auto()
+    """Stores count the keys of a range, and estimate its size (ADR 71)."""
+    RANGE_LOCKS = auto()
+    """Transactions lock and delete whole ranges (ADR 68)."""
 
 
 class StoreVersion(NamedTuple):
@@ -40,6 +44,7 @@ class StoreVersion(NamedTuple):
 VERSIONS = {
     "0.2": StoreVersion("6.5.0", Feature.BASE),
     "0.3": StoreVersion("6.5.1", Feature.WATCHED_MERGES),
+    "0.4": StoreVersion("6.5.2", Feature.RANGE_LOCKS),
 }
 """By the first release that has them, oldest first. A release without a new feature needs no entry."""
 

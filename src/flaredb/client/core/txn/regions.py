@@ -47,6 +47,8 @@ class TxnCore(Core):
         """When a single get may ask again for the ``features``."""
         self.features = Features()
         """What all stores can do. They are asked again whenever a call lacks a feature."""
+        self.features_until_ms = 0
+        """Until when has_feature takes a missing feature for missing."""
 
         self.is_keeping = False
         self.barrier = Barrier()

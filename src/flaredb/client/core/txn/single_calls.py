@@ -13,7 +13,7 @@ from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan, T
 from flaredb.client.core.txn import commit, reads
-from flaredb.client.core.txn.features import ask_features
+from flaredb.client.core.txn.features import PROBE_AGAIN_MS, ask_features
 from flaredb.client.core.txn.operations import TxnOperations, check_family
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.repeats import Repeats
@@ -24,7 +24,6 @@ from flaredb.model.modify import Action
 from flaredb.txn.answers import GetAnswer
 from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op, Prewrite
 
-PROBE_AGAIN_MS = 10_000
 _CHECKING = Isolation.RC_CHECK_TS
 
 Call = Callable[[TxnOperations], Plan[T]]
