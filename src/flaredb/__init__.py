@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from flaredb import errors as errors
     from flaredb import recipes as recipes
     from flaredb import testing as testing
+    from flaredb import tuples as tuples
     from flaredb.client.core.limits import ClientOptions as ClientOptions
     from flaredb.client.core.results import RangeChecksum as RangeChecksum
     from flaredb.client.core.results import SwapResult as SwapResult
@@ -78,7 +79,7 @@ _HOMES = {
     "TimeoutError": "flaredb.errors",
     "UndeterminedError": "flaredb.errors",
 }
-_MODULES = ("aio", "codecs", "errors", "recipes", "testing")
+_MODULES = ("aio", "codecs", "errors", "recipes", "testing", "tuples")
 
 
 def __getattr__(name: str) -> Any:
