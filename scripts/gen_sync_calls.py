@@ -11,6 +11,7 @@ CLIENT = Path(__file__).resolve().parents[1] / "src" / "flaredb" / "client"
 TWINS = {
     "aio_calls.py": "sync_calls.py",
     "aio_data.py": "sync_data.py",
+    "aio_paging.py": "sync_paging.py",
     "aio_scan.py": "sync_scan.py",
     "aio_typed.py": "sync_typed.py",
     "aio_watch.py": "sync_watch.py",
@@ -29,8 +30,9 @@ TWINS = {
 }
 REPLACED = (
     (r"\basync def ", "def "),
+    (r"\[(\w+) async for \1 in (\w+)\]", r"list(\2)"),
     (r"\basync for ", "for "),
-    (r"\baio_opening\b", "sync_opening"),
+    (r"\baio_(opening|paging)\b", r"sync_\1"),
     (r"\bawait whole\(([^()]*)\(\)\)", r"whole(\1)"),
     (r"\bawait whole\(([^()]*)\(([^()]*)\)\)", r"whole(\1, \2)"),
     (r"\bawait ", ""),

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from flaredb.client.core.results import SwapResult as SwapResult
     from flaredb.client.database.sync_database import Database as Database
     from flaredb.client.database.sync_opening import open as open
+    from flaredb.client.pages import Page as Page
     from flaredb.client.sync_client import Client as Client
     from flaredb.client.sync_client import connect as connect
     from flaredb.client.sync_typed import TypedClient as TypedClient
@@ -59,6 +60,7 @@ _HOMES = {
     "Snapshot": "flaredb.client.txn.sync_transaction",
     "Transaction": "flaredb.client.txn.sync_transaction",
     "ClientOptions": "flaredb.client.core.limits",
+    "Page": "flaredb.client.pages",
     "RangeChecksum": "flaredb.client.core.results",
     "TypedClient": "flaredb.client.sync_typed",
     "TypedDatabase": "flaredb.client.sync_typed",

@@ -8,9 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from json import JSONEncoder
-from typing import Any, Generic, Literal, TypeVar, cast
+from typing import Any, Generic, Literal, TypeVar, cast, overload
 
 import msgspec
+
+from flaredb.tuples import Key, pack, unpack
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -55,6 +57,23 @@ def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
 def msgpack(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     """Like json, but smaller, and with bytes and datetimes: MessagePack."""
     return _typed(msgspec.msgpack.Encoder(order="deterministic").encode, msgspec.msgpack.Decoder(_any(kind)).decode)
+
+
+@overload
+def tuple_keys(values: None = None) -> Codec[Key, bytes]: ...
+@overload
+def tuple_keys(values: Literal["utf-8"]) -> Codec[Key, str]: ...
+@overload
+def tuple_keys(values: Literal["json", "msgpack"]) -> Codec[Key, Any]: ...
+@overload
+def tuple_keys(values: Codec[Any, V]) -> Codec[Key, V]: ...
+def tuple_keys(values: Name | Codec[Any, Any] | None = None) -> Codec[Key, Any]:
+    """Keys are tuples, which sort part by part (flaredb.tuples); values are those of another codec, by default bytes.
+
+    A prefix matches whole parts: ("a",) matches ("a",) and ("a", 1), but not ("ab",).
+    """
+    codec = binary() if values is None else codec_of(values)
+    return Codec(pack, unpack, codec.encode_value, codec.decode_value)
 
 
 def codec_of(codec: Name | Codec[Any, Any]) -> Codec[Any, Any]:

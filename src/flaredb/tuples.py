@@ -101,10 +101,11 @@ def _pack_integer(number: int) -> bytes:
     size = (number.bit_length() + 7) // 8
     if size > 255:
         raise ValueError(f"an integer in a key can have at most 255 bytes, not {size}")
+    is_short = abs(number) < _ALL_BITS  # FoundationDB's Python package writes 2**64 - 1 in the long form, too
     if number >= 0:
-        return bytes([_ZERO + size] if size <= 8 else [_LONG_POSITIVE, size]) + number.to_bytes(size)
+        return bytes([_ZERO + size] if is_short else [_LONG_POSITIVE, size]) + number.to_bytes(size)
     complement = number + (1 << 8 * size) - 1
-    return bytes([_ZERO - size] if size <= 8 else [_LONG_NEGATIVE, size ^ 0xFF]) + complement.to_bytes(size)
+    return bytes([_ZERO - size] if is_short else [_LONG_NEGATIVE, size ^ 0xFF]) + complement.to_bytes(size)
 
 
 def _pack_nested(parts: Key, depth: int) -> bytes:

@@ -73,8 +73,7 @@ def test_prefixes_end_before_the_next_key(prefix: bytes, end: bytes) -> None:
 
 
 def test_ranges_that_say_too_much_or_nothing() -> None:
-    with pytest.raises(ValueError, match="not both"):
-        check_range(b"a", None, b"b", OPTIONS)
+    assert check_range(b"a", None, b"b", OPTIONS) == (b"b", b"c")
     with pytest.raises(ValueError, match="which would delete every key"):
         check_deleted_range(None, None, None, False, OPTIONS)
     assert check_range(None, None, None, OPTIONS) == (b"", b"")

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, overload
 
-from flaredb.client.core.limits import Buffer
+from flaredb.client.core.limits import Buffer, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.sync_scan import Pending, SyncScan
@@ -71,6 +71,8 @@ class SyncReads:
         end: Buffer | None = None,
         *,
         prefix: Buffer | None = None,
+        start_at: Buffer | None = None,
+        start_after: Buffer | None = None,
         reverse: bool = False,
         keys_only: Literal[False] = False,
         limit: int | None = None,
@@ -85,6 +87,8 @@ class SyncReads:
         end: Buffer | None = None,
         *,
         prefix: Buffer | None = None,
+        start_at: Buffer | None = None,
+        start_after: Buffer | None = None,
         reverse: bool = False,
         keys_only: Literal[True],
         limit: int | None = None,
@@ -98,13 +102,18 @@ class SyncReads:
         end: Buffer | None = None,
         *,
         prefix: Buffer | None = None,
+        start_at: Buffer | None = None,
+        start_after: Buffer | None = None,
         reverse: bool = False,
         keys_only: bool = False,
         limit: int | None = None,
         cf: str | None = None,
         timeout: float | None = None,
     ) -> Iterator[Any]:
-        """Iterate over (key, value) in [start, end) or with a prefix, in key order; with ``keys_only``, over the keys.
+        """Iterate over (key, value) in [start, end) and with a prefix, in key order; with ``keys_only``, the keys.
+
+        The first argument is a start, not a prefix: write ``scan(prefix=b"a/")``. ``start_at`` and ``start_after``
+        skip the rows before a key, or up to it, in the scan's direction.
 
         Rows are fetched lazily in pages, the next page while you use the current one. Splits and moves of regions do
         not disturb a scan. If ``end`` is None or b"", there is no upper bound. ``reverse`` returns the same rows in
@@ -113,7 +122,8 @@ class SyncReads:
         On raw data, pages are read at different moments. Otherwise all rows are of one moment, however long it takes.
         A transaction's scan leaves out the writes that it makes after this call, or that are still under way.
         """
-        cursor, page = self._operations.scan(start, end, prefix, reverse, keys_only, limit, cf, timeout)
+        low, high = scan_bounds(start, end, start_at, start_after, reverse)
+        cursor, page = self._operations.scan(low, high, prefix, reverse, keys_only, limit, cf, timeout)
         return SyncScan(lambda: self._begin(page(), timeout), cursor)
 
 

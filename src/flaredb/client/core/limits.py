@@ -256,19 +256,43 @@ def prefix_end(prefix: bytes) -> bytes:
     return stem[:-1] + bytes([stem[-1] + 1]) if stem else b""
 
 
-def check_range(start: object, end: object, prefix: object, options: ClientOptions) -> tuple[bytes, bytes]:
-    """The range [start, end) that the arguments describe; b"" as end means no bound.
+def overlap(one: tuple[bytes, bytes], other: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
+    """The range of the keys that are in both; b"" as end means no bound. If there are none, start is not below end."""
+    return max(one[0], other[0]), min(one[1] or other[1], other[1] or one[1])
 
-    Errors: TypeError; ValueError for a prefix together with bounds.
+
+def check_range(start: object, end: object, prefix: object, options: ClientOptions) -> tuple[bytes, bytes]:
+    """The range of the keys that are in [start, end) and have the prefix; b"" as end means no bound.
+
+    Errors: TypeError, KeyTooLargeError.
     """
-    if prefix is not None:
-        if start is not None or end is not None:
-            raise ValueError("say either start and end, or prefix, not both")
-        stem = check_key(prefix, options, "the prefix")
-        return stem, prefix_end(stem)
-    low = b"" if start is None else check_key(start, options, "start")
-    high = b"" if end is None else check_key(end, options, "end")
-    return low, high
+    bounds = _check_bound(start, options, "start"), _check_bound(end, options, "end")
+    if prefix is None:
+        return bounds
+    stem = check_key(prefix, options, "the prefix")
+    return overlap(bounds, (stem, prefix_end(stem)))
+
+
+def _check_bound(given: object, options: ClientOptions, what: str) -> bytes:
+    """The bound behind a key is one byte longer than the key."""
+    bound = b"" if given is None else as_bytes(given, what)
+    return bound if len(bound) <= options.key_size_bytes_max + 1 else check_key(bound, options)
+
+
+def scan_bounds(start: object, end: object, at: object, after: object, reverse: bool) -> tuple[object, object]:
+    """Start and end of a scan that begins at or after a key, in its direction. Errors: TypeError, ValueError."""
+    if at is None and after is None:
+        return start, end
+    if at is not None and after is not None:
+        raise ValueError("say either start_at or start_after, not both")
+    key = as_bytes(after, "start_after") if at is None else as_bytes(at, "start_at")
+    if reverse:
+        rest = (b"", key + b"\x00") if after is None else (b"", key) if key else (b"\x00", b"\x00")
+    else:
+        rest = key if after is None else key + b"\x00", b""
+    return overlap(
+        rest, (b"" if start is None else as_bytes(start, "start"), b"" if end is None else as_bytes(end, "end"))
+    )
 
 
 def check_deleted_range(
@@ -283,9 +307,9 @@ def check_deleted_range(
         if low or high:
             raise ValueError("say either everything=True, or which keys, not both")
         return low, high
-    if end is not None and not high:
+    if end is not None and not as_bytes(end, "end"):
         raise ValueError('end is empty, which would delete all keys from start on; if you want that, leave "end" out')
-    if not low and not high:
+    if not (low or high if prefix is None else as_bytes(prefix, "the prefix")):
         given = "prefix is empty" if prefix is not None else "no bound is given" if start is None else "start is empty"
         raise ValueError(f"{given}, which would delete every key; if you want that, write everything=True")
     return low, high

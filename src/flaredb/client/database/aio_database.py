@@ -10,6 +10,7 @@ from typing import Self, TypeVar
 
 from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.aio_data import AsyncWrites
+from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import Pending
 from flaredb.client.core.limits import Buffer
 from flaredb.client.core.results import RangeChecksum
@@ -25,7 +26,7 @@ from flaredb.client.views.aio_viewing import Viewing
 T = TypeVar("T")
 
 
-class Database(AsyncWrites, AsyncDictReads, AsyncDictWrites, Viewing):
+class Database(AsyncWrites, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
     """A database, by ``open``. Every call is one transaction, on the data that transactions see.
 
     Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that

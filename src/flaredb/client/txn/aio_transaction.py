@@ -8,6 +8,7 @@ from types import CoroutineType, TracebackType
 from typing import TypeVar
 
 from flaredb.client.aio_data import AsyncReads, AsyncWrites
+from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import AsyncScan, Pending
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.limits import Buffer, check_timeout
@@ -23,7 +24,7 @@ from flaredb.client.txn.participation import Participation
 T = TypeVar("T")
 
 
-class _Reads(AsyncReads, AsyncDictReads):
+class _Reads(AsyncReads, Paging, AsyncDictReads):
     """Reads of one moment. Keys and values are bytes or another buffer, not str."""
 
     _operations: TxnOperations

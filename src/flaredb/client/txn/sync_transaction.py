@@ -14,6 +14,7 @@ from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_data import SyncReads, SyncWrites
+from flaredb.client.sync_paging import Paging
 from flaredb.client.sync_scan import Pending, SyncScan
 from flaredb.client.txn.call_order import SyncCallOrder
 from flaredb.client.txn.cores import timestamp_at, txn_core
@@ -23,7 +24,7 @@ from flaredb.client.txn.sync_runner import SyncRunner
 T = TypeVar("T")
 
 
-class _Reads(SyncReads, DictReads):
+class _Reads(SyncReads, Paging, DictReads):
     """Reads of one moment. Keys and values are bytes or another buffer, not str."""
 
     _operations: TxnOperations

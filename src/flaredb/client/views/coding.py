@@ -9,10 +9,11 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
 from flaredb.client.core.errors import CodecError, shown
-from flaredb.client.core.limits import Buffer, as_bytes, prefix_end
+from flaredb.client.core.limits import Buffer, as_bytes, overlap, prefix_end
 from flaredb.client.core.steps import Plan
 from flaredb.codecs import Codec, Name, codec_of
 from flaredb.model.modify import INTEGER_MAX, Action
+from flaredb.tuples import pack
 
 if TYPE_CHECKING:
     from flaredb.client.core.txn.operations import TxnOperations
@@ -103,11 +104,12 @@ class Coding(Generic[K, V]):
     def range(self, start: K | None, end: K | None, prefix: K | None) -> tuple[bytes, bytes | None]:
         """Start and end of the stored keys; they never leave the view. Errors: ValueError."""
         low, high, stem = self.bounds(start, end, prefix)
-        if stem is not None and (low is not None or high is not None):
-            raise ValueError("say either start and end, or prefix, not both")
-        if stem is not None:
-            return self.prefix + stem, prefix_end(self.prefix + stem) or None
-        return self.prefix + (low or b""), (self.prefix + high if high else prefix_end(self.prefix)) or None
+        first = self.prefix + (stem or b"")
+        # The NUL that ends a part of a tuple is one inside the part if 0xff follows. No part begins with 0xff.
+        is_part = self.codec.encode_key is pack and first.endswith(b"\x00")
+        bounds = self.prefix + (low or b""), self.prefix + high if high else b""
+        low, high = overlap(bounds, (first, first + b"\xff" if is_part else prefix_end(first)))
+        return low, high or None
 
     # ------------------------------------------------------------ from bytes; errors: CodecError
 

@@ -13,6 +13,8 @@ from typing import Any, Literal, TypeVar, Unpack, overload
 from flaredb.client.clock import now_s
 from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
+from flaredb.client.pages import Page
+from flaredb.client.sync_paging import read_page
 from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import TypedDictReads, TypedDictWrites
 from flaredb.client.views.joining import client_of
@@ -82,6 +84,8 @@ class TypedReads(TypedDictReads[K, V]):
         end: K | None = None,
         *,
         prefix: K | None = None,
+        start_at: K | None = None,
+        start_after: K | None = None,
         reverse: bool = False,
         keys_only: Literal[False] = False,
         limit: int | None = None,
@@ -96,6 +100,8 @@ class TypedReads(TypedDictReads[K, V]):
         end: K | None = None,
         *,
         prefix: K | None = None,
+        start_at: K | None = None,
+        start_after: K | None = None,
         reverse: bool = False,
         keys_only: Literal[True],
         limit: int | None = None,
@@ -109,17 +115,40 @@ class TypedReads(TypedDictReads[K, V]):
         end: K | None = None,
         *,
         prefix: K | None = None,
+        start_at: K | None = None,
+        start_after: K | None = None,
         reverse: bool = False,
         keys_only: bool = False,
         limit: int | None = None,
         timeout: float | None = None,
         **raw: Unpack[RawOptions],
     ) -> Iterator[Any]:
-        """Iterate over (key, value) in [start, end) or with a prefix, in the order of the keys' bytes; with
-        ``keys_only``, over the keys."""
+        """Iterate over (key, value) in [start, end) and with a prefix, in the order of the keys' bytes; with
+        ``keys_only``, over the keys. ``start_at`` and ``start_after``: where to begin, in the scan's direction."""
         low, high = self._coding.range(start, end, prefix)
-        rows = self._calls.scan(low, high, reverse=reverse, keys_only=keys_only, limit=limit, **given(raw, timeout))
+        at, after = (None if key is None else self._coding.name(key) for key in (start_at, start_after))
+        options = given(raw, timeout, start_at=at, start_after=after)
+        rows = self._calls.scan(low, high, reverse=reverse, keys_only=keys_only, limit=limit, **options)
         return _decoded(rows, self._coding.key if keys_only else self._coding.pair)
+
+    def page(
+        self,
+        prefix: K | None = None,
+        *,
+        start: K | None = None,
+        end: K | None = None,
+        limit: int = 100,
+        reverse: bool = False,
+        after: str | None = None,
+        timeout: float | None = None,
+    ) -> Page[tuple[K, V]]:
+        """Up to ``limit`` (key, value) with a prefix and in [start, end), and a cursor if more follow.
+
+        ``after``: the cursor of the page before. Errors: ValueError if it is damaged, or of another range or direction.
+        """
+        low, high = self._coding.range(start, end, prefix)
+        page = read_page(self._calls, low, high, None, limit, reverse, after, timeout)
+        return Page([self._coding.pair(row) for row in page.records], page.cursor)
 
 
 def _decoded(rows: Iterator[Any], decode: Callable[[Any], Any]) -> Iterator[Any]:

@@ -1,0 +1,52 @@
+"""The call that reads a page. ``sync_paging.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from flaredb.client.core.limits import Buffer
+    from flaredb.client.core.results import Row
+    from flaredb.client.pages import Page
+
+
+class Paging:
+    """What databases, transactions and snapshots have in order to read pages."""
+
+    async def page(
+        self,
+        prefix: Buffer | None = None,
+        *,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        limit: int = 100,
+        reverse: bool = False,
+        after: str | None = None,
+        timeout: float | None = None,
+    ) -> Page[Row]:
+        """Up to ``limit`` (key, value) with a prefix and in [start, end), and a cursor if more follow.
+
+        ``after``: the cursor of the page before. It may come from anybody, and never leads outside the range.
+        Errors: ValueError for a cursor that is damaged, or of another range or direction.
+        """
+        return await read_page(self, start, end, prefix, limit, reverse, after, timeout)
+
+
+async def read_page(
+    calls: Any,
+    start: Buffer | None,
+    end: Buffer | None,
+    prefix: Buffer | None,
+    limit: int,
+    reverse: bool,
+    after: str | None,
+    timeout: float | None,
+) -> Page[Row]:
+    """A page of anything that scans bytes."""
+    from flaredb.client.pages import PageQuery  # here, because many programs read no pages
+    from flaredb.client.views.joining import client_of
+
+    query = PageQuery(start, end, prefix, reverse, limit, client_of(calls).options)
+    last = query.last_key(after)
+    rows = calls.scan(query.low, query.high, start_after=last, reverse=reverse, limit=limit + 1, timeout=timeout)
+    return query.page([row async for row in rows])
