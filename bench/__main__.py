@@ -14,6 +14,7 @@ MEASUREMENTS = {
     "database": "a database's single calls against raw ones and etcd; serializable transactions",
     "watch": "how long events take to reach a watch of a database, and what it costs writers",
     "deleted": "takes from a transactional queue, before and after many jobs",
+    "ranges": "range deletes, contention, counters, ids and large transactions",
     "split": "splits and many regions",
     "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
     "moves": "moves between stores",
