@@ -10,7 +10,7 @@ import pytest
 
 import flaredb
 from flaredb import aio, recipes
-from flaredb.client.core.txn.reads import open_cursor
+from flaredb.client.core.txn.own_rows import OwnRows
 from flaredb.client.views.coding import TypedSwapResult
 from flaredb.errors import ClosedError, ConflictError, WrongLoopError
 from flaredb.recipes.aio import Queue
@@ -98,14 +98,14 @@ def test_a_commit_of_another_thread_does_not_come_between_the_steps_of_a_recipe(
         assert queue.claim(timeout=0).data == b"job"
 
 
-def test_a_scan_begins_while_another_thread_writes():
-    class Low(bytes):
-        def __le__(self, other):  # compared with each write
-            writes[b"later"] = b""
-            return True
-
-    writes = {b"a": b"1", b"b": b"2"}
-    assert open_cursor(Low(), b"", None, False, False, writes).changes == [(b"a", b"1"), (b"b", b"2")]
+def test_a_scan_begins_while_another_thread_writes(monkeypatch):
+    with MemoryDatabase() as db, db.transaction() as txn:
+        txn.put(b"a", b"1")
+        sort = OwnRows.of
+        with monkeypatch.context() as patch:
+            patch.setattr(OwnRows, "of", lambda *arguments: txn.put(b"later", b"") or sort(*arguments))
+            assert list(txn.scan(keys_only=True)) == [b"a"]
+        assert list(txn.scan(keys_only=True)) == [b"a", b"later"]
 
 
 async def test_reads_run_together(db, keys, monkeypatch):

@@ -7,6 +7,7 @@ from typing import Any, Generic, Protocol, TypeVar, cast
 
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.txn.key_errors import AGAIN
+from flaredb.client.core.txn.own_rows import NO_ROWS
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet, mark_of
 from flaredb.client.core.txn.state import Phase, TxnState
 
@@ -66,7 +67,7 @@ class Participation(Generic[Order]):
 
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""
-        self._reads().note_page(ReadRange(low, high, False, True, frozenset()), [], is_last=True)
+        self._reads().note_page(ReadRange(low, high, False, True, NO_ROWS.keys), [], is_last=True)
 
     def _reads(self) -> ReadSet:
         """Pre: the transaction reads no more, or with snapshot isolation those reads are checked too."""

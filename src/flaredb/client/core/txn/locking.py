@@ -49,8 +49,7 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
             yield from run_by_region(core, rest, lock, deadline_ms)
     except ClientError as error:
         for key in wanted:
-            if (held := txn.locks.pop(key, None)) is not None and held.is_read:
-                txn.unprotected = key
+            txn.drop_lock(key)
         if not txn.locks:
             txn.primary = None
         if isinstance(error, TransactionError):  # else a lock may have a later for_update_ts than is known here
@@ -141,8 +140,8 @@ def _note_locks(
     conflict_ts = 0
     for result in answer.results:
         values, conflict_ts = [(result.value or b"") if result.existence else None], result.locked_with_conflict_ts
-    for key, value in zip(keys, values, strict=True):
-        txn.locks[key] = HeldLock(max(for_update_ts, conflict_ts), value, has_value=True)
+    locked_ts = max(for_update_ts, conflict_ts)
+    txn.hold({key: HeldLock(locked_ts, value, has_value=True) for key, value in zip(keys, values, strict=True)})
     for key, expires_ms in zip(keys, answer.expires_ms, strict=False):
         txn.locks[key].expires_ms = expires_ms
     txn.asked.difference_update(keys)

@@ -165,9 +165,8 @@ class TxnOperations:
     def _find(self, keys: list[bytes]) -> Plan[dict[bytes, bytes | None]]:
         txn = self.txn
         txn.check_open()
-        changes = txn.changes()
-        others = [key for key in keys if key not in changes]
-        found: dict[bytes, bytes | None] = {key: changes[key] for key in keys if key in changes}
+        found = txn.own_values(keys)
+        others = [key for key in keys if key not in found]
         self._note_locked(found)
         if others:
             deadline_ms = self._deadline_ms()
@@ -189,9 +188,7 @@ class TxnOperations:
         self.txn.check_open()
         if self.txn.is_pessimistic:
             self.txn.read_ranges.append((low, high))
-        cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.changes())
-        self._note_locked(key for key, _ in cursor.changes)
-        return cursor
+        return open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())
 
     def scan(self, *arguments: Any) -> tuple[TxnCursor, Callable[[], Plan[list[Row]]]]:
         """A cursor, and what makes the plan of its next page. ``arguments``: those of :meth:`cursor`, cf, timeout."""
@@ -205,14 +202,16 @@ class TxnOperations:
         self.txn.check_open()
         deadline_ms = self._deadline_ms()
         cursor.view = yield from self._view(deadline_ms)
-        if self.txn.reads is None or cursor.is_over:
-            return (yield from reads.next_page(self.core, cursor, deadline_ms))
-        if cursor.passed is None:
-            own_keys = frozenset(key for key, _ in cursor.changes)
-            cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, own_keys)
+        if cursor.is_over:
+            return []
+        if self.txn.reads is not None and cursor.passed is None:
+            cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.left_out)
         rows = yield from reads.next_page(self.core, cursor, deadline_ms)
         if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
-            self.txn.reads.note_page(cursor.passed, rows, is_last=cursor.is_over and cursor.limit != 0)
+            self.txn.note_scanned_locks(cursor.locks_met)
+            cursor.locks_met.clear()
+            if self.txn.reads is not None and cursor.passed is not None:
+                self.txn.reads.note_page(cursor.passed, rows, is_last=cursor.is_over and cursor.limit != 0)
         return rows
 
     def page_with_expiry(self, cursor: TxnCursor) -> Plan[list[tuple[bytes, bytes, float | None]]]:
@@ -359,6 +358,8 @@ class TxnOperations:
                 size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
                 self.txn.check_size(size_bytes, keys[-1])
             yield from self._write(dict.fromkeys(keys))
+        if keys and cursor.view is not None:
+            reads.note_replaced(cursor.view, low, high, self.txn.own_rows().keys)
 
     def insert(self, key: Any, value: Any, ttl: Any = None) -> Plan[None]:
         """Errors: KeyExistsError."""

@@ -7,6 +7,7 @@ from dataclasses import field
 from hashlib import blake2b
 
 from flaredb.client.core.results import Row
+from flaredb.client.core.txn.own_rows import OwnKeys
 from flaredb.lazy_dataclasses import dataclass
 
 KEPT_BYTES_MAX = 1_024
@@ -52,7 +53,7 @@ class ReadRange:
     high: bytes
     reverse: bool
     keys_only: bool
-    own_keys: frozenset[bytes]
+    own_keys: OwnKeys
     """Keys for which the scan saw the transaction's own writes or locks, not the snapshot."""
 
     digest: RowsDigest = field(default_factory=RowsDigest)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from collections.abc import Iterable, Iterator
 from dataclasses import field
+from heapq import merge
+from itertools import islice
+from operator import itemgetter
 from typing import Any
 
 from flaredb.client.core.errors import ClientError
@@ -13,13 +16,21 @@ from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAG
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.locks import LockWait, look_past
+from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
 from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
-from flaredb.client.core.txn.view import Changes, ReadView
+from flaredb.client.core.txn.state import HeldLock
+from flaredb.client.core.txn.view import ReadView
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import Region
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan
+
+SPARE_ROWS = 4
+"""The first page of a scan with a limit has up to so many rows more, in case the transaction has deleted some."""
+
+OWN_PAGE_ROWS = 256
+"""A page has up to so many rows more than were fetched for it."""
 
 
 def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
@@ -106,8 +117,20 @@ class TxnCursor(Cursor):
     view: ReadView | None = None
     """None until the first page: then the transaction has a timestamp."""
 
-    changes: list[tuple[bytes, bytes | None]] = field(default_factory=list)
-    """Changes in the range, by key; those that the transaction had made when the scan began."""
+    own: OwnRows = NO_ROWS
+    """The transaction's own rows when the scan began."""
+
+    left_out: OwnKeys = NO_ROWS.keys
+    """Keys whose rows in the snapshot do not count."""
+
+    merged: Iterator[Row] | None = None
+    """The rest of the last fetched page, with the own rows of its range."""
+
+    is_fetched: bool = False
+    """No page is left to fetch."""
+
+    locks_met: list[tuple[bytes, HeldLock]] = field(default_factory=list)
+    """Locks whose values the scan has used."""
 
     limit: int | None = None
     """Rows that the caller still wants. ``rows_left`` is not used, because a change can hide a row."""
@@ -138,35 +161,90 @@ class TxnCursor(Cursor):
 
 
 def open_cursor(
-    low: bytes, high: bytes, limit: int | None, reverse: bool, keys_only: bool, changes: Changes
+    low: bytes, high: bytes, limit: int | None, reverse: bool, keys_only: bool, own: OwnRows = NO_ROWS
 ) -> TxnCursor:
-    """A cursor for the rows of [low, high). It copies what it needs of ``changes``."""
-    keys = list(changes)  # in one step: another thread may be writing
-    inside = sorted(key for key in keys if key >= low and (not high or key < high))
-    own = [(key, changes[key]) for key in inside]
-    cursor = TxnCursor(0, low, high, None, reverse, keys_only, limit=limit, changes=own)
+    """A cursor for the rows of [low, high)."""
+    cursor = TxnCursor(0, low, high, None, reverse, keys_only, limit=limit)
     cursor.is_over = cursor.finished or limit == 0
+    inside = len(list(islice(own.between(low, high, with_deleted=True), SPARE_ROWS))) if own else 0
+    if inside:
+        cursor.own, cursor.left_out = own, own.keys
     if limit is not None:
-        cursor.page_rows = max(1, min(FIRST_PAGE_ROWS, limit + len(inside)))
+        cursor.page_rows = max(1, min(FIRST_PAGE_ROWS, limit + inside))
     return cursor
 
 
 def next_page(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[Row]]:
     """The next rows. Result: [] at the end. Errors: ClientError; the caller can then try again."""
     while not cursor.is_over:
-        low, high = cursor.low, cursor.high
-        rows = yield from _next_rows(core, cursor, deadline_ms)
-        if not cursor.finished:
-            low, high = (cursor.high, high) if cursor.reverse else (low, cursor.low)
-        rows = _with_changes(rows, cursor, low, high)
-        cursor.is_over = cursor.finished
+        rows: list[Row] = []
+        if cursor.merged is None:
+            rows = yield from _next_part(core, cursor, deadline_ms)
+        if cursor.merged is not None:
+            wanted = min(len(rows) + OWN_PAGE_ROWS, cursor.limit or len(rows) + OWN_PAGE_ROWS)
+            rows = list(islice(cursor.merged, wanted))
+            if len(rows) < wanted:
+                cursor.merged = None
         if cursor.limit is not None:
             rows = rows[: cursor.limit]
             cursor.limit -= len(rows)
-            cursor.is_over |= cursor.limit == 0
+        cursor.finished = cursor.is_over = cursor.limit == 0 or (cursor.is_fetched and cursor.merged is None)
         if rows:
             return rows
     return []
+
+
+def _next_part(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[Row]]:
+    """Advance the cursor. Result: the snapshot's rows that count. With own rows, ``cursor.merged`` has them too."""
+    assert cursor.view is not None
+    view, left_out, low, high = cursor.view, cursor.left_out, cursor.low, cursor.high
+    rows = [] if _pass_replaced(cursor, view) else (yield from _next_rows(core, cursor, deadline_ms))
+    cursor.is_fetched = cursor.finished
+    if not left_out:
+        return rows
+    if not cursor.finished:
+        low, high = (cursor.high, high) if cursor.reverse else (low, cursor.low)
+    kept = [row for row in rows if row[0] not in left_out]
+    if rows and not kept:
+        note_replaced(view, low, high, left_out)
+    elif rows and kept[0] is not rows[0]:
+        note_replaced(view, *((kept[0][0] + b"\x00", high) if cursor.reverse else (low, kept[0][0])), left_out)
+    if cursor.own:
+        own = cursor.own.between(low, high, cursor.reverse)
+        entries = merge(kept, own, key=itemgetter(0), reverse=cursor.reverse)
+        cursor.merged = _values(entries, cursor.keys_only, cursor.locks_met)
+    return kept
+
+
+def note_replaced(view: ReadView, low: bytes, high: bytes, own: OwnKeys) -> None:
+    """Remember that all of the snapshot's rows in [low, high) have keys of ``own``."""
+    view.replaced = view.replaced or ReplacedRanges()
+    view.replaced.add(low, high or BEYOND_ALL_KEYS, own)
+
+
+def _pass_replaced(cursor: TxnCursor, view: ReadView) -> bool:
+    """Advance the cursor over rows of which none counts, if it is known to stand before such."""
+    at = cursor.high if cursor.reverse else cursor.low
+    known = view.replaced and view.replaced.around(at, cursor.reverse, cursor.left_out)
+    if not known:
+        return False
+    if cursor.reverse:
+        cursor.high = known[0]
+    else:
+        cursor.low = known[1]
+    cursor.finished = cursor.low >= (cursor.high if cursor.reverse else cursor.high or BEYOND_ALL_KEYS)
+    return True
+
+
+def _values(
+    entries: Iterable[tuple[bytes, Entry]], keys_only: bool, locks_met: list[tuple[bytes, HeldLock]]
+) -> Iterator[Row]:
+    for key, entry in entries:
+        if isinstance(entry, HeldLock):
+            locks_met.append((key, entry))
+        value = entry.value if isinstance(entry, HeldLock) else entry
+        if value is not None:
+            yield key, b"" if keys_only else value
 
 
 def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[Row]]:
@@ -201,21 +279,3 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[
         if rows:
             resize(core, cursor, rows)
         return rows
-
-
-def _with_changes(rows: list[Row], cursor: TxnCursor, low: bytes, high: bytes) -> list[Row]:
-    """Rows of [low, high) as the transaction sees them."""
-    changes = cursor.changes
-    if not changes:
-        return rows
-    first = bisect_left(changes, (low,))
-    last = bisect_left(changes, (high,)) if high else len(changes)
-    if first == last:
-        return rows
-    merged: dict[bytes, bytes | None] = dict(rows)
-    merged.update(changes[first:last])
-    return [
-        (key, b"" if cursor.keys_only else value)
-        for key, value in sorted(merged.items(), reverse=cursor.reverse)
-        if value is not None
-    ]

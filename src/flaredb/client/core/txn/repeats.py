@@ -90,6 +90,7 @@ class Repeats:
         if not txn.is_pessimistic:
             for lock in txn.locks.values():
                 lock.has_value = False  # it reads its snapshot, which holds even if the turn ends too early
+            txn.ordered = None
 
 
 def lock_rest(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Plan[None]:

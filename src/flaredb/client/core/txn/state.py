@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import field
 from enum import Enum
 from typing import NamedTuple
@@ -10,6 +10,7 @@ from typing import NamedTuple
 from flaredb.client.core.errors import ClosedError, ConflictError, TransactionTooLargeError, shown
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.key_errors import AGAIN
+from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
 from flaredb.client.core.txn.read_set import ReadSet
 from flaredb.client.core.txn.view import Changes, ReadView
 from flaredb.lazy_dataclasses import dataclass
@@ -44,7 +45,7 @@ class HeldLock:
     """Unix time at which that value expires; 0: never."""
 
     is_read: bool = False
-    """The caller has seen that value, or a scan will return it."""
+    """The caller has seen that value."""
 
 
 class Expiry(NamedTuple):
@@ -107,6 +108,12 @@ class TxnState:
 
     relies_on: dict[bytes, int] = field(default_factory=dict)
     """Key -> Unix time in milliseconds, of values that it has read and that must not expire before its commit."""
+
+    version: int = 0
+    """Counts the changes of ``writes`` and of the values in ``locks``."""
+
+    ordered: OwnRows | None = None
+    """These in key order, once a scan has needed that. They hold if they are of this ``version``."""
 
     size_bytes: int = 0
     checked: set[bytes] = field(default_factory=set)
@@ -183,6 +190,7 @@ class TxnState:
         """Buffer all of these writes or, after TransactionTooLargeError, none."""
         self.size_bytes = self.size_with(pairs)
         self.writes.update(pairs)
+        self._note_own(pairs)
         for key, value in pairs.items() if expiry is not None or self.expiries else ():
             if expiry is not None and value is not None:
                 self.expiries[key] = expiry
@@ -218,11 +226,57 @@ class TxnState:
                 key=key,
             )
 
-    def changes(self) -> Changes:
-        """What this transaction sees in place of its snapshot: values that it has locked, and its writes."""
-        if not self.locks:
-            return self.writes
-        return {key: lock.value for key, lock in self.locks.copy().items() if lock.has_value} | self.writes
+    def hold(self, locks: Mapping[bytes, HeldLock]) -> None:
+        """Take new locks."""
+        self.locks.update(locks)
+        self._note_own({key: lock for key, lock in locks.items() if lock.has_value and key not in self.writes})
+
+    def drop_lock(self, key: bytes) -> None:
+        """Forget a lock, if it is held, that is being given up while the transaction goes on."""
+        if (held := self.locks.pop(key, None)) is not None:
+            self.version += 1
+            if held.is_read:
+                self.unprotected = key
+
+    def _note_own(self, entries: Mapping[bytes, Entry]) -> None:
+        ordered, version = self.ordered, self.version
+        if ordered is not None and ordered.keys.version == version:
+            self.ordered = ordered.updated(entries, version + 1)
+        self.version = version + 1
+
+    def own_rows(self) -> OwnRows:
+        """What this transaction sees in place of its snapshot: values that it has locked, and its writes.
+
+        Another thread may be writing. That is why each table is copied in one step, after the version was read.
+        """
+        version, ordered = self.version, self.ordered
+        if ordered is not None and ordered.keys.version >= version:
+            return ordered
+        entries: dict[bytes, Entry] = {key: lock for key, lock in self.locks.copy().items() if lock.has_value}
+        entries.update(self.writes)
+        if not entries:
+            return NO_ROWS
+        self.ordered = ordered = OwnRows.of(entries, version)
+        return ordered
+
+    def own_values(self, keys: Iterable[bytes]) -> Changes:
+        """The same for some keys."""
+        found: Changes = {}
+        for key in keys if self.writes or self.locks else ():
+            if key in self.writes:
+                found[key] = self.writes[key]
+            elif (held := self.locks.get(key)) is not None and held.has_value:
+                found[key] = held.value
+        return found
+
+    def note_scanned_locks(self, locks: Iterable[tuple[bytes, HeldLock]]) -> None:
+        """Remember that a scan has used the values of locks, which were held when it began."""
+        for key, held in locks:
+            held.is_read = True
+            if self.locks.get(key) is not held:
+                self.unprotected = key
+            if self.reads is not None and held.expires_ms:
+                self.relies_on.setdefault(key, held.expires_ms)
 
     def note_read(self, keys: list[bytes]) -> None:
         """Remember keys that were read without a lock."""

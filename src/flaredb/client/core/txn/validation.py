@@ -77,11 +77,10 @@ def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes
 
 
 def _check_range(core: TxnCore, view: ReadView, all_reads: ReadSet, before: ReadRange, deadline_ms: int) -> Plan[None]:
-    rows_max = before.digest.rows + len(before.own_keys) + 1
     low, high = before.passed()
     expected = before.digest.value()  # a page that was fetched ahead may still be added
-    cursor = reads.open_cursor(low, high, rows_max, before.reverse, before.keys_only, {})
-    cursor.view = view
+    cursor = reads.open_cursor(low, high, before.digest.rows + 1, before.reverse, before.keys_only)
+    cursor.view, cursor.left_out = view, before.own_keys
     now = RowsDigest()
     while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
         now.add(rows, before.own_keys)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
+from flaredb.client.core.txn.own_rows import ReplacedRanges
 from flaredb.lazy_dataclasses import dataclass
 
 Changes = dict[bytes, bytes | None]
@@ -40,3 +41,5 @@ class ReadView:
     seen: SeenTxns = field(default_factory=SeenTxns)
     expiries: dict[bytes, int] = field(default_factory=dict)
     """Key -> Unix time in milliseconds, of the values that gets have found and that expire."""
+    replaced: ReplacedRanges | None = None
+    """None until a scan has met rows that the transaction's own replace."""
