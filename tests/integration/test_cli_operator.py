@@ -128,13 +128,14 @@ def test_doctor_of_a_whole_cluster(cluster: Cluster) -> None:
 
 def test_compact_gives_space_back_at_once(cluster: Cluster) -> None:
     with cluster.connect(timeout=HANG_S, idempotent=True) as db:
-        db.put(b"large", os.urandom(3_000_000))
-        db.delete(b"large")
+        for key, size_bytes in ((b"large", 3_000_000), (b"small for its region's log", 900_000)):
+            db.put(key, os.urandom(size_bytes))
+            db.delete(key)
 
     def is_small(code: int, stores: Any) -> bool:
-        return code == 0 and len(stores) == 3 and all(store["bytes_after"] < 2_000_000 for store in stores)
+        return code == 0 and len(stores) == 3 and all(store["bytes_after"] < 500_000 for store in stores)
 
-    told_at_last(cluster, is_small, "ctl", "compact")  # the Raft log keeps the value for some seconds
+    told_at_last(cluster, is_small, "ctl", "compact")  # a follower may not have the delete yet
     code, _, error = run(cluster, "ctl", "compact", "999")
     assert code != 0
     assert "999" in error

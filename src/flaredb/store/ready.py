@@ -1,4 +1,4 @@
-"""Handles Raft's Readys in an order that never acknowledges what is not durable. Nothing else writes Raft state.
+"""Handles Raft's Readys in an order that never acknowledges what is not durable. Only this writes Raft state in a step.
 
     1  stage term, vote and entries of every touched region into one batch
     2  a leader's appends may leave at once

@@ -176,7 +176,7 @@ class StoreNode:
         self._closers.append(self.loop.stop)
         self._prefetcher = Prefetcher(engine, self.loop.submit, self.counters)
         self._closers.append(self._prefetcher.close)
-        self._reclaimer = Reclaimer(engine, self.loop.submit)
+        self._reclaimer = Reclaimer(engine, self.loop.submit, store=store)
         self._closers.append(self._reclaimer.stop)
 
         snapshots.connect(cluster_id, known, store, self.loop.submit, self._addresses.resolve, self._security.outgoing)

@@ -29,6 +29,8 @@ from flaredb.model.limits import MIB
 from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event, once_per
 from flaredb.store.messages import ReadFailed
+from flaredb.store.replication.compact_log import drop_log
+from flaredb.store.state import StoreState
 from flaredb.wire.admin import Compaction
 
 LOOK_SECONDS = 5.0
@@ -61,6 +63,8 @@ LOG_BYTES_MIN = 16 * MIB
 LOG_CALM_SECONDS = 30.0
 """A store that has been calm for this long flushes its memtables, if its write-ahead log is larger than that."""
 
+DROP_SLICE_SECONDS = 0.002
+
 log = logging.getLogger(__name__)
 
 
@@ -68,8 +72,14 @@ class Reclaimer:
     """Use it on the event loop's thread only."""
 
     def __init__(
-        self, engine: RocksEngine, submit: Callable[[ReadFailed], None], look_seconds: float = LOOK_SECONDS
+        self,
+        engine: RocksEngine,
+        submit: Callable[[ReadFailed], None],
+        look_seconds: float = LOOK_SECONDS,
+        store: StoreState | None = None,
     ) -> None:
+        """``store``: its Raft logs are dropped before an administrator's compaction."""
+        self._store = store
         self._engine = engine
         self._submit = submit
         self._look_s = look_seconds
@@ -244,6 +254,8 @@ class Reclaimer:
             self._lacking_bytes = 0 if self._make_room(0) else max(-self._room_bytes(), 1)
             if self._lacking_bytes:
                 return
+            if self._store is not None:
+                await self._drop_logs(self._store)
             await self._flush()
             left = [(cf, *span) for cf in ALL_CFS for span in self._spans(cf)]
             while left:
@@ -254,6 +266,20 @@ class Reclaimer:
                     return
         finally:
             self._is_forced = False
+
+    async def _drop_logs(self, store: StoreState) -> None:
+        """The logs hold the values of deleted rows too, for as long as they are below the thresholds."""
+        applied = {region_id: replica.applied_index for region_id, replica in store.peers.items()}
+        await self._flush()  # which makes these indexes durable
+        began_s = time.perf_counter()
+        for region_id, index in applied.items():
+            try:
+                drop_log(store, region_id, index)
+            except EngineError as error:
+                self._submit(ReadFailed(error))
+                raise
+            if time.perf_counter() - began_s > DROP_SLICE_SECONDS:
+                began_s = await self._rest(began_s)
 
     def _spans(self, cf: str) -> list[tuple[bytes, bytes | None]]:
         """All keys of a column family that has files, cut so that each piece is a short compaction."""

@@ -16,7 +16,7 @@ from flaredb.store.replicas.peer import Peer, PeerParts, Replica
 class Hibernated(Replica):
     """Invariants: the log ends at ``rest.index``, which is committed and applied; nothing waits here."""
 
-    __slots__ = ("kept", "rest", "truncated_index", "vote")
+    __slots__ = ("kept", "log_size_bytes", "rest", "truncated_index", "vote")
 
     def __init__(self, peer: Peer, keeps_node: bool) -> None:
         """Take the place of ``peer``. Pre: its node is settled, and everything is written to the engine.
@@ -28,6 +28,7 @@ class Hibernated(Replica):
         """The state from which the Raft node is created again."""
         self.vote = peer.node.vote
         self.truncated_index = peer.storage.apply_state.truncated_index
+        self.log_size_bytes = peer.storage.log_size_bytes
         self.kept = peer if keeps_node else None
         """Set for a leader with members on silent stores: how far those are, and since when they are silent."""
 
@@ -54,6 +55,7 @@ class Hibernated(Replica):
         """The replica with its Raft node, read from the engine unless it was kept. Errors: StateCorrupted."""
         peer = self.kept or Peer(parts, self.meta, self.region, rest=self.rest)
         peer.take_facts(self)
+        peer.storage.log_size_bytes = self.log_size_bytes
         return peer
 
     def status(self) -> dict[str, Any]:

@@ -10,9 +10,12 @@ from __future__ import annotations
 
 import contextlib
 
+from flaredb.model.ids import RegionId
 from flaredb.raft import ProgressState, ProposalDropped
 from flaredb.store.config import StoreConfig
+from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.raft_storage import RaftStorage
 from flaredb.store.state import StoreState
 from flaredb.wire.entries import encode_compact_log
 
@@ -31,12 +34,17 @@ def compactable_index(config: StoreConfig, peer: Peer) -> int:
 
 
 def is_compactable(config: StoreConfig, peer: Peer) -> bool:
-    """True if ``raft-log-gc-threshold`` entries can be dropped, or about ``raft-log-gc-size-threshold`` bytes."""
+    """True if ``raft-log-gc-threshold`` entries can be dropped, or about ``raft-log-gc-size-threshold`` bytes.
+
+    The bytes include entries whose applying is not durable yet: only the sync of a later entry makes it so, and in an
+    idle region that entry is the compaction.
+    """
     storage, limits = peer.storage, config.raftstore
     truncated = storage.apply_state.truncated_index
     count = compactable_index(config, peer) - truncated
     if count >= limits.raft_log_gc_threshold:
         return True
+    count = max(count, min(peer.applied_index, *(member.matched for member in peer.node.progress.values())) - truncated)
     return count > 0 and storage.log_size_bytes * count >= limits.raft_log_gc_size_threshold_bytes * (
         storage.last - truncated
     )
@@ -109,6 +117,33 @@ def compact_all_logs(store: StoreState) -> None:
             with contextlib.suppress(ProposalDropped):
                 peer.node.propose(b"", encode_compact_log(index))
             store.touched.add(peer.region.id)
+
+
+def drop_log(store: StoreState, region_id: RegionId, index: int) -> None:
+    """Drop this store's log of a region up to ``index``, for an administrator. It needs no proposal and wakes nobody.
+    A leader keeps what another replica lacks.
+
+    Pre: no step runs, and ``index`` is durably applied. Errors: EngineError, StateCorrupted.
+    """
+    replica = store.peers.get(region_id)
+    if replica is None or not replica.is_initialised:
+        return
+    peer = replica.kept if isinstance(replica, Hibernated) else replica
+    if peer is not None and peer.install is not None:
+        return
+    index = min(index, replica.applied_index)
+    if peer is not None and peer.is_leader:
+        index = min(index, *(member.matched for member in peer.node.progress.values()))
+    storage = peer.storage if peer else RaftStorage(store.engine, replica.region, 0, store.outgoing_snapshots)
+    if index <= storage.apply_state.truncated_index:
+        return
+    batch = store.engine.batch()
+    storage.compact_to(index, batch)
+    storage.set_apply_state(batch)
+    store.engine.write(batch)
+    replica.synced_applied_index = max(replica.synced_applied_index, index)
+    if isinstance(replica, Hibernated):
+        replica.truncated_index, replica.log_size_bytes = index, storage.log_size_bytes
 
 
 def trim_log_caches(store: StoreState) -> None:

@@ -32,6 +32,9 @@ that has the region's initial state (wire facts 4.9)."""
 SIZED_LOG_COUNT = 4096
 """From this number of entries on, the size of a log is looked up when it is loaded."""
 
+MEASURED_ENTRIES_MAX = 16
+"""If a compaction leaves so few entries outside the cache, their size is looked up. An average says nothing of them."""
+
 
 class RaftStorage:
     """Implements raft.Storage.
@@ -285,6 +288,9 @@ class RaftStorage:
             self._cache_bytes = sum(entry_size_bytes(entry) for entry in self._cache)
         if index + 1 >= self._cache_first:
             self.log_size_bytes = self._cache_bytes
+        elif self._cache_first - (index + 1) <= MEASURED_ENTRIES_MAX:
+            start, end = log_key(self.region.id, index + 1), log_key(self.region.id, self._cache_first)
+            self.log_size_bytes = self._cache_bytes + self._engine.approximate_size_bytes(CF_RAFT, start, end)
 
 
 def _load_states(engine: Engine, region: Region) -> tuple[ApplyState, HardState]:
