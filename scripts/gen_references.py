@@ -18,7 +18,7 @@ from flaredb.cli.main import cli
 
 ROOT = Path(__file__).resolve().parents[1]
 NOTICE = "<!-- Made by scripts/gen_references.py: change the code and run `make docs`. -->"
-MODULES = ["", ".aio", ".codecs", ".recipes", ".testing"]
+MODULES = ["", ".aio", ".codecs", ".tuples", ".recipes", ".testing"]
 MODULES += [".integrations.asgi", ".integrations.django", ".integrations.opentelemetry"]
 RETURNED = ["core.watching.Event", "sync_watch.SyncWatch", "aio_watch.AsyncWatch", "aio_typed.AsyncTypedClient"]
 RETURNED += ["database.sync_watch.DatabaseWatch", "core.txn.events.CommitEvent", "core.txn.events.Committed"]

@@ -1,8 +1,8 @@
 """Converts keys and values between bytes and the text of the command line.
 
-Input may be ``b'a\\x00'``, ``hex:6100`` or ``b64:YQA=``; anything else is plain text (model/keys.py). Output is plain
-text if that reads back as the same bytes, otherwise a bytes literal. JSON has both ``key`` in this notation and
-``key_hex`` for programs.
+Input may be ``b'a\\x00'``, ``b'a/'+('tuple', 1)``, ``hex:6100`` or ``b64:YQA=``; anything else is plain text
+(model/keys.py). Output is plain text if that reads back as the same bytes, otherwise a bytes literal. JSON has both
+``key`` in this notation, without tuples, and ``key_hex`` for programs.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from flaredb.model.keys import format_key, parse_key, parse_key_list
+from flaredb.model.keys import format_key, is_tuple_key, parse_key, parse_key_list
 from flaredb.model.notation import MARKS
 
 _CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
@@ -59,7 +59,21 @@ class BytesType(click.ParamType):  # type: ignore[type-arg]
             self.fail(str(error).replace("a key", f"a {self.name}"), param, context)
 
 
+class TuplePrefix(bytes):
+    """A prefix that was written as a tuple, and so matches whole parts."""
+
+
+class PrefixType(BytesType):
+    """A prefix in any notation."""
+
+    def convert(self, value: Any, param: click.Parameter | None, context: click.Context | None) -> Any:
+        """The bytes; a TuplePrefix for a tuple."""
+        prefix = super().convert(value, param, context)
+        return TuplePrefix(prefix) if isinstance(value, str) and is_tuple_key(value) else prefix
+
+
 KEY = BytesType("key")
+PREFIX = PrefixType("key")
 KEYS = BytesType("key", many=True)
 VALUE = BytesType("value")
 VALUE_OR_STDIN = BytesType("value", or_stdin=True)

@@ -237,6 +237,7 @@ def format_key(key: bytes) -> str:
 def parse_key(text: str) -> bytes:
     """Parse a key: a literal as of :func:`format_key`, ``hex:`` or ``b64:`` and digits, or plain text (UTF-8).
 
+    A tuple may follow a literal: ``b'issues/'+('web', 10)``.
     Plain text that itself starts with one of these prefixes is written as a literal: ``b'hex:61'``.
     Errors: ValueError that says what is wrong.
     """
@@ -255,11 +256,35 @@ def parse_key(text: str) -> bytes:
                 f'"{text}" is not a key: after b64: comes base64 with its padding, such as b64:AP8='
             ) from error
     if text[:2] in ("b'", 'b"'):
-        return _parse_literal(text)
+        return _parse_tuple_key(text) if is_tuple_key(text) else _parse_literal(text)
     return text.encode("utf-8", "surrogateescape")
 
 
 _LITERAL = r"""(?:b?(?:'[^'\\]*+(?:\\.[^'\\]*+)*+'|"[^"\\]*+(?:\\.[^"\\]*+)*+")\s*+)++"""
+
+
+_QUOTED = r"""(?:'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+")"""
+_TUPLE_PREFIX = rf"b{_QUOTED}(?=\+\()"
+_TUPLE = rf"""\((?:{_QUOTED}|[^'"()]|""" * 8 + "(?!)" + r")*+\)" * 8
+"""Parentheses that match, nested up to 8 deep."""
+
+LITERAL_KEY = rf"b{_QUOTED}(?:\+{_TUPLE})?"
+"""The pattern that finds the end of a literal, and of its tuple, among other words."""
+
+
+def is_tuple_key(text: str) -> bool:
+    """Whether a key is written as a literal and a tuple."""
+    return re.match(_TUPLE_PREFIX, text) is not None
+
+
+def _parse_tuple_key(text: str) -> bytes:
+    from flaredb.tuple_notation import parse_tuple  # here, because it takes milliseconds to load
+
+    _, prefix, rest = re.split(f"({_TUPLE_PREFIX})", text, maxsplit=1)
+    try:
+        return _parse_literal(prefix) + parse_tuple(rest[1:])
+    except ValueError as error:
+        raise ValueError(f"{text} is not a key: {error}") from error
 
 
 def _parse_literal(text: str) -> bytes:
@@ -280,18 +305,18 @@ def _parse_literal(text: str) -> bytes:
     return value
 
 
-_LISTED_KEY = re.compile(r"""\s*(b'(?:\\.|[^'\\])*'|b"(?:\\.|[^"\\])*"|[^,]*)\s*(,|$)""")
+_LISTED_KEY = rf"\s*({LITERAL_KEY}|[^,]*)\s*(,|$)"
 
 
 def parse_key_list(text: str) -> tuple[bytes, ...]:
-    """Parse comma-separated keys, in the order given. A comma inside b'...' belongs to the key.
+    """Parse comma-separated keys, in the order given. A comma inside b'...' or its tuple belongs to the key.
 
     Errors: ValueError as :func:`parse_key`, and for an empty item.
     """
     keys: list[bytes] = []
     position = 0
     while position <= len(text):
-        match = _LISTED_KEY.match(text, position)
+        match = re.compile(_LISTED_KEY).match(text, position)
         if match is None or not match[1].strip():
             raise ValueError(f'"{text}" is no list of keys: write them with one comma between two, such as b,hex:00ff')
         keys.append(parse_key(match[1].strip()))

@@ -17,3 +17,13 @@ def shown(raw: bytes) -> str:
     if not text.isprintable() or text.strip() != text or not text or text.startswith((*MARKS, "-", "+inf")):
         return format_key(raw)
     return text
+
+
+def shown_key(key: bytes) -> str:
+    """As ``shown``, but a key that looks like a prefix and a tuple is shown as such: b'issues/'+('web', 10)."""
+    text = shown(key)
+    if not text.startswith(MARKS):
+        return text
+    from flaredb.tuple_notation import format_tuple_key  # here, because it takes milliseconds to load
+
+    return format_tuple_key(key) or text

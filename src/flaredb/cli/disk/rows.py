@@ -17,7 +17,7 @@ from flaredb.cli.terminal import echo
 from flaredb.client.core.limits import prefix_end
 from flaredb.engine.base import CF_DEFAULT
 from flaredb.model.commands import DATA_CFS
-from flaredb.model.notation import shown
+from flaredb.model.notation import shown, shown_key
 
 _PAIR = [Column("key"), Column("value")]
 _FAMILY = click.option("--cf", type=click.Choice(DATA_CFS), default=CF_DEFAULT, help="column family, if not default")
@@ -33,7 +33,7 @@ def get(session: Session, directory: Path, key: bytes, cf: str) -> int:
     with open_store(directory) as engine:
         value = engine.get(cf, key)
     if value is None:
-        echo(f"flaredb: {shown(key)} has no value here", err=True)
+        echo(f"flaredb: {shown_key(key)} has no value here", err=True)
         return EXIT_NO
     session.show(json_row(key, value), shown(value))
     return EXIT_DONE
@@ -49,7 +49,7 @@ def scan(session: Session, directory: Path, bounds: Bounds, limit: int | None, c
     """Print the pairs of a range in DIR in key order; without options, all of them."""
     with open_store(directory) as engine, Rows(session.form, _PAIR) as rows:
         for key, value in engine.scan(cf, *key_range(bounds), limit=limit):
-            rows.add([shown(key), shown(value)], json_row(key, value))
+            rows.add([shown_key(key), shown(value)], json_row(key, value))
 
 
 def key_range(bounds: Bounds) -> tuple[bytes, bytes | None]:

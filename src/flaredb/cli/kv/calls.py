@@ -208,7 +208,7 @@ def range_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
     Errors: UsageError if --prefix is combined with others, or --start is above --end.
     """
-    from flaredb.cli.notation import KEY
+    from flaredb.cli.notation import KEY, PREFIX, TuplePrefix
 
     @functools.wraps(function)
     def checked(*args: Any, prefix: bytes | None, start: bytes | None, end: bytes | None, **options: Any) -> Any:
@@ -216,12 +216,16 @@ def range_options(function: Callable[..., Any]) -> Callable[..., Any]:
             raise click.UsageError("write --prefix, or --start and --end, not both")
         if start and end and start > end:
             raise click.UsageError("--start is above --end: nothing lies between them; exchange them")
+        if isinstance(prefix, TuplePrefix):
+            prefix = bytes(prefix)
+            if prefix.endswith(b"\x00"):  # ("a\0b",) begins with the bytes of ("a",)
+                prefix, start, end = None, prefix, prefix + b"\xff"
         return function(*args, bounds={"prefix": prefix, "start": start, "end": end}, **options)
 
     for option in (
         click.option("--end", type=KEY, metavar="KEY", help="up to this key, exclusive"),
         click.option("--start", type=KEY, metavar="KEY", help="from this key on, inclusive"),
-        click.option("--prefix", type=KEY, metavar="KEY", help="the keys that start with this"),
+        click.option("--prefix", type=PREFIX, metavar="KEY", help="the keys that start with this"),
     ):
         checked = option(checked)
     return checked

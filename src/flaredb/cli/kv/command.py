@@ -37,4 +37,6 @@ def kv() -> None:
 
     Keys and values are written as text, "b'a\\x00'" (in quotes, or the shell takes its own), hex:6100 or b64:YQA=, and
     shown as text or b'a\\x00', whichever reads back as the same bytes. The exit status is 3 for a key without a value.
+
+    A key that is a prefix and a tuple is written and shown as "b'issues/'+('web', 10)".
     """

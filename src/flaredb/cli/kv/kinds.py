@@ -12,7 +12,7 @@ import click
 from flaredb.cli.kv.calls import TXN_HELP, Bounds, Call
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
-from flaredb.model.notation import shown
+from flaredb.model.notation import shown_key
 
 PLAIN = "plain"
 TXN = "txn"
@@ -115,9 +115,9 @@ async def report_missing(call: Call, keys: Sequence[bytes]) -> None:
         with contextlib.suppress(FlareDBError):  # TiKV may have no other kind
             elsewhere = set(await _present(brief, kind, keys))
     for key in keys:
-        echo(f"flaredb: {shown(key)} has no value", err=True)
+        echo(f"flaredb: {shown_key(key)} has no value", err=True)
         if key in elsewhere:
-            echo(f"flaredb: {shown(key)} exists as a {NOUNS[kind]}; {advice}", err=True)
+            echo(f"flaredb: {shown_key(key)} exists as a {NOUNS[kind]}; {advice}", err=True)
 
 
 async def report_empty(call: Call, is_txn: bool, bounds: Bounds) -> None:

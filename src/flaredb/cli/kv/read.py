@@ -12,7 +12,7 @@ from flaredb.cli.kv.kinds import TXN, kind_options, report_empty, report_left_ou
 from flaredb.cli.notation import KEY, json_key, json_row
 from flaredb.cli.output import Column
 from flaredb.cli.terminal import echo
-from flaredb.model.notation import shown
+from flaredb.model.notation import shown, shown_key
 
 
 @data_command("get", has_txn=True)
@@ -54,7 +54,7 @@ async def _get_many(call: Call, keys: tuple[bytes, ...]) -> int:
             if value is None:
                 missing.append(key)
             else:
-                rows.add([shown(key), shown(value)], json_row(key, value))
+                rows.add([shown_key(key), shown(value)], json_row(key, value))
     return await _missing(call, missing)
 
 
@@ -81,12 +81,12 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
             keys = call.db.scan(**bounds, reverse=reverse, limit=limit, keys_only=True, **call.options)
             async for key in keys:
                 call.session.met(key)
-                rows.add([shown(key)], json_key(key))
+                rows.add([shown_key(key)], json_key(key))
         else:
             pairs = call.db.scan(**bounds, reverse=reverse, limit=limit, **call.options)
             async for key, value in pairs:
                 call.session.met(key)
-                rows.add([shown(key), shown(value)], json_row(key, value))
+                rows.add([shown_key(key), shown(value)], json_row(key, value))
     if key is None:
         await report_empty(call, call.is_txn, bounds)
 

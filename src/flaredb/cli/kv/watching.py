@@ -12,7 +12,7 @@ from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
 from flaredb.cli.notation import in_file, json_key
 from flaredb.cli.output import chosen, tsv_line
 from flaredb.cli.terminal import echo
-from flaredb.model.notation import shown
+from flaredb.model.notation import shown, shown_key
 
 if TYPE_CHECKING:
     from flaredb.client.core.watching import Event
@@ -59,7 +59,7 @@ def _kind(event: Event) -> str:
 
 
 def _line(event: Event, old_values: bool) -> str:
-    cells = [_kind(event), shown(event.key), "" if event.value is None else shown(event.value)]
+    cells = [_kind(event), shown_key(event.key), "" if event.value is None else shown(event.value)]
     if old_values:
         cells.append("" if event.old_value is None else shown(event.old_value))
     return tsv_line(cells).rstrip("\t")

@@ -15,7 +15,7 @@ from flaredb.cli.kv.kinds import NOUNS, PLAIN, TXN, count_some, kind_options, re
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
-from flaredb.model.notation import shown
+from flaredb.model.notation import shown, shown_key
 
 BATCH_KEYS = 1_000
 
@@ -33,7 +33,7 @@ async def put(call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s
         value = sys.stdin.buffer.read()
     if if_absent:
         if not await call.db.put_if_absent(key, value, ttl=ttl_s, **call.options):
-            echo(f"flaredb: {shown(key)} has a value already; nothing was written", err=True)
+            echo(f"flaredb: {shown_key(key)} has a value already; nothing was written", err=True)
             return EXIT_NO
     else:
         await call.db.put(key, value, ttl=ttl_s, **call.options)
@@ -54,7 +54,7 @@ async def cas(call: Call, key: bytes, old: bytes | None, new: bytes | None, abse
     result = await call.db.compare_and_swap(key, old, new, **call.options)
     if not result:
         found = "no value" if result.previous is None else shown(result.previous)
-        echo(f"flaredb: {shown(key)} has {found}; nothing was written", err=True)
+        echo(f"flaredb: {shown_key(key)} has {found}; nothing was written", err=True)
         return EXIT_NO
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
@@ -160,7 +160,7 @@ async def _batches(keys: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
 
 def _range_text(prefix: bytes | None, start: bytes | None, end: bytes | None) -> str:
     if prefix is not None:
-        return f"every key that starts with {shown(prefix)}"
-    bounds = [f"from {shown(start)} on"] if start else []
-    bounds += [f"below {shown(end)}"] if end else []
+        return f"every key that starts with {shown_key(prefix)}"
+    bounds = [f"from {shown_key(start)} on"] if start else []
+    bounds += [f"below {shown_key(end)}"] if end else []
     return f"every key {', '.join(bounds)}".rstrip()

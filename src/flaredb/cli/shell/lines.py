@@ -33,7 +33,7 @@ COMMANDS: Places = {
 }
 LEAVING = ("exit", "quit", "\\q")
 INTRODUCTION = """\
-Keys and values: text, b'a\\x00', hex:6100, b64:YQA=; quotes hold words with spaces together.
+Keys and values: text, b'a\\x00', hex:6100, b64:YQA=, b'a/'+('tuple', 1); quotes hold words with spaces together.
 "help get" tells more of a command; Ctrl-C ends one, Ctrl-D or exit leaves.
 """
 

@@ -12,7 +12,7 @@ from flaredb.cli.output import Column, Facts, Table
 from flaredb.cli.shell.caller import caller_of
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_bounds, format_key, format_range
-from flaredb.model.notation import shown
+from flaredb.model.notation import shown_key
 
 if TYPE_CHECKING:
     from flaredb.model.cluster import RegionRoute, StoreMeta
@@ -43,12 +43,12 @@ def where(session: Session, key: bytes) -> None:
 
     cluster: _Cluster = caller_of(session).ask_pd(find)
     if not cluster.routes:
-        raise FlareDBError(f"PD knows no region that has {shown(key)}: has a store joined?")
+        raise FlareDBError(f"PD knows no region that has {shown_key(key)}: has a store joined?")
     (route,) = cluster.routes
     region, leader = route.region, route.leader.store_id if route.leader else 0
     others = [peer.store_id for peer in region.peers if peer.store_id != leader]
     pairs = [
-        ("key", shown(key)),
+        ("key", shown_key(key)),
         ("region", f"{region.id} {format_range(region.start_key, region.end_key)}"),
         ("leader", f"store {leader} at {cluster.address(leader)}" if leader else "none is known"),
         ("others", ", ".join(f"store {store_id} at {cluster.address(store_id)}" for store_id in others) or "none"),

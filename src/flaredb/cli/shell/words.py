@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 
-from flaredb.model.keys import format_key
-from flaredb.model.notation import shown
+from flaredb.model.keys import LITERAL_KEY, format_key, is_tuple_key
+from flaredb.model.notation import shown_key
 
 _WORD = re.compile(
-    r"""\s*
+    rf"""\s*
     (?P<option>--?[a-z][-a-z]*=)?
-    (?: (?P<literal>b'(?:\\.|[^'\\])*' | b"(?:\\.|[^"\\])*")
+    (?: (?P<literal>{LITERAL_KEY})
       | '(?P<single>[^']*)'
       | "(?P<double>(?:\\["\\]|[^"])*)"
       | (?P<plain>[^\s]+)
@@ -27,6 +27,8 @@ def words_of(line: str) -> list[str]:
         found = _WORD.match(line, position)
         assert found is not None
         plain = found["plain"]
+        if plain is not None and is_tuple_key(plain):
+            raise ValueError(f"{plain} begins a tuple that does not end; its last parenthesis comes before a space")
         if plain is not None and plain.startswith(("'", '"', "b'", 'b"')):
             raise ValueError(f"{plain} begins with a quote that does not end; a quote ends before a space")
         if found["double"] is not None:
@@ -40,5 +42,5 @@ def words_of(line: str) -> list[str]:
 
 def word_of(key: bytes) -> str:
     """Write a key as one word of a line."""
-    text = shown(key)
-    return format_key(key) if " " in text or text[0] in "'\"" else text
+    text = shown_key(key)
+    return format_key(key) if (" " in text or text[0] in "'\"") and not is_tuple_key(text) else text

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from flaredb.model.keys import decode_memcomparable
-from flaredb.model.notation import shown
+from flaredb.model.notation import shown_key
 from flaredb.pd.cluster.heat import REPORT_MINUTES_MAX, REPORT_SECONDS
 from flaredb.pd.cluster.region_tree import RegionRecord
 
@@ -42,9 +42,9 @@ def key_space(records: Sequence[RegionRecord], history: History, minutes: int) -
 def key_label(key: bytes) -> str:
     """A region's bound for people. Transactional keys are shown as the client knows them."""
     try:
-        text = f"{shown(decode_memcomparable(key))} (txn)"
+        text = f"{shown_key(decode_memcomparable(key))} (txn)"
     except ValueError:
-        text = shown(key)
+        text = shown_key(key)
     return text if len(text) <= KEY_CHARACTERS_MAX else f"{text[:KEY_CHARACTERS_MAX]}…"
 
 
