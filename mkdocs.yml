@@ -15,6 +15,7 @@ nav:
   - Quickstart: docs/quickstart.md
   - A database in a directory: docs/directory.md
   - The database and its transactions: docs/transactions.md
+  - Modelling data: docs/modelling.md
   - The Python client and raw data: docs/client.md
   - Recipes: docs/recipes.md
   - The command line: docs/cli.md

@@ -66,7 +66,7 @@ def _beginnings(printable: bytes) -> list[int]:
 
 def _is_likely(parts: Key, data: bytes) -> bool:
     """Keys with NULs, such as integers of a fixed width, often are tuples by chance."""
-    is_little_endian = len(data) <= 8 and data.endswith(b"\x00\x00") and not isinstance(parts[-1], tuple)
+    is_little_endian = len(data) <= 8 and data.endswith(b"\x00\x00")
     is_padded = any(part is None or (isinstance(part, str | bytes) and not part) for part in parts)
     has_name = any(
         isinstance(part, UUID | date) or (isinstance(part, str) and part.isprintable() and part) for part in parts

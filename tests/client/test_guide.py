@@ -30,6 +30,7 @@ GUIDES = [
     ROOT / "README.md",
     ROOT / "docs" / "client.md",
     ROOT / "docs" / "transactions.md",
+    ROOT / "docs" / "modelling.md",
     ROOT / "docs" / "recipes.md",
 ]
 

@@ -83,6 +83,11 @@ def test_a_cursor_outlives_its_row_and_serves_any_limit_and_reader():
             assert snapshot.page(b"a", limit=1, after=first.cursor).records == [(b"a\0\0", b"a\0\0")]
 
 
+def test_the_form_of_a_cursor_stays():
+    with opened("database") as db:
+        assert db.page(b"a", limit=3).cursor == "AUSe3ZgAAA"
+
+
 def test_a_cursor_of_another_query_and_a_damaged_one_are_refused():
     with opened("database") as db:
         cursor = db.page(b"a", limit=3).cursor
