@@ -10,10 +10,11 @@ import argparse
 import statistics
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from typing import NamedTuple
+from uuid import uuid4
 
 import flaredb
 from flaredb.testing import Cluster
@@ -72,6 +73,11 @@ def compare_rates(row: str, sides: dict[str, tuple[Call, int]], arguments: argpa
         show(row, side, Timing(rate, [ms for each in rounds for ms in each[side].took_ms]), ratio)
 
 
+def alone_and_in_threads(calls: Mapping[str, Call]) -> dict[str, tuple[Call, int]]:
+    """Two sides for each call."""
+    return {f"{name}, {threads} at once": (call, threads) for name, call in calls.items() for threads in (1, 8)}
+
+
 # ---------------------------------------------------------------- rows
 
 
@@ -85,12 +91,29 @@ def ids(db: flaredb.Database, arguments: argparse.Namespace) -> None:
 
         return lambda: db.run_transaction(create)
 
-    for name, call in (("increment", creating(lambda txn: txn.increment(b"next-id"))),):
-        compare_rates("ids", {f"{name}, 1 thread": (call, 1), f"{name}, 8 threads": (call, 8)}, arguments)
+    calls = {"new_id": creating(lambda txn: txn.new_id()), "increment": creating(lambda txn: txn.increment(b"id"))}
+    compare_rates("ids", alone_and_in_threads(calls), arguments)
+
+
+def adds(db: flaredb.Database, arguments: argparse.Namespace) -> None:
+    """Transactions count on one key, and then also write a row of their own. The ratio is of rates."""
+
+    def with_row(count: Callable[[flaredb.Transaction, bytes], object]) -> Call:
+        def work(txn: flaredb.Transaction) -> None:
+            txn.put(b"row/" + uuid4().bytes, b"row")
+            count(txn, b"rows")
+
+        return lambda: db.run_transaction(work)
+
+    single = {"add": lambda: db.add(b"hits"), "increment": lambda: db.increment(b"hits")}
+    compare_rates("adds", alone_and_in_threads(single), arguments)
+    both = {"row, add": with_row(flaredb.Transaction.add), "row, increment": with_row(flaredb.Transaction.increment)}
+    compare_rates("adds", alone_and_in_threads(both), arguments)
 
 
 ROWS: list[Callable[[flaredb.Database, argparse.Namespace], None]] = [
     ids,
+    adds,
 ]
 
 

@@ -26,7 +26,9 @@ from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.reads import read
+from flaredb.txn.rows import encode_key
 from flaredb.txn.times import physical_ms
+from flaredb.txn.versions import lock_on
 from flaredb.txn.view import MemoryRows
 
 WAIT_MS = 1_000
@@ -114,7 +116,8 @@ class MemoryTransactions:
         chain = [WaitForEntry(waiting, lock.start_ts, lock.key)]
         while chain[-1].wait_for_txn != waiting:
             holder, key, since_ms = self._waits.get(chain[-1].wait_for_txn, (0, b"", 0))
-            if not holder or now_ms - since_ms > WAIT_MS:
+            held = lock_on(self._rows, encode_key(key))
+            if held is None or held.start_ts != holder or now_ms - since_ms > WAIT_MS:
                 self._waits[waiting] = lock.start_ts, lock.key, now_ms
                 return
             chain.append(WaitForEntry(chain[-1].wait_for_txn, holder, key))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from datetime import datetime
+from datetime import datetime, timedelta
 from types import TracebackType
 from typing import Self, TypeVar
 
@@ -78,6 +78,19 @@ class Database(SyncWrites, DictReads, DictWrites, Paging, Viewing):
     def _repeated(self, call: single_calls.Call[T], timeout: float | None, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""
         return self._client._run(single_calls.repeated(self._operations.core(cf), call, timeout), timeout)
+
+    def add(
+        self, key: Buffer, amount: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> None:
+        """Add to a counter, as increment does, without returning the sum. In a transaction that avoids conflicts."""
+        self._run(self._operations.add(key, amount, ttl, timeout), timeout)
+
+    def new_id(self, *, timeout: float | None = None) -> int:
+        """A number that no other call in this database gets, above all that were returned before this call began.
+
+        It is positive and fits a signed integer of 64 bits. There are large gaps. No key is written.
+        """
+        return self._run(self._operations.new_id(timeout), timeout)
 
     # ------------------------------------------------------------ transactions
 

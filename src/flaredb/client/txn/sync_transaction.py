@@ -80,6 +80,21 @@ class Snapshot(_Reads):
         self._run(self._operations.roll_back())
 
 
+class UncheckedReads(SyncReads, DictReads):
+    """A transaction's reads that cause no conflicts, by ``txn.unchecked``."""
+
+    def __init__(self, txn: Transaction) -> None:
+        self._txn = txn
+        self._client = txn._client
+        self._operations = txn._operations.unchecked()
+
+    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+        return self._txn._run(plan, timeout)
+
+    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+        return self._txn._begin(plan, timeout)
+
+
 class Transaction(_Reads, SyncWrites, DictWrites):
     """One transaction, by ``db.transaction()`` or ``db.run_transaction()``.
 
@@ -133,6 +148,31 @@ class Transaction(_Reads, SyncWrites, DictWrites):
     def insert(self, key: Buffer, value: Buffer, *, ttl: float | timedelta | None = None) -> None:
         """Write a pair whose key must not have a value. Errors: KeyExistsError."""
         self._order.change(self._operations.insert(key, value, ttl))
+
+    # ------------------------------------------------------------ ways not to conflict
+
+    def add(
+        self, key: Buffer, amount: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> None:
+        """Add to a counter without reading it, so that transactions which count do not conflict.
+
+        The commit adds to the value that the key has then. Values and ``ttl`` are as for increment, but it is the
+        commit that raises RequestRefusedError. Reads of the key see the sum, and are checked like any other.
+        """
+        self._order.change(self._operations.add(key, amount, ttl, timeout), timeout)
+
+    def new_id(self, *, timeout: float | None = None) -> int:
+        """As Database's: a unique, increasing number, for which transactions share no key."""
+        return self._run(self._operations.new_id(timeout), timeout)
+
+    @property
+    def unchecked(self) -> UncheckedReads:
+        """All reads, exempt from the commit's check: ``txn.unchecked.get(key)``. They see what the others see.
+
+        An optimistic commit still fails if a key that it writes has changed. A pessimistic transaction locks such a key
+        whether it has changed or not, so take the value to build on from get_for_update.
+        """
+        return UncheckedReads(self)
 
     # ------------------------------------------------------------ locks
 

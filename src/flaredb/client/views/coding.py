@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 from flaredb.client.core.errors import CodecError, shown
 from flaredb.client.core.limits import Buffer, as_bytes, overlap, prefix_end
 from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.adds import Summing, cannot_add, decimal_sum
 from flaredb.codecs import Codec, Name, codec_of
 from flaredb.model.modify import INTEGER_MAX, Action
 from flaredb.tuples import pack
@@ -173,6 +174,23 @@ class Coding(Generic[K, V]):
                 if codec.decode_value(codec.encode_value(sample)) == sample:
                     return
         raise TypeError("this codec's values are no integers: keep counters in another view, with codecs.json(int)")
+
+    def summing(self, amount: int) -> Summing:
+        """How a commit adds to a value of this codec. Errors: TypeError."""
+        if self.reads_counters:
+            return decimal_sum
+        self.check_holds_integers(amount)
+        return self._sum
+
+    def _sum(self, name: bytes, data: bytes | None, amount: int) -> bytes:
+        old = 0 if data is None else self._decoded(name, data)
+        if type(old) is not int:
+            raise cannot_add(name, amount, f"its value is {type(old).__name__}, not int")
+        new: Any = int(decimal_sum(name, b"%d" % old, amount))
+        try:
+            return self.encoded(name, new)
+        except Exception as error:
+            raise cannot_add(name, amount, f"the codec cannot store {new} ({error})") from error
 
     def joins_bytes(self, value: Any) -> bool:
         """True if the codec stores a value like this as it is, and reads whatever appending its bytes makes."""

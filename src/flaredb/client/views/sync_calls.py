@@ -318,6 +318,21 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         """
         return self._count("increment", int.__add__, key, by, given(raw, timeout, ttl=ttl))
 
+    def add(self, key: K, amount: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
+        """Add to a counter without reading it, so that transactions which count do not conflict. Not on raw data."""
+        calls, coding = self._database_calls("add"), self._coding
+        plan = calls._operations.add(coding.new_name(key), amount, ttl, timeout, coding.summing(amount))
+        calls._change(plan, timeout)
+
+    def new_id(self, *, timeout: float | None = None) -> int:
+        """A unique, increasing number, as the database gives them. Not on raw data."""
+        return int(self._database_calls("new_id").new_id(timeout=timeout))
+
+    def _database_calls(self, call: str) -> Any:
+        if not hasattr(self._calls, call):
+            raise TypeError(f"{call} needs a database, by flaredb.open: on raw data use increment")
+        return self._calls
+
     def minimum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:

@@ -81,6 +81,11 @@ class TypedTransaction(TypedWrites[K, V]):
         """Write a pair whose key must not have a value. Errors: KeyExistsError."""
         self._calls.insert(*self._coding.row(key, value), ttl=ttl)
 
+    @property
+    def unchecked(self) -> TypedReads[K, V]:
+        """As Transaction's: all reads, exempt from the commit's check."""
+        return TypedReads(self._calls.unchecked, self._coding)
+
     def get_for_update(self, key: K) -> V | None:
         """The value of a key that no other transaction may change before this one ends."""
         name = self._coding.name(key)

@@ -26,6 +26,7 @@ from flaredb.client.core.history import History
 from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
+from flaredb.client.core.txn.counting import forget_sums, write_sums
 from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import AGAIN, error_of, rolled_back
@@ -147,7 +148,9 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     if (key := txn.unprotected) is not None:
         yield from _end(core, txn, Phase.ROLLED_BACK)
         raise ConflictError(f"a scan has read key {shown(key)} under a lock that was then given up: {AGAIN}", key=key)
-    if not txn.writes:
+    if txn.adds:
+        txn.adds = txn.adds_between()
+    if not txn.writes and not txn.adds:
         try:
             check_unexpired(txn, txn.for_update_ts)
             if txn.is_pessimistic and txn.locks:
@@ -192,6 +195,7 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]
         # Its writes depend on nothing that it has read, so they may as well come after those of the other transaction.
         txn.start_ts = txn.for_update_ts = 0
         txn.locks, txn.asked, txn.primary = {}, set(), None
+        forget_sums(txn)
 
 
 def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeats | None) -> Plan[None]:
@@ -200,8 +204,12 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
     try:
         if repeats is not None and repeats.needs_turn:
             yield from repeats.take_turn(txn)
-        if txn.locks and not txn.is_pessimistic:
+        if (txn.locks or txn.adds) and not txn.is_pessimistic:
+            if not txn.locks:
+                txn.lock_ttl_ms = _ttl_ms(txn.commit_bytes)
             yield from lock_rest(core, txn, repeats is None, deadline_ms)
+        if txn.adds:
+            yield from write_sums(core, txn, deadline_ms)
         job = yield from _prepare(core, txn, deadline_ms)
     except ClientError:
         yield from _end(core, txn, Phase.ROLLED_BACK)

@@ -41,6 +41,11 @@ def keep_alive(core: TxnCore, txn: TxnState) -> Plan[None]:
         yield Background(keep_all(core), is_finished=False)
 
 
+def beat_soon(core: TxnCore, txn: TxnState) -> None:
+    """Let the next heartbeat come early, for short-lived locks whose transaction may have to wait."""
+    txn.kept_ms = min(txn.kept_ms, core.now_ms() - RENEWAL_MS + TICK_MS)
+
+
 def keep_versions(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     """Have PD keep the versions that a snapshot of the past reads.
 

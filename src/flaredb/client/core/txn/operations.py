@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import copy
-from typing import Any, Self
+from typing import Any, Self, cast
 
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import (
@@ -24,6 +24,7 @@ from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.core.txn import commit, reads
+from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
 from flaredb.client.core.txn.expiry import expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
@@ -33,6 +34,7 @@ from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Expiry, Phase, TxnState
+from flaredb.client.core.txn.unchecked import UncheckedState
 from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
@@ -77,6 +79,12 @@ class TxnOperations:
         timed._timeout_ms = check_timeout(timeout, self._options)
         return timed
 
+    def unchecked(self) -> Self:
+        """The same transaction, for reads that it does not remember."""
+        reading = copy(self)
+        reading.txn = cast(TxnState, UncheckedState(self.txn))
+        return reading
+
     def seconds_for(self, timeout: float | None) -> float:
         """How long a call with this ``timeout`` may take if it begins now."""
         txn = self.txn
@@ -93,6 +101,10 @@ class TxnOperations:
         return self.for_call(cf, timeout)._get(check_key(key, self._options))
 
     def _get(self, key: bytes) -> Plan[bytes | None]:
+        value = yield from self._get_before_add(key)
+        return add.to(key, value) if self.txn.adds and (add := self.txn.add_to(key)) else value
+
+    def _get_before_add(self, key: bytes) -> Plan[bytes | None]:
         txn = self.txn
         txn.check_open()
         if key in txn.writes:
@@ -136,8 +148,9 @@ class TxnOperations:
 
     def _ttl(self, key: bytes) -> Plan[float | None]:
         txn = self.txn
-        if (yield from self._get(key)) is None:
-            return None
+        value, add = (yield from self._get_before_add(key)), txn.add_to(key)
+        if value is None:
+            return None if add is None else float("inf") if add.expiry is None else add.expiry.ms / 1000
         if txn.reads is not None and key not in txn.writes:
             txn.reads.expiries.setdefault(key, expiry_read(txn, key))
         return seconds_left(txn, key)
@@ -178,6 +191,8 @@ class TxnOperations:
                     txn.reads.note(key, found.get(key))
                 if view.expiries:
                     self._rely_on(others)
+        if txn.adds:
+            found.update({key: add.to(key, found.get(key)) for key in keys if (add := txn.add_to(key))})
         return found
 
     def cursor(self, start: Any, end: Any, prefix: Any, reverse: bool, keys_only: bool, limit: int | None) -> TxnCursor:
@@ -188,7 +203,10 @@ class TxnOperations:
         self.txn.check_open()
         if self.txn.is_pessimistic:
             self.txn.read_ranges.append((low, high))
-        return open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())
+        cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())
+        if self.txn.adds and (adds := self.txn.adds_between(low, high)):
+            cursor.adds = ScannedAdds(adds, reverse, keys_only, limit)
+        return cursor
 
     def scan(self, *arguments: Any) -> tuple[TxnCursor, Callable[[], Plan[list[Row]]]]:
         """A cursor, and what makes the plan of its next page. ``arguments``: those of :meth:`cursor`, cf, timeout."""
@@ -212,6 +230,9 @@ class TxnOperations:
             cursor.locks_met.clear()
             if self.txn.reads is not None and cursor.passed is not None:
                 self.txn.reads.note_page(cursor.passed, rows, is_last=cursor.is_over and cursor.limit != 0)
+        if cursor.adds is not None:
+            rows = cursor.adds.merge(rows, is_last=cursor.is_over and cursor.limit != 0)
+            cursor.finished = cursor.is_over = cursor.is_over or cursor.adds.limit == 0
         return rows
 
     def page_with_expiry(self, cursor: TxnCursor) -> Plan[list[tuple[bytes, bytes, float | None]]]:
@@ -369,7 +390,7 @@ class TxnOperations:
         txn = self.txn
         yield from self._allow(expiry, key)
         txn.size_with({key: value})
-        if not txn.is_pessimistic or key in txn.locks:
+        if not txn.is_pessimistic or key in txn.locks or key in txn.adds:
             found = yield from self._get(key)  # the commit fails if another transaction has written the key since
         elif txn.reads is not None:
             found = yield from self._get_for_update(key)  # it may go on after the error, and rely on the value
@@ -406,6 +427,23 @@ class TxnOperations:
     ) -> Plan[int]:
         """Change a counter, and return its value afterwards."""
         return as_number(self.change(action, key, check_number(number), ttl, cf, timeout))
+
+    def add(
+        self, key: Any, amount: int, ttl: Any = None, timeout: float | None = None, summing: Summing = decimal_sum
+    ) -> Plan[None]:
+        """Add to a counter without reading it."""
+        check_number(amount)
+        operations, wanted = self.for_call(None, timeout), (check_key(key, self._options), amount, _from_commit(ttl))
+        return Immediate(self.txn.add, *wanted, summing) if ttl is None else operations._add(*wanted, summing)
+
+    def _add(self, key: bytes, amount: int, expiry: Expiry | None, summing: Summing) -> Plan[None]:
+        yield from self._allow(expiry, key)
+        self.txn.add(key, amount, expiry, summing)
+
+    def new_id(self, timeout: float | None = None) -> Plan[int]:
+        """Get a timestamp that nobody else gets. It is not the transaction's own."""
+        self.txn.check_open()
+        return self.core.timestamp(self.for_call(None, timeout)._deadline_ms())
 
     def append(
         self, key: Any, value: Any, ttl: Any = None, cf: str | None = None, timeout: float | None = None
@@ -482,7 +520,10 @@ class TxnOperations:
 
     def _get_for_update(self, key: bytes) -> Plan[bytes | None]:
         yield from self._lock([key])
-        return (yield from self._get(key))
+        value = yield from self._get_before_add(key)
+        if (add := self.txn.add_to(key)) is not None:
+            self.txn.write(key, add.to(key, value), add.expiry if value is None else self._expiry_of(key))
+        return self.txn.writes.get(key, value)
 
     def lock(self, keys: Iterable[Any]) -> Plan[None]:
         """Lock keys."""

@@ -14,6 +14,7 @@ from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAGE, Cursor, PageRequest, advance, resize
 from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.adds import ScannedAdds
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
@@ -122,6 +123,9 @@ class TxnCursor(Cursor):
 
     left_out: OwnKeys = NO_ROWS.keys
     """Keys whose rows in the snapshot do not count."""
+
+    adds: ScannedAdds | None = None
+    """The transaction's adds in the range when the scan began."""
 
     merged: Iterator[Row] | None = None
     """The rest of the last fetched page, with the own rows of its range."""

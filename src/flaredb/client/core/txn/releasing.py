@@ -10,16 +10,18 @@ from flaredb.txn.answers import PessimisticRollbackAnswer
 from flaredb.txn.commands import MAX_TS, PessimisticRollback
 
 
-def release(core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False) -> Plan[None]:
-    """Remove pessimistic locks. For the background: it goes on for CLEANUP_MS at most.
+def release(
+    core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False, deadline_ms: int = 0
+) -> Plan[None]:
+    """Remove pessimistic locks. Without a deadline it is for the background, and goes on for CLEANUP_MS at most.
 
     ``is_final``: the transaction will not lock these keys again, so that a late request can do no harm.
     """
-    return _release(core, txn.start_ts, MAX_TS if is_final else txn.for_update_ts, keys)
+    return _release(core, txn.start_ts, MAX_TS if is_final else txn.for_update_ts, keys, deadline_ms)
 
 
-def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]) -> Plan[None]:
-    deadline_ms = core.now_ms() + CLEANUP_MS
+def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes], deadline_ms: int) -> Plan[None]:
+    deadline_ms = deadline_ms or core.now_ms() + CLEANUP_MS
 
     def ask(items: Items) -> Plan[PessimisticRollbackAnswer]:
         command = PessimisticRollback(start_ts, for_update_ts, [key for (key,) in items])

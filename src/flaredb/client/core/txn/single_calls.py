@@ -13,6 +13,7 @@ from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan, T
 from flaredb.client.core.txn import commit, reads
+from flaredb.client.core.txn.adds import Summing, decimal_sum
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, ask_features
 from flaredb.client.core.txn.operations import TxnOperations, check_family
 from flaredb.client.core.txn.regions import TxnCore
@@ -128,6 +129,14 @@ class SingleCalls:
     ) -> Plan[int]:
         """Change a counter, and return its value afterwards."""
         return repeated(self.core(cf), lambda txn: txn.count_with(action, key, by, ttl), timeout)
+
+    def add(self, key: Any, amount: int, ttl: Any, timeout: float | None, summing: Summing = decimal_sum) -> Plan[None]:
+        """Add to a counter without reading it."""
+        return once(self.core(), lambda txn: txn.add(key, amount, ttl, None, summing), timeout)
+
+    def new_id(self, timeout: float | None) -> Plan[int]:
+        """Get a timestamp that nobody else gets."""
+        return self._core.timestamp(self._core.now_ms() + check_timeout(timeout, self._core.options))
 
     def append(self, key: Any, value: Any, ttl: Any, cf: str | None, timeout: float | None) -> Plan[int]:
         """Append to a value, and return its new length."""

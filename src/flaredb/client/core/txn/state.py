@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from flaredb.client.core.errors import ClosedError, ConflictError, TransactionTooLargeError, shown
 from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.txn.adds import Add, Summing, decimal_sum
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
 from flaredb.client.core.txn.read_set import ReadSet
@@ -16,6 +17,7 @@ from flaredb.client.core.txn.view import Changes, ReadView
 from flaredb.lazy_dataclasses import dataclass
 
 PAIR_OVERHEAD_BYTES = 64
+COUNTER_BYTES = 20
 READ_KEYS_MAX = 100_000
 LOCK_TTL_MS = 20_000
 """How long the locks of a pessimistic transaction outlive its client."""
@@ -105,6 +107,9 @@ class TxnState:
     writes: Changes = field(default_factory=dict)
     expiries: dict[bytes, Expiry] = field(default_factory=dict)
     """Of the writes that expire."""
+
+    adds: dict[bytes, Add] = field(default_factory=dict)
+    """What it adds to counters. Those of keys in ``writes`` are void until the commit writes the sums there."""
 
     relies_on: dict[bytes, int] = field(default_factory=dict)
     """Key -> Unix time in milliseconds, of values that it has read and that must not expire before its commit."""
@@ -196,6 +201,27 @@ class TxnState:
                 self.expiries[key] = expiry
             else:
                 self.expiries.pop(key, None)
+
+    def add(self, key: bytes, amount: int, expiry: Expiry | None, summing: Summing) -> None:
+        """Buffer an add. Errors: TransactionTooLargeError, and those of ``summing``; nothing is buffered then."""
+        self.check_open()
+        if key in self.writes:
+            value = self.writes[key]
+            self.write(key, summing(key, value, amount), expiry if value is None else self.expiries.get(key))
+        elif (earlier := self.adds.get(key)) is not None:
+            self.adds[key] = Add(int(decimal_sum(key, b"%d" % earlier.amount, amount)), earlier.expiry, summing)
+        else:
+            self.size_bytes = self.size_with({key: bytes(COUNTER_BYTES)})
+            self.adds[key] = Add(amount, expiry, summing)
+
+    def add_to(self, key: bytes) -> Add | None:
+        """What is to be added to the value that the cluster has for a key."""
+        return None if key in self.writes else self.adds.get(key)
+
+    def adds_between(self, low: bytes = b"", high: bytes = b"") -> dict[bytes, Add]:
+        """The same for a range. An empty ``high`` means no bound."""
+        adds = self.adds.copy().items()  # in one step: another thread may be adding
+        return {key: add for key, add in adds if low <= key and (not high or key < high) and key not in self.writes}
 
     def size_with(self, pairs: Changes) -> int:
         """What ``size_bytes`` would be after these writes. Errors: TransactionTooLargeError."""
