@@ -11,7 +11,7 @@ import flaredb
 from flaredb import codecs
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.pages import PageQuery
-from flaredb.errors import ConflictError
+from flaredb.errors import ConflictError, KeyTooLargeError
 from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase
 
 KEYS = sorted(bytes(key) for size in (1, 2, 3) for key in itertools.product(b"\x00a\xff", repeat=size))
@@ -134,6 +134,8 @@ def test_pages_pass_keys_of_the_largest_size(reverse):
         db.put_many(rows)
         assert all_pages(db, limit=1, reverse=reverse) == [[row] for row in sorted(rows, reverse=reverse)]
         assert next(db.scan(start_at=rows[2][0], reverse=reverse)) == rows[2]
+        with pytest.raises(KeyTooLargeError):
+            db.delete_range(end=rows[1][0] + b"\0")
 
 
 @pytest.mark.parametrize("kind", ["database", "view", "view of raw"])

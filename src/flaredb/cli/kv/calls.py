@@ -217,9 +217,9 @@ def range_options(function: Callable[..., Any]) -> Callable[..., Any]:
         if start and end and start > end:
             raise click.UsageError("--start is above --end: nothing lies between them; exchange them")
         if isinstance(prefix, TuplePrefix):
-            prefix = bytes(prefix)
-            if prefix.endswith(b"\x00"):  # ("a\0b",) begins with the bytes of ("a",)
-                prefix, start, end = None, prefix, prefix + b"\xff"
+            prefix = first = bytes(prefix)
+            if first.endswith(b"\x00"):  # ("a\0b",) begins with the bytes of ("a",)
+                prefix, start, end = None, first, first + b"\xff"
         return function(*args, bounds={"prefix": prefix, "start": start, "end": end}, **options)
 
     for option in (

@@ -303,6 +303,7 @@ def check_deleted_range(
     Errors: also ValueError for an empty prefix or end, and for a range of all keys without ``everything``.
     """
     low, high = check_range(start, end, prefix, options)
+    check_keys((low, high), options)  # stores refuse longer bounds, perhaps after other regions were emptied
     if everything:
         if low or high:
             raise ValueError("say either everything=True, or which keys, not both")
