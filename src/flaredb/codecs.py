@@ -6,12 +6,15 @@ A codec turns keys and values into bytes and back. None of them runs code from t
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from json import JSONEncoder
 from typing import Any, Generic, Literal, TypeVar, cast, overload
 
 import msgspec
 
+from flaredb.ordering import encode_msgpack, ordered
 from flaredb.tuples import Key, pack, unpack
 
 K = TypeVar("K")
@@ -49,14 +52,16 @@ def text() -> Codec[str, str]:
 def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     """Keys are str; values are ``kind``, as JSON: a dataclass, a TypedDict, list[int] ...; by default anything in JSON.
 
-    A value that does not fit ``kind`` is an error when it is written or read. JSON has no infinity and no NaN.
+    A value that does not fit ``kind`` is an error when it is written or read. JSON has no infinity and no NaN. It
+    stores a dict's integer keys as text, so ``kind`` must declare them, as in dict[int, str].
     """
-    return _typed(_encode_json, msgspec.json.Decoder(_any(kind)).decode)
+    decode = msgspec.json.Decoder(_any(kind)).decode
+    return _typed(partial(_encode_json, decode), decode)
 
 
 def msgpack(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
-    """Like json, but smaller, and with bytes and datetimes: MessagePack."""
-    return _typed(msgspec.msgpack.Encoder(order="deterministic").encode, msgspec.msgpack.Decoder(_any(kind)).decode)
+    """Like json, but smaller, and it holds bytes, datetimes and integer keys without a ``kind``: MessagePack."""
+    return _typed(encode_msgpack, msgspec.msgpack.Decoder(_any(kind)).decode)
 
 
 @overload
@@ -94,15 +99,35 @@ def _typed(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Co
     return Codec(_encode_text, bytes.decode, encode, decode)
 
 
-def _encode_json(given: Any) -> bytes:
-    data = msgspec.json.encode(given, order="deterministic")
+def _encode_json(decode: Callable[[bytes], Any], given: Any) -> bytes:
+    try:
+        data = msgspec.json.encode(given, order="deterministic")
+    except TypeError:
+        data = b""
+    if not data:
+        data = msgspec.json.encode(ordered(given))
+        with suppress(msgspec.ValidationError):  # the view reports that
+            if _count_number_keys(_plain(decode(data))) < _count_number_keys(_plain(given)):
+                raise TypeError(
+                    "JSON would give the number keys of a dict back as text: declare them in the codec's type, as in "
+                    "codecs.json(dict[int, str]), or use msgpack"
+                )
     if b"null" in data:  # which is also what msgspec writes for a float that is not finite
-        plain = msgspec.to_builtins(given, builtin_types=[bytes], enc_hook=repr)
         try:
-            _FINITE.encode(plain)
+            _FINITE.encode(_plain(given))
         except ValueError:
             raise ValueError("JSON cannot hold infinity or NaN: write None in its place, or use msgpack") from None
     return data
+
+
+def _plain(given: Any) -> Any:
+    return msgspec.to_builtins(given, builtin_types=[bytes], enc_hook=repr)
+
+
+def _count_number_keys(plain: Any) -> int:
+    if isinstance(plain, dict):
+        return sum(isinstance(key, int | float) + _count_number_keys(value) for key, value in plain.items())
+    return sum(map(_count_number_keys, plain)) if isinstance(plain, list | tuple) else 0
 
 
 def _encode_text(given: str) -> bytes:
