@@ -265,8 +265,10 @@ def test_what_a_cache_can_hold(rig: Rig) -> None:
 
     assert names({"b": 1, "a": 2}) == names({"a": 2, "b": 1}) == {1: "one", 2: "two"}
     assert len(calls) == 1
-    with pytest.raises(TypeError, match=r"names cannot be cached for these arguments: .* str keys"):
-        names({1: 2})
+    assert names({1: 2, 3: 4}) == names({3: 4, 1: 2})
+    assert len(calls) == 2
+    with pytest.raises(TypeError, match="names cannot be cached for these arguments"):
+        names(object())
     with pytest.raises(TypeError, match=r"the result of .*thing cannot be cached: .*object"):
         thing()
 

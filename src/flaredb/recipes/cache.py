@@ -13,10 +13,11 @@ from typing import Any, ParamSpec, TypeVar
 
 import msgspec
 
-from flaredb.client.core.limits import as_bytes
 from flaredb.errors import ClientError
+from flaredb.ordering import encode_msgpack
 from flaredb.recipes.arguments import check_at_least, seconds_of
-from flaredb.recipes.threads import Db, check_client
+from flaredb.recipes.calls import DbOrView, Key, locate
+from flaredb.recipes.threads import Db
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -32,20 +33,18 @@ class Cache:
 
         report.forget("2024-05-01")
 
-    Arguments and results are whatever MessagePack can hold, dataclasses too; dicts in arguments have str keys. The
-    annotation of the result says what to make of it: without one, a tuple becomes a list and a dataclass a dict, at
-    the first call, too.
+    Arguments and results are whatever MessagePack can hold, dataclasses too. The annotation of the result says what to
+    make of it: without one, a tuple becomes a list and a dataclass a dict, at the first call, too.
     If the cluster does not answer within ``timeout`` seconds, the function is called.
 
     Functions of the same module and name share their results. For a function defined inside another, the numbers, texts
     and bytes that it takes from there count as arguments; other values do not.
     """
 
-    def __init__(self, db: Db, prefix: bytes, *, ttl: float | timedelta, timeout: float = 0.5) -> None:
+    def __init__(self, db: DbOrView, prefix: Key, *, ttl: float | timedelta, timeout: float = 0.5) -> None:
         ttl = seconds_of(ttl)
         check_at_least(1, ttl=ttl)
-        self._db = check_client(db)
-        self._prefix = as_bytes(prefix, "the prefix")
+        self._db, self._prefix = locate(db, prefix, "the prefix")
         self._ttl = ttl
         self._timeout = timeout
 
@@ -67,7 +66,6 @@ class Cached(typing.Generic[P, R]):
         self._timeout = timeout
         self._failure: type[ClientError] | None = None
         self._encode = msgspec.msgpack.Encoder().encode
-        self._encode_arguments = msgspec.msgpack.Encoder(order="deterministic").encode
         self._decode = msgspec.msgpack.Decoder(typing.get_type_hints(function).get("return", Any)).decode
 
     def __call__(self, *args: P.args, **named: P.kwargs) -> R:
@@ -103,9 +101,9 @@ class Cached(typing.Generic[P, R]):
 
     def _key(self, args: Any, named: Any) -> bytes:
         try:
-            data = self._encode_arguments((args, named, *self._constants))
+            data = encode_msgpack((args, named, *self._constants))
         except TypeError as error:
-            wanted = "they must be what MessagePack can hold, and dicts must have str keys"
+            wanted = "they must be what MessagePack can hold"
             raise TypeError(f"{self._name} cannot be cached for these arguments: {wanted}") from error
         return self._stem + sha256(data).hexdigest().encode()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import random
 import secrets
 import time
@@ -72,10 +73,11 @@ class _Arrivals:
 
     def __init__(self, jobs: DatabaseJobs) -> None:
         self._jobs = jobs
-        self.ids: list[bytes] = []
+        self.delays: dict[bytes, float] = {}
+        """In seconds, by the job's id."""
 
     def prepare(self, txn: Transaction) -> None:
-        self._jobs.line_up(txn, self.ids)
+        self._jobs.line_up(txn, self.delays)
 
 
 class _Search:
@@ -117,14 +119,14 @@ class DatabaseJobs:
 
     # ------------------------------------------------ adding
 
-    def put(self, data: bytes) -> bytes:
+    def put(self, data: bytes, delay: float) -> bytes:
         """See Queue."""
-        return self._db.run_transaction(lambda txn: self.put_in(txn, data), timeout=self._timeout)
+        return self._db.run_transaction(lambda txn: self.put_in(txn, data, delay), timeout=self._timeout)
 
-    def put_in(self, txn: Transaction, data: bytes) -> bytes:
+    def put_in(self, txn: Transaction, data: bytes, delay: float) -> bytes:
         """See Queue."""
         job_id = b"%016x%b" % (time.time_ns(), secrets.token_hex(8).encode())
-        self._add(txn, job_id, data)
+        self._add(txn, job_id, data, delay)
         return job_id
 
     def revive(self, job_id: bytes) -> None:
@@ -137,19 +139,21 @@ class DatabaseJobs:
 
         self._db.run_transaction(work, timeout=self._timeout)
 
-    def _add(self, txn: Transaction, job_id: bytes, data: bytes) -> None:
+    def _add(self, txn: Transaction, job_id: bytes, data: bytes, delay: float = 0) -> None:
         with txn.join().order.alone():
             txn.put(self._job + job_id, data)
-            txn.join().add(self._due, _Arrivals(self)).ids.append(job_id)
+            txn.join().add(self._due, _Arrivals(self)).delays[job_id] = delay
 
-    def line_up(self, txn: Transaction, ids: list[bytes]) -> None:
+    def line_up(self, txn: Transaction, delays: dict[bytes, float]) -> None:
         """Give new jobs their places. Pre: the commit follows."""
         with self._db.snapshot() as now:
-            ts = now.ts
+            due = {job_id: now.ts + math.ceil(delay * SECOND) for job_id, delay in delays.items()}
+        first = _place(min(due.values()))
         if txn.join().commit_bytes > SLOW_COMMIT_BYTES:
-            self._db.put(self._due + _place(ts), b"pin", ttl=PIN_S)
-        txn.put_many({self._due + _place(ts, job_id, number): b"job" for number, job_id in enumerate(ids)})
-        self._require_ahead(txn, _place(ts))
+            self._db.put(self._due + first, b"pin", ttl=PIN_S)
+        places = [_place(ts, job_id, number) for number, (job_id, ts) in enumerate(due.items())]
+        txn.put_many({self._due + place: b"job" for place in places})
+        self._require_ahead(txn, first)
 
     def _require_ahead(self, txn: Transaction, place: bytes) -> None:
         txn.join().require_empty(self._head + place + b"\x00", prefix_end(self._head))

@@ -38,10 +38,14 @@ class RawJobs:
         self._tries_max = tries_max
         self._sweep_s = 0.0
 
-    def put(self, data: bytes) -> bytes:
-        """See Queue."""
+    def put(self, data: bytes, delay: float) -> bytes:
+        """A delay is a claim that no worker has. It is written first, so that nobody finds the job free."""
         job_id = b"%020d" % self._db.increment(self._prefix + b"next", idempotent=True)
+        if delay:
+            self._db.put(self._claims + job_id, b"delayed", ttl=delay, idempotent=True)
         self._db.put(self._jobs + job_id, data, idempotent=True)
+        if delay:
+            self._hint_if_used(job_id, delay)
         return job_id
 
     def revive(self, job_id: bytes) -> None:

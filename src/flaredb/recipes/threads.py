@@ -21,11 +21,11 @@ caller_id = threading.get_ident
 
 
 def check_client(db: Any) -> Db:
-    """Return what a recipe is given. Errors: TypeError for anything but a synchronous database or client of bytes."""
+    """Return what a recipe is given. Errors: TypeError for anything but a synchronous database or client."""
     if not isinstance(db, Db):
         raise TypeError(
-            "a recipe needs a database of flaredb.open() or a client of flaredb.connect(): not one for asyncio "
-            "(use flaredb.recipes.aio), nor one with a codec (pass its .raw)"
+            "a recipe needs a database of flaredb.open(), a client of flaredb.connect() or a view of one: not one for "
+            "asyncio (use flaredb.recipes.aio), nor a transaction (pass it as txn=)"
         )
     return db
 

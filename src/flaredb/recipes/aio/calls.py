@@ -3,24 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 from flaredb.client.clock import now_s
+from flaredb.client.core.limits import as_bytes
 from flaredb.client.core.results import SwapResult
 from flaredb.client.database.aio_database import Database
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.client.views.aio_transaction import TypedTransaction
+from flaredb.client.views.aio_view import View
 from flaredb.client.views.joining import joined
 from flaredb.errors import NotSupportedError, WatchLostError, WrongLoopError
-from flaredb.recipes.aio.tasks import Db, Event, is_set_within
+from flaredb.recipes.aio.tasks import Db, Event, check_client, is_set_within
 
 Txn = Transaction | TypedTransaction[Any, Any]
+DbOrView = Db | View[Any, Any]
+Key = bytes | str
+"""Text is for a view, and is stored as UTF-8."""
 
 FREE = b""
 """TiKV cannot delete by compare-and-swap. There a key that nobody has may have this value instead of none."""
 
 POLL_S = 0.1
 """The pause between two looks where there are no watches."""
+
+
+def locate(db: DbOrView, key: Key, what: str) -> tuple[Db, bytes]:
+    """The client or database of bytes, and a recipe's key in it. ``what`` names the key in errors: TypeError."""
+    if isinstance(db, View):
+        return check_client(db.raw), db.view(key).prefix
+    return check_client(db), as_bytes(cast(bytes, key), what)
 
 
 def transaction_of(db: Db, txn: Txn) -> Transaction:

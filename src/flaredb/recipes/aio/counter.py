@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.limits import as_bytes
 from flaredb.codecs import Codec
 from flaredb.errors import NotSupportedError
-from flaredb.recipes.aio.calls import Txn, transaction_of
-from flaredb.recipes.aio.tasks import Db, check_client
+from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate, transaction_of
 
 _NUMBERS: Codec[bytes, int] = Codec(bytes, bytes, lambda number: b"%d" % number, lambda data: int(data or 0))
 
@@ -14,9 +12,8 @@ _NUMBERS: Codec[bytes, int] = Codec(bytes, bytes, lambda number: b"%d" % number,
 class Counter:
     """An integer of 64 bits in ``key``."""
 
-    def __init__(self, db: Db, key: bytes) -> None:
-        self._db = check_client(db)
-        self._key = as_bytes(key, "the key")
+    def __init__(self, db: DbOrView, key: Key) -> None:
+        self._db, self._key = locate(db, key, "the key")
 
     @property
     async def value(self) -> int:

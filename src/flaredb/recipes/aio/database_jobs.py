@@ -10,6 +10,7 @@ by a serializable transaction, and whoever adds an earlier place than a job has 
 from __future__ import annotations
 
 import contextlib
+import math
 import random
 import secrets
 import time
@@ -79,10 +80,11 @@ class _Arrivals:
 
     def __init__(self, jobs: DatabaseJobs) -> None:
         self._jobs = jobs
-        self.ids: list[bytes] = []
+        self.delays: dict[bytes, float] = {}
+        """In seconds, by the job's id."""
 
     async def prepare(self, txn: Transaction) -> None:
-        await self._jobs.line_up(txn, self.ids)
+        await self._jobs.line_up(txn, self.delays)
 
 
 class _Search:
@@ -124,14 +126,14 @@ class DatabaseJobs:
 
     # ------------------------------------------------ adding
 
-    async def put(self, data: bytes) -> bytes:
+    async def put(self, data: bytes, delay: float) -> bytes:
         """See Queue."""
-        return await self._db.run_transaction(lambda txn: self.put_in(txn, data), timeout=self._timeout)
+        return await self._db.run_transaction(lambda txn: self.put_in(txn, data, delay), timeout=self._timeout)
 
-    async def put_in(self, txn: Transaction, data: bytes) -> bytes:
+    async def put_in(self, txn: Transaction, data: bytes, delay: float) -> bytes:
         """See Queue."""
         job_id = b"%016x%b" % (time.time_ns(), secrets.token_hex(8).encode())
-        await self._add(txn, job_id, data)
+        await self._add(txn, job_id, data, delay)
         return job_id
 
     async def revive(self, job_id: bytes) -> None:
@@ -144,19 +146,21 @@ class DatabaseJobs:
 
         await self._db.run_transaction(work, timeout=self._timeout)
 
-    async def _add(self, txn: Transaction, job_id: bytes, data: bytes) -> None:
+    async def _add(self, txn: Transaction, job_id: bytes, data: bytes, delay: float = 0) -> None:
         async with txn.join().order.alone():
             await txn.put(self._job + job_id, data)
-            txn.join().add(self._due, _Arrivals(self)).ids.append(job_id)
+            txn.join().add(self._due, _Arrivals(self)).delays[job_id] = delay
 
-    async def line_up(self, txn: Transaction, ids: list[bytes]) -> None:
+    async def line_up(self, txn: Transaction, delays: dict[bytes, float]) -> None:
         """Give new jobs their places. Pre: the commit follows."""
         async with self._db.snapshot() as now:
-            ts = now.ts
+            due = {job_id: now.ts + math.ceil(delay * SECOND) for job_id, delay in delays.items()}
+        first = _place(min(due.values()))
         if txn.join().commit_bytes > SLOW_COMMIT_BYTES:
-            await self._db.put(self._due + _place(ts), b"pin", ttl=PIN_S)
-        await txn.put_many({self._due + _place(ts, job_id, number): b"job" for number, job_id in enumerate(ids)})
-        self._require_ahead(txn, _place(ts))
+            await self._db.put(self._due + first, b"pin", ttl=PIN_S)
+        places = [_place(ts, job_id, number) for number, (job_id, ts) in enumerate(due.items())]
+        await txn.put_many({self._due + place: b"job" for place in places})
+        self._require_ahead(txn, first)
 
     def _require_ahead(self, txn: Transaction, place: bytes) -> None:
         txn.join().require_empty(self._head + place + b"\x00", prefix_end(self._head))

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
+from flaredb.recipes.aio.calls import DbOrView, Key
 from flaredb.recipes.aio.lock import Lock
-from flaredb.recipes.aio.tasks import Db, Event
+from flaredb.recipes.aio.tasks import Event
 
 
 class Election:
     """An election between all candidates that use the same ``key``. The one that has waited longest leads next."""
 
-    def __init__(self, db: Db, key: bytes, name: str, *, ttl: float | timedelta = 10) -> None:
+    def __init__(self, db: DbOrView, key: Key, name: str, *, ttl: float | timedelta = 10) -> None:
         """``name`` is that of this candidate. A leader that has died is replaced after ``ttl`` seconds."""
         self._lock = Lock(db, key, ttl=ttl, name=name)
 

@@ -7,11 +7,10 @@ from datetime import timedelta
 from types import TracebackType
 
 from flaredb.client.clock import now_s
-from flaredb.client.core.limits import as_bytes
-from flaredb.recipes.aio.calls import Txn
+from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
 from flaredb.recipes.aio.line import Line
-from flaredb.recipes.aio.tasks import Db, Event, caller_id, check_client, is_set_within, whole
+from flaredb.recipes.aio.tasks import Event, caller_id, is_set_within, whole
 from flaredb.recipes.arguments import seconds_of
 from flaredb.recipes.errors import LeaseLostError
 
@@ -26,13 +25,12 @@ class Lock:
     that of every earlier holder: pass it on with what you write elsewhere, and refuse smaller ones there.
     """
 
-    def __init__(self, db: Db, key: bytes, *, ttl: float | timedelta = 10, name: str = "") -> None:
+    def __init__(self, db: DbOrView, key: Key, *, ttl: float | timedelta = 10, name: str = "") -> None:
         """``name`` is what ``holder`` returns to others."""
-        self._db = check_client(db)
-        self._key = as_bytes(key, "the key")
+        self._db, self._key = locate(db, key, "the key")
         self._ttl = seconds_of(ttl)
         self._name = name.encode()
-        self._lease = Lease(db, self._key, self._ttl, self._name)
+        self._lease = Lease(self._db, self._key, self._ttl, self._name)
         self._user: object = None
         """The caller that has asked for ``_lease``."""
         self._turns_by_pid: dict[int, dict[Lease, Event]] = {}

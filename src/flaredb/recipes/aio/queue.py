@@ -6,29 +6,44 @@ import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Generic, Literal, cast, overload
 
 from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
 from flaredb.client.database.aio_database import Database
-from flaredb.errors import ClientError
-from flaredb.recipes.aio.calls import Txn, transaction_of
+from flaredb.client.views.aio_view import View
+from flaredb.client.views.coding import Coding
+from flaredb.codecs import Codec, Name, codec_of
+from flaredb.errors import ClientError, CodecError
+from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate, transaction_of
 from flaredb.recipes.aio.database_jobs import DatabaseJobs
 from flaredb.recipes.aio.raw_jobs import RawJobs
-from flaredb.recipes.aio.tasks import Counted, Db, check_client, whole
+from flaredb.recipes.aio.tasks import Counted, Db, whole
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.claims import Claim
 
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    V = TypeVar("V", default=bytes)
+else:
+    from typing import TypeVar
+
+    V = TypeVar("V")
+
+DELAY_S_MAX = 10 * 365 * 24 * 3600
+
 
 @dataclass
-class Job:
+class Job(Generic[V]):
     """A job that this worker has claimed."""
 
     id: bytes
-    data: bytes
+    data: V
     tries: int
     """How often the job was claimed, this time included."""
 
-    _queue: Queue = field(repr=False)
+    _queue: Queue[V] = field(repr=False)
     _owner: bytes = field(repr=False)
 
     async def done(self, *, txn: Txn | None = None) -> None:
@@ -48,40 +63,103 @@ class Job:
         return await self._queue.extend(self.id, self._owner, deadline)
 
 
-class Queue(Counted):
+class Queue(Counted, Generic[V]):
     """A queue below ``prefix``. Threads or tasks may share an object; one that is kept finds jobs with less work."""
 
-    def __init__(self, db: Db, prefix: bytes, *, deadline: float | timedelta = 60, tries_max: int = 5) -> None:
+    @overload
+    def __init__(
+        self: Queue[bytes],
+        db: Db,
+        prefix: Key,
+        *,
+        deadline: float | timedelta = 60,
+        tries_max: int = 5,
+        codec: None = None,
+    ) -> None: ...
+    @overload
+    def __init__(
+        self, db: View[Any, V], prefix: Key, *, deadline: float | timedelta = 60, tries_max: int = 5, codec: None = None
+    ) -> None: ...
+    @overload
+    def __init__(
+        self: Queue[str],
+        db: DbOrView,
+        prefix: Key,
+        *,
+        deadline: float | timedelta = 60,
+        tries_max: int = 5,
+        codec: Literal["utf-8"],
+    ) -> None: ...
+    @overload
+    def __init__(
+        self: Queue[Any],
+        db: DbOrView,
+        prefix: Key,
+        *,
+        deadline: float | timedelta = 60,
+        tries_max: int = 5,
+        codec: Literal["json", "msgpack"],
+    ) -> None: ...
+    @overload
+    def __init__(
+        self, db: DbOrView, prefix: Key, *, deadline: float | timedelta = 60, tries_max: int = 5, codec: Codec[Any, V]
+    ) -> None: ...
+    def __init__(
+        self,
+        db: DbOrView,
+        prefix: Key,
+        *,
+        deadline: float | timedelta = 60,
+        tries_max: int = 5,
+        codec: Name | Codec[Any, Any] | None = None,
+    ) -> None:
         """``deadline``: seconds until a claimed job goes to another worker. ``tries_max``: a job that was claimed so
-        often and not done becomes a dead letter.
+        often and not done becomes a dead letter. ``codec``: how jobs become bytes; by default as the values of ``db``.
         """
-        prefix, deadline = as_bytes(prefix, "the prefix"), seconds_of(deadline)
+        deadline = seconds_of(deadline)
         check_at_least(1, deadline=deadline, tries_max=tries_max)
-        self._db = check_client(db)
-        self._prefix = prefix
+        self._db, self._prefix = locate(db, prefix, "the prefix")
+        if codec is None and isinstance(db, View):
+            codec = db._coding.codec
+        self._coding = None if codec is None else Coding(codec_of(codec))
         self._jobs = (
-            DatabaseJobs(db, prefix, deadline, tries_max)
-            if isinstance(db, Database)
-            else RawJobs(db, prefix, deadline, tries_max)
+            DatabaseJobs(self._db, self._prefix, deadline, tries_max)
+            if isinstance(self._db, Database)
+            else RawJobs(self._db, self._prefix, deadline, tries_max)
         )
 
-    async def put(self, data: bytes, *, txn: Txn | None = None) -> bytes:
+    async def put(self, data: V, *, txn: Txn | None = None, delay: float | timedelta = 0) -> bytes:
         """Add a job and return its id. With ``txn`` the job exists if and when that transaction commits.
 
+        ``delay``: no worker gets it before so many seconds have passed; with ``txn``, from the beginning of the commit.
         Errors: ClientError; if it is undetermined, the job may have been added. TypeError for ``txn`` on raw data.
         """
+        delay = seconds_of(delay)
+        if not 0 <= delay <= DELAY_S_MAX:
+            raise ValueError(f"delay must be at least 0 seconds and at most 10 years, not {delay}")
+        stored = (
+            as_bytes(cast(bytes, data), "the job") if self._coding is None else self._coding.encoded(self._prefix, data)
+        )
         if txn is None:
-            return await self._jobs.put(data)
+            return await self._jobs.put(stored, delay)
         joined = transaction_of(self._db, txn)
         assert isinstance(self._jobs, DatabaseJobs)
-        return await self._jobs.put_in(joined, data)
+        return await self._jobs.put_in(joined, stored, delay)
 
-    async def claim(self, timeout: float | None = None) -> Job | None:
-        """Wait for a job, about in the order in which they were put. None after ``timeout`` seconds."""
+    async def claim(self, timeout: float | None = None) -> Job[V] | None:
+        """Wait for a job, about in the order in which they became due. None after ``timeout`` seconds.
+
+        Errors: CodecError for a job that does not decode. That counts as a try, and the next call gets the next job.
+        """
         claims: list[Claim] = []
         try:
             await self._jobs.claim(claims, None if timeout is None else now_s() + timeout)
-            return next((Job(claim.id, claim.data, claim.tries, self, claim.owner) for claim in claims), None)
+            for claim in claims:
+                data = self._decoded(self._prefix + b"job/" + claim.id, claim.data)
+                return Job(claim.id, data, claim.tries, self, claim.owner)
+            return None
+        except CodecError:
+            raise
         except BaseException:  # such as a cancellation: nobody will work on it
             for claim in claims:
                 with contextlib.suppress(ClientError):
@@ -92,11 +170,14 @@ class Queue(Counted):
         """The number of jobs that are not done, claimed ones included. Reads all their keys."""
         return await self._db.count(prefix=self._prefix + b"job/")
 
-    async def dead_letters(self) -> AsyncIterator[tuple[bytes, bytes]]:
+    async def dead_letters(self) -> AsyncIterator[tuple[bytes, V]]:
         """(id, data) of jobs that were given up."""
         stem = self._prefix + b"dead/"
         async for key, data in self._db.scan(prefix=stem):
-            yield key.removeprefix(stem), data
+            yield key.removeprefix(stem), self._decoded(key, data)
+
+    def _decoded(self, key: bytes, data: bytes) -> V:
+        return cast(V, data if self._coding is None else self._coding.value(key, data))
 
     async def revive(self, job_id: bytes) -> None:
         """Make a job of a dead letter again."""

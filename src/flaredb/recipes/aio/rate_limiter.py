@@ -5,20 +5,18 @@ from __future__ import annotations
 import math
 from datetime import timedelta
 
-from flaredb.client.core.limits import as_bytes
-from flaredb.recipes.aio.tasks import Db, check_client
+from flaredb.recipes.aio.calls import DbOrView, Key, locate
 from flaredb.recipes.arguments import check_at_least, seconds_of
 
 
 class RateLimiter:
     """At most ``limit`` times in a window of ``per`` seconds, for each name. A window begins with the first call."""
 
-    def __init__(self, db: Db, prefix: bytes, limit: int, per: float | timedelta) -> None:
+    def __init__(self, db: DbOrView, prefix: Key, limit: int, per: float | timedelta) -> None:
         per = seconds_of(per)
         check_at_least(0, limit=limit)
         check_at_least(1, per=per)
-        self._db = check_client(db)
-        self._prefix = as_bytes(prefix, "the prefix")
+        self._db, self._prefix = locate(db, prefix, "the prefix")
         self._limit = limit
         self._per = per
 

@@ -46,10 +46,14 @@ class RawJobs:
         self._tries_max = tries_max
         self._sweep_s = 0.0
 
-    async def put(self, data: bytes) -> bytes:
-        """See Queue."""
+    async def put(self, data: bytes, delay: float) -> bytes:
+        """A delay is a claim that no worker has. It is written first, so that nobody finds the job free."""
         job_id = b"%020d" % await self._db.increment(self._prefix + b"next", idempotent=True)
+        if delay:
+            await self._db.put(self._claims + job_id, b"delayed", ttl=delay, idempotent=True)
         await self._db.put(self._jobs + job_id, data, idempotent=True)
+        if delay:
+            await self._hint_if_used(job_id, delay)
         return job_id
 
     async def revive(self, job_id: bytes) -> None:

@@ -6,11 +6,10 @@ import os
 from datetime import timedelta
 from types import TracebackType
 
-from flaredb.client.core.limits import as_bytes
-from flaredb.recipes.aio.calls import Txn
+from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
 from flaredb.recipes.aio.line import Line
-from flaredb.recipes.aio.tasks import Db, Event, check_client, whole
+from flaredb.recipes.aio.tasks import Event, whole
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.errors import LeaseLostError
 
@@ -24,12 +23,11 @@ class Semaphore:
     Each object is one holder: make one for each thread or task. A holder that dies makes room after ``ttl`` seconds.
     """
 
-    def __init__(self, db: Db, key: bytes, count: int, *, ttl: float | timedelta = 10) -> None:
-        key, ttl = as_bytes(key, "the key"), seconds_of(ttl)
+    def __init__(self, db: DbOrView, key: Key, count: int, *, ttl: float | timedelta = 10) -> None:
+        ttl = seconds_of(ttl)
         check_at_least(1, count=count, ttl=ttl)
-        self._db = check_client(db)
-        self._key = key
-        self._places = [key + b"/%d" % number for number in range(count)]
+        self._db, self._key = locate(db, key, "the key")
+        self._places = [self._key + b"/%d" % number for number in range(count)]
         self._ttl = ttl
         self._lease: Lease | None = None
         self._used_in = 0

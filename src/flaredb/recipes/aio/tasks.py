@@ -19,11 +19,11 @@ caller_id = asyncio.current_task
 
 
 def check_client(db: Any) -> Db:
-    """Return what a recipe is given. Errors: TypeError for anything but an asyncio database or client of bytes."""
+    """Return what a recipe is given. Errors: TypeError for anything but an asyncio database or client."""
     if not isinstance(db, Db):
         raise TypeError(
-            "this recipe needs a database of flaredb.aio.open() or a client of flaredb.aio.connect(): not a "
-            "synchronous one (use flaredb.recipes), nor one with a codec (pass its .raw)"
+            "this recipe needs a database of flaredb.aio.open(), a client of flaredb.aio.connect() or a view of one: "
+            "not a synchronous one (use flaredb.recipes), nor a transaction (pass it as txn=)"
         )
     return db
 
