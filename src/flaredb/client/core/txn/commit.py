@@ -26,7 +26,6 @@ from flaredb.client.core.history import History
 from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
-from flaredb.client.core.txn.counting import forget_sums, write_sums
 from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import AGAIN, error_of, rolled_back
@@ -35,6 +34,7 @@ from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_r
 from flaredb.client.core.txn.releasing import release
 from flaredb.client.core.txn.repeats import Repeats, lock_rest
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
+from flaredb.client.core.txn.sums import forget_sums, write_sums
 from flaredb.client.core.txn.validation import needs_validation, validate, validate_locked_reads
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
