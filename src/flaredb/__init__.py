@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from flaredb import tuples as tuples
     from flaredb.client.core.limits import ClientOptions as ClientOptions
     from flaredb.client.core.results import RangeChecksum as RangeChecksum
+    from flaredb.client.core.results import RangeSize as RangeSize
     from flaredb.client.core.results import SwapResult as SwapResult
     from flaredb.client.database.sync_database import Database as Database
     from flaredb.client.database.sync_opening import open as open
@@ -62,6 +63,7 @@ _HOMES = {
     "ClientOptions": "flaredb.client.core.limits",
     "Page": "flaredb.client.pages",
     "RangeChecksum": "flaredb.client.core.results",
+    "RangeSize": "flaredb.client.core.results",
     "TypedClient": "flaredb.client.sync_typed",
     "TypedDatabase": "flaredb.client.sync_typed",
     "TypedSnapshot": "flaredb.client.views.sync_transaction",

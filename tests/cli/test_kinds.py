@@ -6,8 +6,8 @@ import math
 
 import pytest
 
-from flaredb.cli.kv import write
 from flaredb.cli.kv.formats import PairWriter
+from flaredb.client.core.txn import single_calls
 from flaredb.errors import UndeterminedError
 from flaredb.testing import AsyncMemoryClient
 
@@ -32,7 +32,7 @@ def stored(rig):
 
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_everything_comes_back(form, rig, tmp_path, monkeypatch):
-    monkeypatch.setattr(write, "BATCH_KEYS", 2)
+    monkeypatch.setattr(single_calls, "BATCH_KEYS", 2)
     file = str(tmp_path / f"all.{form}")
     assert rig.done("count", "--all-kinds") == "5\n"
     assert rig.done("export", file, "--all-kinds", "--expiry").startswith("exported 5 pairs")
@@ -93,6 +93,12 @@ def test_any_file_can_become_transactional(rig):
     assert stored(rig) == (PLAIN, TXN | {b"d": b"1"})
     rig.done("delete", "--txn", "--start", "b", "--in-batches", "--yes")
     assert stored(rig) == (PLAIN, {b"a": b"txn"})
+
+
+def test_the_size_is_that_of_the_transactional_data(rig):
+    size_bytes = sum(len(key) + len(value) for key, value in TXN.items())
+    assert rig.done("size") == f"about {len(TXN)} keys and {size_bytes:,} bytes\n"
+    assert "the range has 1 plain key" in rig.kv("size", "--prefix", "s").err
 
 
 def test_expired_pairs_are_left_out_and_counted(rig):

@@ -10,6 +10,7 @@ from flaredb.errors import ClientError, ConflictError, ConnectionError, LockTime
 from flaredb.model.outcomes import Cause, NotSent, ResponseLost
 from flaredb.testing import MemoryClient, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
+from flaredb.txn import reads
 
 ROWS = {b"row/%05d" % number: b"" for number in range(6_000)}
 BLAME = ("no answer from", "answer lost", "unreachable", "cannot be reached")
@@ -65,7 +66,8 @@ def assert_blames_no_server(error):
         (lambda db: db.delete_many(ROWS, timeout=1), "call is too large"),
     ],
 )
-def test_too_much_work(store, kind, call, why):
+def test_too_much_work(store, kind, call, why, monkeypatch):
+    monkeypatch.setattr(reads, "COUNT_ROWS", reads.CHUNK_ROWS)
     with store.open(kind) as db:
         db.put_many(ROWS)
         store.answer_ms = 280

@@ -61,7 +61,10 @@ class AsyncReads:
         cf: str | None = None,
         timeout: float | None = None,
     ) -> int:
-        """The number of keys in [start, end) or with a prefix, by default of all. Fetches the keys to count them."""
+        """The number of keys in [start, end) or with a prefix, by default of all.
+
+        The stores count them. Of raw data, on TiKV, and until all stores run 0.4, the keys are fetched to count them.
+        """
         return await self._run(self._operations.count(start, end, prefix, cf, timeout), timeout)
 
     @overload
@@ -227,6 +230,7 @@ class AsyncWrites(AsyncReads):
         *,
         prefix: Buffer | None = None,
         everything: bool = False,
+        in_batches: bool = False,
         idempotent: bool | None = None,
         cf: str | None = None,
         timeout: float | None = None,
@@ -235,9 +239,14 @@ class AsyncWrites(AsyncReads):
 
         An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
         usually a variable that was not set. To remove all keys, pass only ``everything=True``.
+
+        ``in_batches``: a database deletes the keys that the range has now in many transactions, each with ``timeout``.
+        That takes any number of keys, but is not atomic: after an error, call it again. A transaction raises
+        ValueError, and on raw data it changes nothing.
         """
-        plan = self._operations.delete_range(start, end, prefix, idempotent, cf, timeout, everything)
-        await self._change(plan, timeout)
+        operations, arguments = self._operations, (start, end, prefix, idempotent, cf, timeout, everything)
+        for plan in operations.delete_in_batches(*arguments) if in_batches else [operations.delete_range(*arguments)]:
+            await self._change(plan, timeout)
 
     # ------------------------------------------------------------ changes that depend on the value, each atomic
 

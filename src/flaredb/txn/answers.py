@@ -178,6 +178,16 @@ class GetAnswer:
 
 
 @dataclass(slots=True)
+class Tally:
+    """What a store has counted or estimated of a range."""
+
+    keys: int
+    size_bytes: int = 0
+    rest: bytes | None = None
+    """The key at which a count is to go on; None: it has reached the end of the range or the region."""
+
+
+@dataclass(slots=True)
 class PairsAnswer:
     """Rows in order, as (key, value) or, for a key that cannot be read, (key, error).
 
@@ -190,6 +200,8 @@ class PairsAnswer:
     """The whole request failed; ``pairs`` is empty."""
     expiries: dict[bytes, int] = field(default_factory=dict)
     """Key -> expires_ms, of the values that expire."""
+    tally: Tally | None = None
+    """If it was asked for, and the store knows how. ``pairs`` then has only the errors that have stopped a count."""
 
 
 @dataclass(slots=True)

@@ -132,6 +132,13 @@ class KvScan:
     isolation: Isolation = Isolation.SI
     need_commit_ts: bool = False
     present_ts: int = 0
+    tally: int = 0
+    """COUNT or ESTIMATE: answer with a Tally instead of the rows. An estimate takes about ``limit`` short scans."""
+    left_out: frozenset[bytes] = frozenset()
+    """Keys that a count passes over."""
+
+
+COUNT, ESTIMATE = 1, 2
 
 
 @dataclass(slots=True)

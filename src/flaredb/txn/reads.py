@@ -6,6 +6,7 @@ from collections.abc import Generator, Iterable
 from typing import NamedTuple
 
 from flaredb.model.features import STORE_VERSION
+from flaredb.model.keys import plain_key_from
 from flaredb.txn.answers import (
     Abort,
     ConflictReason,
@@ -14,10 +15,23 @@ from flaredb.txn.answers import (
     PairsAnswer,
     ReadAnswer,
     ScanLockAnswer,
+    Tally,
     TxnKeyError,
     WriteConflict,
 )
-from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvGet, KvScan, Op, ReadCommand, ScanLock
+from flaredb.txn.commands import (
+    COUNT,
+    ESTIMATE,
+    MAX_TS,
+    Isolation,
+    KvBatchGet,
+    KvGet,
+    KvScan,
+    Op,
+    ReadCommand,
+    ScanLock,
+)
+from flaredb.txn.estimates import estimate
 from flaredb.txn.rows import (
     DELETE,
     EXPIRING_HEAD_BYTES,
@@ -41,6 +55,9 @@ CHUNK_ROWS = 512
 
 CHUNK_ROWS_MIN = 16
 """The least, even if fewer are wanted: deleted keys have rows, too. It doubles with each chunk of a scan."""
+
+COUNT_ROWS = 16_384
+"""Rows that one request counts, deleted ones included. That takes some tens of milliseconds."""
 
 CHUNK_KEYS = 64
 """Keys that a batch of gets looks up at once."""
@@ -94,7 +111,10 @@ def read_slices(
         return (yield from _scan_lock(command, view, region))
     if isinstance(command, KvBatchGet):
         return (yield from _batch_get(command, view))
-    return (yield from _scan(command, view, region))
+    if command.tally == ESTIMATE:
+        bounds = encoded_bounds(command.start_key, command.end_key, region)
+        return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), command.limit)))
+    return (yield from (_count if command.tally == COUNT else _scan)(command, view, region))
 
 
 def _too_old(version: int, safe_point: int) -> Abort:
@@ -204,6 +224,24 @@ def _scan(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, 
     if expiries := answer.expiries:
         answer.expiries = {key: expiries[key] for key, _ in answer.pairs if key in expiries}
     return answer
+
+
+def _count(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
+    """Count upwards, until a key that cannot be read, or for about COUNT_ROWS rows. Pre: ``command.key_only``."""
+    keys = 0
+    start, end = encoded_bounds(command.start_key, command.end_key, region)
+    for _ in range(COUNT_ROWS // CHUNK_ROWS):
+        found, chunk = PairsAnswer([]), _take_chunk(command, view, start, end, CHUNK_ROWS)
+        encoded_keys, rows = [row[0] for row in chunk.rows], [row[1] for row in chunk.rows]
+        yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, chunk.locked, found)
+        pairs = [pair for pair in found.pairs if pair[0] not in command.left_out] if command.left_out else found.pairs
+        if errors := [pair for pair in pairs if type(pair[1]) is not bytes]:
+            return PairsAnswer(errors, tally=Tally(keys + pairs.index(errors[0]), rest=errors[0][0]))
+        keys += len(pairs)
+        if chunk.rest is None:
+            return PairsAnswer([], tally=Tally(keys))
+        start, end = chunk.rest
+    return PairsAnswer([], tally=Tally(keys, rest=plain_key_from(start)))
 
 
 class _Chunk(NamedTuple):

@@ -138,6 +138,13 @@ def _pairs_answer(response: Any) -> answers.PairsAnswer:
     return answers.PairsAnswer(pairs, expiries=expiries)
 
 
+def _scan_answer(response: Any) -> answers.PairsAnswer:
+    answer = _pairs_answer(response)
+    if response.is_tally:
+        answer.tally = answers.Tally(response.keys, response.size, next(iter(response.rest), None))
+    return answer
+
+
 def _status_answer(response: Any) -> answers.TxnStatusAnswer:
     return answers.TxnStatusAnswer(
         response.lock_ttl,
@@ -160,7 +167,7 @@ def _lock_answer(response: Any) -> answers.PessimisticLockAnswer:
 
 _GET = RawMethod("KvGet", _decode_get)
 _BATCH_GET = _method("KvBatchGet", pb.BatchGetResponse, _pairs_answer)
-_SCAN = _method("KvScan", pb.ScanResponse, _pairs_answer)
+_SCAN = _method("KvScan", pb.ScanResponse, _scan_answer)
 _PREWRITE = _method(
     "KvPrewrite",
     pb.PrewriteResponse,
@@ -263,6 +270,9 @@ def _scan(command: commands.KvScan) -> _Request:
         key_only=command.key_only,
         reverse=command.reverse,
     )
+    if command.tally:
+        request.tally = command.tally
+        request.left_out.extend(command.left_out)
     return _SCAN, request, _seen(command)
 
 

@@ -138,7 +138,10 @@ def encode_get(answer: bytes | a.GetAnswer | None) -> bytes:
 
 def encode_pairs(answer: a.PairsAnswer) -> bytes:
     """ScanResponse."""
-    return _encode_pairs(pb.ScanResponse(), answer)
+    if (tally := answer.tally) is None:
+        return _encode_pairs(pb.ScanResponse(), answer)
+    rest = [] if tally.rest is None else [tally.rest]
+    return _encode_pairs(pb.ScanResponse(is_tally=True, keys=tally.keys, size=tally.size_bytes, rest=rest), answer)
 
 
 def encode_batch_get(answer: a.PairsAnswer) -> bytes:

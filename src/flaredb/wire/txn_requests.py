@@ -117,6 +117,8 @@ def read_scan(request: pb.ScanRequest, _rules: RequestRules) -> TxnRead | Immedi
         start, end = end, start
     if not request.limit or (end and start >= end):
         return Immediate(a.PairsAnswer([]))
+    if request.tally and (request.tally not in (c.COUNT, c.ESTIMATE) or request.reverse or not request.key_only):
+        raise InvalidRequest(f"tally must be 1 or 2, not {request.tally}, and needs a forward scan with key_only")
     return TxnRead(
         c.KvScan(
             start,
@@ -129,6 +131,8 @@ def read_scan(request: pb.ScanRequest, _rules: RequestRules) -> TxnRead | Immedi
             context.resolved_locks,
             context.committed_locks,
             context.isolation,
+            tally=request.tally,
+            left_out=frozenset(request.left_out if request.tally else ()),
         )
     )
 

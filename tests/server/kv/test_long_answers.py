@@ -45,3 +45,7 @@ async def test_rows_of_transactions_are_encoded_alike_unless_there_are_errors_am
     assert b"".join(pieces) == txn_replies.encode_pairs(answer)
     assert long_rows(PairsAnswer([*MANY, (b"locked", Abort("text"))])) is None
     assert long_rows(PairsAnswer(MANY[:3])) is None
+
+
+def test_many_rows_keep_their_times_of_expiry():
+    assert long_rows(PairsAnswer(list(MANY), expiries={MANY[0][0]: 7})) is None

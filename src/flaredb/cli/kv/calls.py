@@ -47,6 +47,13 @@ class Call:
         """Whether ``db`` is a transaction that has begun in the shell."""
         return self.session.caller is not None and self.session.caller.txn is not None
 
+    @property
+    def database(self) -> Any:
+        """The transactional data, outside any transaction."""
+        from flaredb.client.database.aio_database import Database
+
+        return Database(self.client)
+
     async def commit(self, work: Callable[[Any], Any]) -> None:
         """Run ``work`` in a new transaction, and again after a conflict."""
         deadline: dict[str, Any] = {"timeout": self.timeout_s} if self.timeout_s else {}

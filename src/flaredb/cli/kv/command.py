@@ -20,6 +20,7 @@ COMMANDS: Places = {
     "persist": (f"{_HERE}.values:persist", "let a key never expire"),
     "scan": (f"{_HERE}.read:scan", "print the pairs of a range, in order"),
     "count": (f"{_HERE}.read:count", "count the keys of a range"),
+    "size": (f"{_HERE}.read:size", "estimate the keys and bytes of a range of a database"),
     "watch": (f"{_HERE}.watching:watch", "print the changes of a range as they happen"),
     "import": (f"{_HERE}.importing:import_", "write the pairs of a csv or jsonl file"),
     "export": (f"{_HERE}.exporting:export", "write the pairs of a range to a csv or jsonl file"),

@@ -1,4 +1,4 @@
-"""``flaredb kv get``, ``scan`` and ``count``."""
+"""``flaredb kv get``, ``scan``, ``count`` and ``size``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,15 @@ import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
-from flaredb.cli.kv.kinds import TXN, kind_options, report_empty, report_left_out, report_missing, scanning
+from flaredb.cli.kv.kinds import (
+    TXN,
+    check_no_family,
+    kind_options,
+    report_empty,
+    report_left_out,
+    report_missing,
+    scanning,
+)
 from flaredb.cli.notation import KEY, json_key, json_row
 from flaredb.cli.output import Column
 from flaredb.cli.terminal import echo
@@ -95,12 +103,18 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
 @range_options
 @kind_options
 async def count(call: Call, bounds: Bounds, kinds: tuple[str, ...]) -> None:
-    """Count the keys of a range; without options, of everything. It fetches the keys to count them."""
+    """Count the keys of a range; without options, of everything.
+
+    The stores count transactional keys. Plain ones are fetched to count them.
+    """
     from flaredb.cli.kv.progress import Progress
 
     found = 0
     with Progress("counted", "key") as progress:
         for kind in kinds:
+            if kind == TXN:
+                found += await _count_transactional(call, bounds)
+                continue
             async with scanning(call, kind, bounds, keys_only=True) as keys:
                 async for _ in keys:
                     found += 1
@@ -110,6 +124,30 @@ async def count(call: Call, bounds: Bounds, kinds: tuple[str, ...]) -> None:
     if TXN not in kinds:
         await report_left_out(call, TXN, "counted", bounds)
     elif not found and len(kinds) == 1:
+        await report_empty(call, True, bounds)
+
+
+async def _count_transactional(call: Call, bounds: Bounds) -> int:
+    """In a snapshot or a transaction, the timeout is that of each request."""
+    if call.is_in_transaction:
+        return int(await call.db.count(**bounds, timeout=call.timeout_s))
+    async with call.client.snapshot(timeout=call.timeout_s) as snapshot:
+        return int(await snapshot.count(**bounds))
+
+
+@data_command("size")
+@range_options
+async def size(call: Call, bounds: Bounds) -> None:
+    """Estimate the transactional keys of a range, and the bytes of these keys and their values.
+
+    It reads a sample of each region. Old versions, deleted keys, replicas and compression are left out.
+    """
+    check_no_family(call.cf)
+    found = await call.database.estimate_size(**bounds, timeout=call.timeout_s)
+    call.session.show(
+        {"keys": found.rows, "bytes": found.size_bytes}, f"about {found.rows:,} keys and {found.size_bytes:,} bytes"
+    )
+    if not found.rows:
         await report_empty(call, True, bounds)
 
 

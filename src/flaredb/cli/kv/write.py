@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import operator
 import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 
 import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.kv.calls import Bounds, Call, check_may_read_stdin, check_strict_range, data_command, range_options
-from flaredb.cli.kv.kinds import NOUNS, PLAIN, TXN, count_some, kind_options, report_left_out, scanning, some
+from flaredb.cli.kv.kinds import NOUNS, PLAIN, TXN, count_some, kind_options, report_left_out, some
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
 from flaredb.model.notation import shown, shown_key
-
-BATCH_KEYS = 1_000
 
 
 @data_command("put", has_txn=True, creates=True)
@@ -108,7 +106,7 @@ async def delete(
         elif keys:
             await call.commit(operator.methodcaller("delete_many", keys))
         elif in_batches or PLAIN in kinds:
-            await _delete_in_batches(call, bounds)
+            await call.database.delete_range(**bounds, everything=everything, in_batches=True, timeout=call.timeout_s)
         else:
             await _delete_atomically(call, bounds, everything)
     call.session.show([{**json_key(key), "deleted": True} for key in keys] or {"deleted": what}, "OK")
@@ -134,28 +132,6 @@ async def _delete_atomically(call: Call, bounds: Bounds, everything: bool) -> No
         if isinstance(error, ConnectionError):
             raise
         raise FlareDBError(f"{error}; if the range is too large for one transaction, add --in-batches") from error
-
-
-async def _delete_in_batches(call: Call, bounds: Bounds) -> None:
-    deleted = 0
-    try:
-        async with scanning(call, TXN, bounds, keys_only=True) as found:
-            async for keys in _batches(found):
-                await call.commit(operator.methodcaller("delete_many", keys))
-                deleted += len(keys)
-    except FlareDBError as error:
-        raise FlareDBError(f"{error}; stopped after {deleted:,} transactional keys: run the command again") from error
-
-
-async def _batches(keys: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
-    batch = []
-    async for key in keys:
-        batch.append(key)
-        if len(batch) == BATCH_KEYS:
-            yield batch
-            batch = []
-    if batch:
-        yield batch
 
 
 def _range_text(prefix: bytes | None, start: bytes | None, end: bytes | None) -> str:

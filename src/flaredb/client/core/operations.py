@@ -257,6 +257,10 @@ class Operations:
 
         return self._write_range(low, high, make, self._deadline(timeout), self._may_repeat(idempotent))
 
+    def delete_in_batches(self, *arguments: Any) -> list[Plan[None]]:
+        """The plan of delete_range, which needs no batches."""
+        return [self.delete_range(*arguments)]
+
     def _write_range(
         self, low: bytes, high: bytes, make: Callable[[bytes, bytes], Write], deadline_ms: int, idempotent: bool
     ) -> Plan[None]:

@@ -28,3 +28,12 @@ class RangeChecksum:
     rows: int
     size_bytes: int
     """Total size of keys and values."""
+
+
+@dataclass(frozen=True, slots=True)
+class RangeSize:
+    """Result of estimate_size."""
+
+    rows: int
+    size_bytes: int
+    """Total size of keys and values, without compression."""

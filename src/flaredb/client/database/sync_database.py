@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import Self, TypeVar
 
 from flaredb.client.core.limits import Buffer
-from flaredb.client.core.results import RangeChecksum
+from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
 from flaredb.client.database.isolation import Isolation, is_serializable
@@ -64,6 +64,22 @@ class Database(SyncWrites, DictReads, DictWrites, Paging, Viewing):
         began = time.perf_counter()
         self.get(b"\x00", timeout=timeout)
         return time.perf_counter() - began
+
+    def estimate_size(
+        self,
+        start: Buffer | None = None,
+        end: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        timeout: float | None = None,
+    ) -> RangeSize:
+        """About how many rows and bytes [start, end) or a prefix has, by default the database.
+
+        It reads a sample of each region, however large that is, and waits for no lock. The bytes are those of the
+        present keys and values, before compression: old versions, deleted and expired rows, and replicas are left out.
+        Errors: NotSupportedError on TiKV, and until all stores run 0.4.
+        """
+        return self._run(self._operations.estimate_size(start, end, prefix, timeout), timeout)
 
     @property
     def _operations(self) -> single_calls.SingleCalls:  # type: ignore[override]

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
 from flaredb.client.core.limits import Buffer
-from flaredb.client.core.results import RangeChecksum
+from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.views.aio_calls import TypedWrites
 from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
 from flaredb.client.views.aio_watch import TypedWatch
@@ -76,6 +76,15 @@ class View(TypedWrites[K, V]):
         """Checksum, number and size of the stored rows in [start, end) or with a prefix, by default of the view."""
         result: RangeChecksum = await self.raw.checksum(*self._coding.range(start, end, prefix), timeout=timeout)
         return result
+
+    async def estimate_size(
+        self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: float | None = None
+    ) -> RangeSize:
+        """Of a database's view: about how many rows and bytes [start, end) or a prefix has, by default the view."""
+        if not hasattr(self.raw, "estimate_size"):
+            raise TypeError("raw data has no estimate of its size: use checksum, or a database by flaredb.open")
+        size: RangeSize = await self.raw.estimate_size(*self._coding.range(start, end, prefix), timeout=timeout)
+        return size
 
     async def watch(
         self,

@@ -215,16 +215,18 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         *,
         prefix: K | None = None,
         everything: bool = False,
+        in_batches: bool = False,
         timeout: float | None = None,
         **raw: Unpack[RawOptions],
     ) -> None:
         """Remove the keys of [start, end), or those with a prefix; never any outside the view.
 
         An empty prefix or ``end`` and a range without bounds raise a ValueError. ``everything=True`` empties the view.
+        ``in_batches``: in many transactions, as the database does it.
         """
         low, high, stem = self._coding.bounds(start, end, prefix)
         check_deleted_range(low, high, stem, everything, client_of(self._calls).options)
-        options = dict(raw, everything=everything and not self.prefix, timeout=timeout)
+        options = dict(raw, everything=everything and not self.prefix, in_batches=in_batches, timeout=timeout)
         self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
 
     def expire(self, key: K, ttl: Ttl | None, *, timeout: float | None = None) -> bool:

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
 from flaredb.client.core.limits import Buffer
-from flaredb.client.core.results import RangeChecksum
+from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import joined
 from flaredb.client.views.sync_calls import TypedWrites
@@ -74,6 +74,15 @@ class View(TypedWrites[K, V]):
         """Checksum, number and size of the stored rows in [start, end) or with a prefix, by default of the view."""
         result: RangeChecksum = self.raw.checksum(*self._coding.range(start, end, prefix), timeout=timeout)
         return result
+
+    def estimate_size(
+        self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: float | None = None
+    ) -> RangeSize:
+        """Of a database's view: about how many rows and bytes [start, end) or a prefix has, by default the view."""
+        if not hasattr(self.raw, "estimate_size"):
+            raise TypeError("raw data has no estimate of its size: use checksum, or a database by flaredb.open")
+        size: RangeSize = self.raw.estimate_size(*self._coding.range(start, end, prefix), timeout=timeout)
+        return size
 
     def watch(
         self,

@@ -159,7 +159,8 @@ class ReadJob:
                 size_bytes = next(slices)
             except StopIteration as done:
                 return done.value
-            self.size_bytes += size_bytes
+            if not (isinstance(asked, KvScan) and asked.tally):  # which keeps no rows
+                self.size_bytes += size_bytes
             work_bytes = SLICE_BYTES if view is None else SCAN_BYTES + 4 * size_bytes  # rows can be few and short
             self.left_bytes -= size_bytes + min(work_bytes, SLICE_BYTES // 2)
             if self.left_bytes <= 0:

@@ -796,7 +796,7 @@ class GetResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step")
+    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -805,6 +805,8 @@ class ScanRequest(_message.Message):
     REVERSE_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     SAMPLE_STEP_FIELD_NUMBER: _ClassVar[int]
+    TALLY_FIELD_NUMBER: _ClassVar[int]
+    LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_key: bytes
     limit: int
@@ -813,17 +815,27 @@ class ScanRequest(_message.Message):
     reverse: bool
     end_key: bytes
     sample_step: int
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ...) -> None: ...
+    tally: int
+    left_out: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ScanResponse(_message.Message):
-    __slots__ = ("region_error", "pairs", "error")
+    __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     PAIRS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    IS_TALLY_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_FIELD_NUMBER: _ClassVar[int]
+    REST_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     pairs: _containers.RepeatedCompositeFieldContainer[KvPair]
     error: KeyError
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ...) -> None: ...
+    is_tally: bool
+    keys: int
+    size: int
+    rest: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class BatchGetRequest(_message.Message):
     __slots__ = ("context", "keys", "version", "need_commit_ts")

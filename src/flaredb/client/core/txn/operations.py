@@ -23,7 +23,7 @@ from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Immediate, Plan
-from flaredb.client.core.txn import commit, reads
+from flaredb.client.core.txn import commit, reads, tallies
 from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
 from flaredb.client.core.txn.expiry import expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
@@ -250,11 +250,9 @@ class TxnOperations:
         return self.for_call(cf, timeout)._count(*check_range(start, end, prefix, self._options))
 
     def _count(self, low: bytes, high: bytes) -> Plan[int]:
-        count = 0
-        with self._keys_of(low, high) as cursor:
-            while rows := (yield from self.page(cursor)):
-                count += len(rows)
-        return count
+        self.txn.check_open()
+        view = yield from self._view(self._deadline_ms())
+        return (yield from tallies.count(self.core, self.txn, view, low, high, self._deadline_ms))
 
     @contextmanager
     def _keys_of(self, low: bytes, high: bytes) -> Iterator[TxnCursor]:
@@ -370,6 +368,10 @@ class TxnOperations:
         low, high = check_deleted_range(start, end, prefix, everything, self._options)
         return self.for_call(cf, timeout)._delete_range(low, high)
 
+    def delete_in_batches(self, *_arguments: Any) -> Iterator[Plan[None]]:
+        """Errors: ValueError."""
+        raise ValueError("in_batches=True takes many transactions, so it cannot be used in one: call the database")
+
     def _delete_range(self, low: bytes, high: bytes) -> Plan[None]:
         keys: list[bytes] = []
         size_bytes = 0
@@ -377,7 +379,7 @@ class TxnOperations:
             while rows := (yield from self.page(cursor)):
                 keys += [key for key, _ in rows]
                 size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
-                self.txn.check_size(size_bytes, keys[-1])
+                self.txn.check_size(size_bytes, keys[-1], "use the database's delete_range with in_batches=True")
             yield from self._write(dict.fromkeys(keys))
         if keys and cursor.view is not None:
             reads.note_replaced(cursor.view, low, high, self.txn.own_rows().keys)

@@ -7,7 +7,7 @@ from dataclasses import field
 from hashlib import blake2b
 
 from flaredb.client.core.results import Row
-from flaredb.client.core.txn.own_rows import OwnKeys
+from flaredb.client.core.txn.own_rows import OwnKeys, OwnRows
 from flaredb.lazy_dataclasses import dataclass
 
 KEPT_BYTES_MAX = 1_024
@@ -59,6 +59,9 @@ class ReadRange:
     digest: RowsDigest = field(default_factory=RowsDigest)
     last: bytes | None = None
     """The last key that it has returned; None: it has reached the end."""
+
+    counted_beside: OwnRows | None = None
+    """Of a count: the transaction's own rows then. Of the others only the number is known, ``digest.rows``."""
 
     def passed(self) -> tuple[bytes, bytes]:
         """The part of the range on which its rows depend."""

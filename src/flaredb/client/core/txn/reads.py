@@ -80,7 +80,7 @@ def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int
             return KvBatchGet(keys, view.ts, frozenset(view.seen.resolved), frozenset(view.seen.committed))
 
         answer = yield from waits.blaming(ask_region(core, [(key,) for key in keys], make, deadline_ms))
-        pairs, locks = _sorted_out(answer, keys[0])
+        pairs, locks = sorted_out(answer, keys[0])
         found.update(pairs)
         view.expiries.update(answer.expiries)
         if answer.error is None:  # otherwise no key was read
@@ -90,7 +90,7 @@ def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int
     return found
 
 
-def _sorted_out(answer: PairsAnswer, key: bytes) -> tuple[list[Row], list[LockInfo]]:
+def sorted_out(answer: PairsAnswer, key: bytes) -> tuple[list[Row], list[LockInfo]]:
     """The readable pairs of an answer, and the locks in the way of the others. Errors: ClientError."""
     rows: list[Row] = []
     locks: list[LockInfo] = []
@@ -202,7 +202,7 @@ def _next_part(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[
     """Advance the cursor. Result: the snapshot's rows that count. With own rows, ``cursor.merged`` has them too."""
     assert cursor.view is not None
     view, left_out, low, high = cursor.view, cursor.left_out, cursor.low, cursor.high
-    rows = [] if _pass_replaced(cursor, view) else (yield from _next_rows(core, cursor, deadline_ms))
+    rows = [] if pass_replaced(cursor, view) else (yield from _next_rows(core, cursor, deadline_ms))
     cursor.is_fetched = cursor.finished
     if not left_out:
         return rows
@@ -226,7 +226,7 @@ def note_replaced(view: ReadView, low: bytes, high: bytes, own: OwnKeys) -> None
     view.replaced.add(low, high or BEYOND_ALL_KEYS, own)
 
 
-def _pass_replaced(cursor: TxnCursor, view: ReadView) -> bool:
+def pass_replaced(cursor: TxnCursor, view: ReadView) -> bool:
     """Advance the cursor over rows of which none counts, if it is known to stand before such."""
     at = cursor.high if cursor.reverse else cursor.low
     known = view.replaced and view.replaced.around(at, cursor.reverse, cursor.left_out)
@@ -267,7 +267,7 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[
             continue
         except ClientError as error:
             raise cursor.explain(error, deadline_ms) from error.__cause__
-        rows, locks = _sorted_out(answer, at)
+        rows, locks = sorted_out(answer, at)
         if locks:
             yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline_ms)
             # The rows before the first locked key are good; the next page begins behind them.

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.history import History
-from flaredb.client.core.limits import check_key, check_pair, check_timeout
-from flaredb.client.core.results import Row, SwapResult
+from flaredb.client.core.limits import check_deleted_range, check_key, check_pair, check_range, check_timeout
+from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan, T
-from flaredb.client.core.txn import commit, reads
+from flaredb.client.core.txn import commit, reads, tallies
 from flaredb.client.core.txn.adds import Summing, decimal_sum
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, ask_features
 from flaredb.client.core.txn.operations import TxnOperations, check_family
@@ -24,6 +24,9 @@ from flaredb.model.features import Feature
 from flaredb.model.modify import Action
 from flaredb.txn.answers import GetAnswer
 from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op, Prewrite
+
+BATCH_KEYS = 1_000
+"""Keys that one transaction of a range delete in batches takes."""
 
 _CHECKING = Isolation.RC_CHECK_TS
 
@@ -63,6 +66,12 @@ class SingleCalls:
     def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: float | None) -> Plan[int]:
         """Count the keys of a range."""
         return once(self.core(cf), lambda txn: txn.count(start, end, prefix), timeout)
+
+    def estimate_size(self, start: Any, end: Any, prefix: Any, timeout: float | None) -> Plan[RangeSize]:
+        """Estimate the keys and bytes of a range."""
+        core = self._core
+        low, high = check_range(start, end, prefix, core.options)
+        return tallies.estimate(core, low, high, core.now_ms() + check_timeout(timeout, core.options))
 
     def scan(self, *arguments: Any) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
         """A cursor, and what makes the plan of its next page."""
@@ -104,6 +113,20 @@ class SingleCalls:
         return repeated(
             self.core(cf), lambda txn: txn.delete_range(start, end, prefix, everything=everything), timeout, False
         )
+
+    def delete_in_batches(
+        self,
+        start: Any,
+        end: Any,
+        prefix: Any,
+        _idempotent: object,
+        cf: str | None,
+        timeout: float | None,
+        everything: bool,
+    ) -> Iterator[Plan[None]]:
+        """Plans that remove the keys which a range has now, to be run one after the other. Each has ``timeout``."""
+        low, high = check_deleted_range(start, end, prefix, everything, self._core.options)
+        return _BatchedDelete(self.core(cf), low, high, timeout).plans()
 
     def compare_and_swap(
         self, key: Any, old: Any, new: Any, ttl: Any, cf: str | None, timeout: float | None
@@ -270,7 +293,11 @@ class _Scanning:
 
     def __del__(self) -> None:
         if hasattr(self, "_operations"):
-            self._operations.abandon()
+            self.close()
+
+    def close(self) -> None:
+        """Give the snapshot up."""
+        self._operations.abandon()
 
     def page(self) -> Plan[list[Row]]:
         """Result: [] at the end."""
@@ -280,3 +307,32 @@ class _Scanning:
         if self.cursor.is_over:
             self._operations.abandon()
         return rows
+
+
+class _BatchedDelete:
+    """Deletes the keys of one scan in many transactions, so it ends even if others keep adding keys."""
+
+    def __init__(self, core: TxnCore, low: bytes, high: bytes, timeout: float | None) -> None:
+        self._core, self._timeout = core, timeout
+        self._scanning = _Scanning(core, timeout, (low, high, None, False, True, None))
+        self._keys: list[bytes] = []
+        self._deleted = 0
+
+    def plans(self) -> Iterator[Plan[None]]:
+        while self._keys or not self._scanning.cursor.is_over:
+            yield self._step()
+
+    def _step(self) -> Plan[None]:
+        try:
+            if not self._keys:
+                self._keys = [key for key, _ in (yield from self._scanning.page())]
+                return
+            fitting = self._core.options.transaction_bytes_max // (max(map(len, self._keys)) + PAIR_OVERHEAD_BYTES)
+            batch = self._keys[: max(1, min(BATCH_KEYS, fitting))]
+            yield from once(self._core, lambda txn: txn.delete_many(batch), self._timeout)
+        except ClientError as error:
+            self._scanning.close()
+            error.args = (f"{error}; stopped after {self._deleted:,} transactional keys: delete the range again",)
+            raise
+        del self._keys[: len(batch)]
+        self._deleted += len(batch)

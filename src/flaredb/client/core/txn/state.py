@@ -241,14 +241,14 @@ class TxnState:
             pairs[key] = value
         return pairs
 
-    def check_size(self, size_bytes: int, key: bytes) -> None:
+    def check_size(self, size_bytes: int, key: bytes, advice: str = "split the work into several transactions") -> None:
         """Errors: TransactionTooLargeError if a transaction cannot have writes of this size."""
         if size_bytes > self.options.transaction_bytes_max:
             raise TransactionTooLargeError(
                 "this transaction",
                 size_bytes,
                 self.options.transaction_bytes_max,
-                "client option transaction_bytes_max; split the work into several transactions",
+                f"client option transaction_bytes_max; {advice}",
                 key=key,
             )
 

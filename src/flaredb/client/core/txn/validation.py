@@ -16,6 +16,7 @@ from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet, RowsDigest, mark_of
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.tallies import count_others
 from flaredb.client.core.txn.view import ReadView, SeenTxns
 
 
@@ -79,12 +80,17 @@ def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes
 def _check_range(core: TxnCore, view: ReadView, all_reads: ReadSet, before: ReadRange, deadline_ms: int) -> Plan[None]:
     low, high = before.passed()
     expected = before.digest.value()  # a page that was fetched ahead may still be added
-    cursor = reads.open_cursor(low, high, before.digest.rows + 1, before.reverse, before.keys_only)
-    cursor.view, cursor.left_out = view, before.own_keys
-    now = RowsDigest()
-    while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
-        now.add(rows, before.own_keys)
-    if now.value() != expected:
+    if before.counted_beside is not None:
+        keys = yield from count_others(core, view, low, high, before.counted_beside, lambda: deadline_ms)
+        has_changed = keys != before.digest.rows
+    else:
+        cursor = reads.open_cursor(low, high, before.digest.rows + 1, before.reverse, before.keys_only)
+        cursor.view, cursor.left_out = view, before.own_keys
+        now = RowsDigest()
+        while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
+            now.add(rows, before.own_keys)
+        has_changed = now.value() != expected
+    if has_changed:
         all_reads.is_outdated = True
         end = f"up to {shown(high)}" if high and high != BEYOND_ALL_KEYS else "on"
         raise ConflictError(

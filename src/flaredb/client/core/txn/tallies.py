@@ -1,0 +1,188 @@
+"""Has the stores count the keys of a range, or estimate its size (ADR 71)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+from flaredb.client.core.batches import REGIONS_ASKED_FOR
+from flaredb.client.core.deadlines import range_too_large
+from flaredb.client.core.errors import ClientError, NotSupportedError
+from flaredb.client.core.history import History
+from flaredb.client.core.results import RangeSize
+from flaredb.client.core.scans import PageRequest, advance
+from flaredb.client.core.steps import Plan, Together
+from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.features import ask_features, has_feature
+from flaredb.client.core.txn.locks import LockWait, look_past
+from flaredb.client.core.txn.own_rows import OwnRows
+from flaredb.client.core.txn.read_set import ReadRange
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.state import HeldLock, TxnState
+from flaredb.client.core.txn.view import ReadView
+from flaredb.model.features import Feature
+from flaredb.model.region import Region
+from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.commands import COUNT, ESTIMATE
+
+LEFT_OUT_BYTES = 32 * 1024
+"""A request names about so many bytes of the transaction's own keys. It ends before the next one."""
+
+CHECK_BYTES_PER_KEY = 8
+"""Counting a key again at the commit takes as long as reading so many bytes."""
+
+ESTIMATE_SCANS, ESTIMATE_SCANS_MIN = 1_500, 400
+"""The effort that the regions of an estimate share, and the least for one. The errors of many cancel each other."""
+
+
+def count(
+    core: TxnCore, txn: TxnState, view: ReadView, low: bytes, high: bytes, deadline_ms: Callable[[], int]
+) -> Plan[int]:
+    """The keys of [low, high) as the transaction sees them. Only a count that succeeds is one of its reads."""
+    own = txn.own_rows()
+    if txn.adds and (adds := txn.adds_between(low, high)):  # these keys exist, whatever the snapshot has
+        own = OwnRows.of(dict(own.between(low, high, with_deleted=True)) | dict.fromkeys(adds, b""), 0)
+    others = yield from count_others(core, view, low, high, own, deadline_ms)
+    entries = list(own.between(low, high))
+    locks = [(key, entry) for key, entry in entries if isinstance(entry, HeldLock)]
+    txn.note_scanned_locks(locks)
+    if txn.is_pessimistic:
+        txn.read_ranges.append((low, high))
+    if txn.reads is not None:
+        counted = ReadRange(low, high, False, True, own.keys, counted_beside=own)
+        counted.digest.rows, counted.digest.size_bytes = others, others * CHECK_BYTES_PER_KEY
+        txn.reads.ranges[counted] = None
+    return others + len(entries) - sum(lock.value is None for _, lock in locks)
+
+
+def count_others(
+    core: TxnCore, view: ReadView, low: bytes, high: bytes, own: OwnRows, deadline_ms: Callable[[], int]
+) -> Plan[int]:
+    """The snapshot's keys in [low, high) that are not among ``own``. ``deadline_ms`` is asked for each request."""
+    cursor = reads.open_cursor(low, high, None, False, True)
+    cursor.view, cursor.left_out = view, own.keys
+    keys = 0
+    if not cursor.finished and (yield from has_feature(core, Feature.COUNTS, low, deadline_ms())):
+        while not cursor.finished:
+            part = yield from _count_part(core, cursor, view, own, deadline_ms())
+            if part is None:
+                yield from ask_features(core, cursor.low, deadline_ms())
+                break
+            keys += part
+    while not cursor.finished:
+        keys += len((yield from reads.next_page(core, cursor, deadline_ms())))
+    return keys
+
+
+def _count_part(
+    core: TxnCore, cursor: reads.TxnCursor, view: ReadView, own: OwnRows, deadline_ms: int
+) -> Plan[int | None]:
+    """Count the next keys, and advance the cursor. Result: None if the store has gone back to a release that cannot."""
+    if reads.pass_replaced(cursor, view):
+        return 0
+    waits, low = LockWait(), cursor.low
+    while True:
+        asked = _TallyRequest(cursor, COUNT, own)
+        answer = yield from waits.blaming(asked.send(core, deadline_ms))
+        _, locks = reads.sorted_out(answer, low)
+        if answer.tally is None:
+            return None
+        if locks:
+            yield from look_past(core, locks, view.ts, view.seen, waits, deadline_ms)
+        if answer.tally.rest != low:
+            break
+    asked.advance(answer.tally.rest)
+    if asked.left_out and not answer.tally.keys:
+        reads.note_replaced(view, low, cursor.high if cursor.finished else cursor.low, own.keys)
+    return answer.tally.keys
+
+
+class _TallyRequest(PageRequest):
+    """A request for the rest of a cursor's range, as far as it is in one region and its own keys fit."""
+
+    def __init__(self, cursor: reads.TxnCursor, tally: int, own: OwnRows, limit: int = 1) -> None:
+        super().__init__(cursor)
+        self.limit, self._tally, self._own = limit, tally, own
+        self.left_out: list[bytes] = []
+        self._cut: bytes | None = None
+
+    def make(self, region: Region) -> Any:
+        command = super().make(region)
+        self.left_out, self._cut, size_bytes = [], None, 0
+        for key, _ in self._own.between(command.start_key, command.end_key, with_deleted=True):
+            if size_bytes >= LEFT_OUT_BYTES:
+                self._cut = key
+                break
+            self.left_out.append(key)
+            size_bytes += len(key) + 2
+        end = self._cut or command.end_key
+        return replace(command, end_key=end, tally=self._tally, left_out=frozenset(self.left_out))
+
+    def send(self, core: TxnCore, deadline_ms: int) -> Plan[PairsAnswer]:
+        cursor = self._cursor
+        try:
+            answer: PairsAnswer = yield from core.call_with_retry(cursor.low, self.make, deadline_ms)
+        except ClientError as error:
+            raise cursor.explain(error, deadline_ms) from error.__cause__
+        cursor.answered_for_ms = deadline_ms
+        return answer
+
+    def advance(self, rest: bytes | None) -> None:
+        """Move the cursor to ``rest``; None: behind the range of the request."""
+        cursor, rest = self._cursor, rest or self._cut
+        if rest is None:
+            advance(cursor, self, [])
+        else:
+            cursor.low, cursor.finished = rest, bool(cursor.high) and rest >= cursor.high
+
+
+def estimate(core: TxnCore, low: bytes, high: bytes, deadline_ms: int) -> Plan[RangeSize]:
+    """Errors: NotSupportedError; other ClientErrors."""
+    if not (yield from has_feature(core, Feature.COUNTS, low, deadline_ms)):
+        raise _cannot_estimate()
+    view = ReadView((yield from core.timestamp(deadline_ms)))
+    parts = yield from _by_region(core, low, high, deadline_ms)
+    scans = max(ESTIMATE_SCANS // max(len(parts), 1), ESTIMATE_SCANS_MIN)
+    plans = [_estimate_part(core, view, *part, scans, deadline_ms) for part in parts]
+    outcomes = (yield Together(plans, core.options.batches_at_once)) if plans else []
+    sizes = [each for each in outcomes if isinstance(each, RangeSize)]
+    for outcome in outcomes:
+        if isinstance(outcome, Exception):
+            raise range_too_large(outcome) if sizes and isinstance(outcome, ClientError) else outcome
+    return RangeSize(sum(each.rows for each in sizes), sum(each.size_bytes for each in sizes))
+
+
+def _by_region(core: TxnCore, low: bytes, high: bytes, deadline_ms: int) -> Plan[list[tuple[bytes, bytes]]]:
+    parts = []
+    while not high or low < high:
+        route = core.cache.find(low, core.now_ms()) or (
+            yield from core.locate(low, deadline_ms, History(core.now_ms()), count=REGIONS_ASKED_FOR)
+        )
+        end = route.region.end_key
+        parts.append((low, min(end, high) if end and high else end or high))
+        if not end:
+            break
+        low = end
+    return parts
+
+
+def _estimate_part(
+    core: TxnCore, view: ReadView, low: bytes, high: bytes, scans: int, deadline_ms: int
+) -> Plan[RangeSize]:
+    cursor = reads.open_cursor(low, high, None, False, True)
+    cursor.view = view
+    rows = size_bytes = 0
+    while not cursor.finished:  # the region may have split
+        asked = _TallyRequest(cursor, ESTIMATE, cursor.own, scans)
+        answer = yield from asked.send(core, deadline_ms)
+        reads.sorted_out(answer, cursor.low)
+        if answer.tally is None:
+            raise _cannot_estimate()
+        rows, size_bytes = rows + answer.tally.keys, size_bytes + answer.tally.size_bytes
+        asked.advance(None)
+    return RangeSize(rows, size_bytes)
+
+
+def _cannot_estimate() -> NotSupportedError:
+    return NotSupportedError("an estimate of a range's size needs FlareDB 0.4 or later on all stores: use count")
