@@ -314,3 +314,9 @@ def check_deleted_range(
         given = "prefix is empty" if prefix is not None else "no bound is given" if start is None else "start is empty"
         raise ValueError(f"{given}, which would delete every key; if you want that, write everything=True")
     return low, high
+
+
+def check_family(cf: str | None) -> None:
+    """Errors: ValueError for a column family that only raw data has."""
+    if cf not in (None, "default"):
+        raise ValueError(f"databases and transactions have data without column families: leave cf {cf!r} out")

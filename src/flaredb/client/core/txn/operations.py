@@ -11,6 +11,7 @@ from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import (
     check_deleted_range,
     check_exact_ttl,
+    check_family,
     check_key,
     check_keys,
     check_number,
@@ -589,12 +590,6 @@ class TxnOperations:
     def may_be_committed(self) -> bool:
         """True if its writes are applied, or may be."""
         return bool(self.txn.writes) and self.txn.phase in (Phase.COMMITTING, Phase.COMMITTED, Phase.UNKNOWN)
-
-
-def check_family(cf: str | None) -> None:
-    """Errors: ValueError for a column family that only raw data has."""
-    if cf not in (None, "default"):
-        raise ValueError(f"databases and transactions have data without column families: leave cf {cf!r} out")
 
 
 def _from_commit(ttl: Any) -> Expiry | None:

@@ -7,7 +7,14 @@ from typing import Any
 
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.history import History
-from flaredb.client.core.limits import check_deleted_range, check_key, check_pair, check_range, check_timeout
+from flaredb.client.core.limits import (
+    check_deleted_range,
+    check_family,
+    check_key,
+    check_pair,
+    check_range,
+    check_timeout,
+)
 from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import Cursor
@@ -15,7 +22,7 @@ from flaredb.client.core.steps import AnyOf, Background, Group, Plan, T
 from flaredb.client.core.txn import commit, reads, tallies
 from flaredb.client.core.txn.adds import Summing, decimal_sum
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, ask_features
-from flaredb.client.core.txn.operations import TxnOperations, check_family
+from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES
