@@ -63,7 +63,7 @@ def _ends_of_scans_forgotten():
 
 
 DATABASE_MUTANTS = tuple(
-    Mutant(name, patches, 6, "not serializable", DATABASE, seconds=8)
+    Mutant(name, patches, 20, "not serializable", DATABASE, seconds=8)
     for name, patches in {
         "write skew": lambda: [(commit, "needs_validation", lambda *_: False)],
         "a phantom behind the last row of a scan": _ends_of_scans_forgotten,

@@ -8,6 +8,7 @@ import pytest
 
 from flaredb.sim.run import run
 
+from .add_mutants import ADD_MUTANTS
 from .backup_mutants import BACKUP_MUTANTS
 from .clock_mutants import CLOCK_MUTANTS
 from .database_mutants import DATABASE_MUTANTS
@@ -21,7 +22,7 @@ from .txn_mutants import TXN_MUTANTS
 from .watch_mutants import WATCH_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
-ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS
+ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS
 CONTROL_SECONDS = 10
 """Length of a run without the bug. The fresh seeds, which are longer, also run without it."""
 

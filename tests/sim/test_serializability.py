@@ -32,3 +32,26 @@ def txn(number, reads=(), appends=(), scans=(), during=(0, 100), outcome=Outcome
 def test_histories(history, final, told):
     found = list(violations(history, final))
     assert told in found[0] if told else not found
+
+
+def counting(number, adds=(), sums=(), during=(0, 100), taken_id=0):
+    return Observed(number, *during, Outcome.DONE, adds=list(adds), sums=list(sums), id=taken_id)
+
+
+@pytest.mark.parametrize(
+    ("history", "counters", "told"),
+    [
+        ([counting(1, [A]), counting(2, [A]), counting(3, sums=[(A, (2,))])], {A: (1, 2)}, None),
+        ([counting(1, [A]), counting(2, [A])], {A: (2,)}, "T1 was reported"),
+        ([counting(1, [A])], {A: (1, 1)}, "T1 was reported"),
+        ([counting(1, [A], [(A, ())]), counting(2, [A], [(A, ())])], {A: (1, 2)}, "not serializable"),
+        ([counting(1, [A, B]), counting(2, sums=[(A, (1,)), (B, ())])], {A: (1,), B: (1,)}, "not serializable"),
+        ([counting(1, sums=[(A, (2,))])], {}, "never were"),
+        ([counting(1, taken_id=6), counting(2, taken_id=5)], {}, None),
+        ([counting(1, taken_id=5), counting(2, taken_id=5)], {}, "the same id"),
+        ([counting(1, during=(0, 5), taken_id=6), counting(2, during=(6, 9), taken_id=5)], {}, "a lower id"),
+    ],
+)
+def test_histories_with_counters_and_ids(history, counters, told):
+    found = list(violations(history, {}, counters))
+    assert told in found[0] if told else not found

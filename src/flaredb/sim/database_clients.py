@@ -15,6 +15,7 @@ from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.modify import Action
+from flaredb.sim import counters
 from flaredb.sim.expiring_versions import ExpiringVersions
 from flaredb.sim.history import Outcome
 from flaredb.sim.leases import Leases
@@ -31,6 +32,7 @@ KEYS_OF_A_PREFIX = 3
 TRANSACTIONS_OF_A_GROUP = 30
 SHORT_LOCK_MS = 10
 SLOW_MS_MAX = 200
+COUNTING = 0.25
 
 
 class DatabaseClients:
@@ -69,7 +71,7 @@ class DatabaseClients:
             results.clear()
             driver.start(single_calls.once(core, _read_all, None), results.append)
             world.run_until(end_us, lambda: bool(results))
-        for violation in violations(self.observed, results[0]):
+        for violation in violations(self.observed, *results[0]):
             raise Violation(violation)
 
     def _connect(self, name: str) -> tuple[TxnCore, TxnDriver]:
@@ -117,7 +119,10 @@ class DatabaseClients:
         stems = [b"%b%04d/" % (prefix, record.number // TRANSACTIONS_OF_A_GROUP) for prefix in PREFIXES]
         keys = [stem + b"%d" % number for stem in stems for number in range(KEYS_OF_A_PREFIX)]
         dice, key = rng.random(), rng.choice(keys)
-        if dice < 0.2:
+        if rng.random() < COUNTING:
+            txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
+            yield from counters.count(txn, record, rng, lambda: self._beside_adds(txn, record, stems, keys))
+        elif dice < 0.2:
             record.reads.append((key, _writers((yield from single_calls.get(core, key, None)))))
         elif dice < 0.3:
             record.appends = [key]
@@ -134,6 +139,8 @@ class DatabaseClients:
         else:
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
             try:
+                if rng.random() < 0.2:
+                    yield from self._read_unchecked(txn, stems, keys)
                 for _ in range(rng.randint(1, 2)):
                     yield from self._read(txn, record, stems, keys)
                 record.appends = rng.sample(keys, rng.choice((0, 1, 1, 1, 2)))
@@ -143,6 +150,27 @@ class DatabaseClients:
             except ClientError:
                 yield from txn.roll_back()
                 raise
+
+    def _beside_adds(self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]) -> Plan[None]:
+        """What else a transaction that counts does: perhaps a read, and perhaps a put or an append."""
+        rng, mark = self._rng, b"%d," % record.number
+        if rng.random() < 0.3:
+            yield from self._read(txn, record, stems, keys)
+        dice, key = rng.random(), rng.choice(keys)
+        if dice < 0.2:
+            record.appends = [key + b"/" + mark]
+            yield from txn.put(record.appends[0], mark)
+        elif dice < 0.4:
+            record.appends = [key]
+            yield from txn.change(Action.APPEND, key, mark)
+
+    def _read_unchecked(self, txn: TxnOperations, stems: list[bytes], keys: list[bytes]) -> Plan[None]:
+        """A transaction's first reads, exempt from its check. They count as a transaction of their own."""
+        record = Observed(len(self.observed), self._world.moment())
+        self.observed.append(record)
+        for _ in range(2):
+            yield from self._read(txn.unchecked(), record, stems, keys, may_lock=False)
+        record.returned, record.outcome = self._world.moment(), Outcome.DONE
 
     def _outlast_locks(self, core: TxnCore, record: Observed, keys: list[bytes]) -> Plan[None]:
         """A pessimistic transaction that is slower than its locks last."""
@@ -160,11 +188,13 @@ class DatabaseClients:
             yield from txn.roll_back()
             raise
 
-    def _read(self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]) -> Plan[None]:
+    def _read(
+        self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes], may_lock: bool = True
+    ) -> Plan[None]:
         rng = self._rng
         dice, chosen = rng.random(), rng.sample(keys, 2)
         if dice < 0.4:
-            value = yield from (txn.get if dice < 0.3 else txn.get_for_update)(chosen[0])
+            value = yield from (txn.get if dice < 0.3 or not may_lock else txn.get_for_update)(chosen[0])
             record.reads.append((chosen[0], _writers(value)))
         elif dice < 0.6:
             record.reads += zip(chosen, map(_writers, (yield from txn.get_many(chosen))), strict=True)
@@ -187,8 +217,9 @@ def _scan(
     return found
 
 
-def _read_all(txn: TxnOperations) -> Plan[dict[bytes, Writers]]:
-    return (yield from _scan(txn, PREFIXES[0])) | (yield from _scan(txn, PREFIXES[1]))
+def _read_all(txn: TxnOperations) -> Plan[tuple[dict[bytes, Writers], dict[bytes, Writers]]]:
+    rows = (yield from _scan(txn, PREFIXES[0])) | (yield from _scan(txn, PREFIXES[1]))
+    return rows, (yield from counters.read_all(txn))
 
 
 def _writers(value: bytes | None) -> Writers:
