@@ -21,6 +21,7 @@ TWINS = {
     "txn/aio_begin.py": "txn/sync_begin.py",
     "txn/aio_runner.py": "txn/sync_runner.py",
     "txn/aio_transaction.py": "txn/sync_transaction.py",
+    **{f"tables/{file.name}": f"tables/sync{file.name[3:]}" for file in CLIENT.glob("tables/aio_*.py")},
     **{f"views/{file.name}": f"views/{file.name.replace('aio_', 'sync_')}" for file in CLIENT.glob("views/aio_*.py")},
     **{
         f"../recipes/aio/{file.name}": f"../recipes/{file.name}"
@@ -32,6 +33,7 @@ REPLACED = (
     (r"\basync def ", "def "),
     (r"\[(\w+) async for \1 in (\w+)\]", r"list(\2)"),
     (r"\basync for ", "for "),
+    (r"\btables\.aio_", "tables.sync_"),
     (r"\baio_(opening|paging)\b", r"sync_\1"),
     (r"\bawait whole\(([^()]*)\(\)\)", r"whole(\1)"),
     (r"\bawait whole\(([^()]*)\(([^()]*)\)\)", r"whole(\1, \2)"),

@@ -33,6 +33,14 @@ if TYPE_CHECKING:
     from flaredb.client.sync_client import connect as connect
     from flaredb.client.sync_typed import TypedClient as TypedClient
     from flaredb.client.sync_typed import TypedDatabase as TypedDatabase
+    from flaredb.client.tables.declaration import Each as Each
+    from flaredb.client.tables.declaration import Unique as Unique
+    from flaredb.client.tables.results import Progress as Progress
+    from flaredb.client.tables.results import TableCheck as TableCheck
+    from flaredb.client.tables.sync_reads import Index as Index
+    from flaredb.client.tables.sync_reads import TableReads as TableReads
+    from flaredb.client.tables.sync_table import Table as Table
+    from flaredb.client.tables.sync_writes import TableWrites as TableWrites
     from flaredb.client.txn.sync_transaction import Snapshot as Snapshot
     from flaredb.client.txn.sync_transaction import Transaction as Transaction
     from flaredb.client.views.sync_transaction import TypedSnapshot as TypedSnapshot
@@ -69,6 +77,14 @@ _HOMES = {
     "TypedSnapshot": "flaredb.client.views.sync_transaction",
     "TypedTransaction": "flaredb.client.views.sync_transaction",
     "View": "flaredb.client.views.sync_view",
+    "Table": "flaredb.client.tables.sync_table",
+    "Index": "flaredb.client.tables.sync_reads",
+    "TableReads": "flaredb.client.tables.sync_reads",
+    "TableWrites": "flaredb.client.tables.sync_writes",
+    "Each": "flaredb.client.tables.declaration",
+    "Unique": "flaredb.client.tables.declaration",
+    "Progress": "flaredb.client.tables.results",
+    "TableCheck": "flaredb.client.tables.results",
     "SwapResult": "flaredb.client.core.results",
     "BusyError": "flaredb.errors",
     "ClientError": "flaredb.errors",

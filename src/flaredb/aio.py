@@ -9,6 +9,9 @@ if TYPE_CHECKING:
     from flaredb.client.aio_typed import TypedDatabase
     from flaredb.client.database.aio_database import Database
     from flaredb.client.database.aio_opening import open as open
+    from flaredb.client.tables.aio_reads import Index, TableReads
+    from flaredb.client.tables.aio_table import Table
+    from flaredb.client.tables.aio_writes import TableWrites
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction
     from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
     from flaredb.client.views.aio_view import View
@@ -17,7 +20,11 @@ if TYPE_CHECKING:
 __all__ = [
     "Client",
     "Database",
+    "Index",
     "Snapshot",
+    "Table",
+    "TableReads",
+    "TableWrites",
     "Transaction",
     "TypedDatabase",
     "TypedSnapshot",
@@ -30,6 +37,10 @@ _HOMES = {
     "Database": "flaredb.client.database.aio_database",
     "open": "flaredb.client.database.aio_opening",
     "Snapshot": "flaredb.client.txn.aio_transaction",
+    "Table": "flaredb.client.tables.aio_table",
+    "Index": "flaredb.client.tables.aio_reads",
+    "TableReads": "flaredb.client.tables.aio_reads",
+    "TableWrites": "flaredb.client.tables.aio_writes",
     "Transaction": "flaredb.client.txn.aio_transaction",
     "TypedDatabase": "flaredb.client.aio_typed",
     "TypedSnapshot": "flaredb.client.views.aio_transaction",

@@ -158,6 +158,20 @@ class KeyExistsError(TransactionError):
     """``insert`` found that ``key`` has a value already. The transaction can go on without that write."""
 
 
+class UniqueError(KeyExistsError):
+    """Two rows of a table would have the same values in the unique index ``index``. The write was not made."""
+
+    index: str = ""
+
+
+class TableError(ClientError):
+    """A table is stored with another definition than the program declares, or needs. Nothing was applied."""
+
+
+class IndexNotReadyError(TableError):
+    """A query needs an index that is not built yet, or was dropped. ``build_indexes`` of the table builds it."""
+
+
 class TransactionTooLargeError(LimitError):
     """The writes of a transaction are too large together. None was applied."""
 

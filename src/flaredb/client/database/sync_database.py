@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar
 
 from flaredb.client.core.limits import Buffer
 from flaredb.client.core.results import RangeChecksum, RangeSize
@@ -23,6 +23,11 @@ from flaredb.client.txn.cores import txn_core
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, run
 from flaredb.client.views.sync_viewing import Viewing
 
+if TYPE_CHECKING:
+    from flaredb.client.tables.declaration import Indexes
+    from flaredb.client.tables.sync_table import Table
+
+R = TypeVar("R")
 T = TypeVar("T")
 
 
@@ -107,6 +112,20 @@ class Database(SyncWrites, DictReads, DictWrites, Paging, Viewing):
         It is positive and fits a signed integer of 64 bits. There are large gaps. No key is written.
         """
         return self._run(self._operations.new_id(timeout), timeout)
+
+    def table(
+        self, name: str, record: type[R], *, key: str | Sequence[str], indexes: Indexes | None = None
+    ) -> Table[R]:
+        """A table of ``record``: a dataclass, a msgspec Struct or a Pydantic model. Does no I/O.
+
+        ``key``: the fields of the primary key. ``indexes``: by name, the fields of each, or ``flaredb.Unique(fields)``;
+        ``flaredb.Each(field)`` stands for the items of a list. The first write creates the table with these indexes;
+        ``build_indexes`` adds later ones. Errors: ValueError and TypeError for fields that cannot be used.
+        """
+        from flaredb.client.tables.declaration import Declaration
+        from flaredb.client.tables.sync_table import Table
+
+        return Table(self, Declaration(b"", name, record, key, {} if indexes is None else indexes))
 
     # ------------------------------------------------------------ transactions
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Generic, Protocol, TypeVar, cast
 
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
+from flaredb.client.core.txn.expiry import expiry_of
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.own_rows import NO_ROWS
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet, mark_of
@@ -56,6 +57,10 @@ class Participation(Generic[Order]):
     def has_written(self, key: bytes) -> bool:
         """True if the transaction puts or deletes the key."""
         return key in self._txn.writes
+
+    def expiry_of(self, key: bytes) -> Any:
+        """When the value expires that was just read or written, as a ``ttl`` for that very moment; None: never."""
+        return expiry_of(self._txn, key)
 
     def require_value(self, key: bytes, value: bytes) -> None:
         """Let the commit fail unless the key has this value then. Errors: ConflictError if it has read another."""

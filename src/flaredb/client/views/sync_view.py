@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
@@ -18,12 +18,15 @@ from flaredb.codecs import Codec, Name
 
 if TYPE_CHECKING:
     from flaredb.client.database.isolation import Isolation
+    from flaredb.client.tables.declaration import Indexes
+    from flaredb.client.tables.sync_table import Table
     from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 
 K = TypeVar("K")
 V = TypeVar("V")
 InnerK = TypeVar("InnerK")
 InnerV = TypeVar("InnerV")
+R = TypeVar("R")
 T = TypeVar("T")
 
 
@@ -99,6 +102,15 @@ class View(TypedWrites[K, V]):
         after = after.raw if isinstance(after, TypedSnapshot) else after
         watch = self._calls.watch(low, high, after=after, old_values=old_values, timeout=timeout)
         return TypedWatch(watch, self._coding)
+
+    def table(
+        self, name: str, record: type[R], *, key: str | Sequence[str], indexes: Indexes | None = None
+    ) -> Table[R]:
+        """As Database.table, below this view's prefix. The view's codec does not apply to it."""
+        from flaredb.client.tables.declaration import Declaration
+        from flaredb.client.tables.sync_table import Table
+
+        return Table(self.raw, Declaration(self.prefix, name, record, key, {} if indexes is None else indexes))
 
     # ------------------------------------------------------------ transactions
 

@@ -9,7 +9,7 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.features import ask_features
 from flaredb.client.core.txn.key_errors import AGAIN, cannot_expire
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.state import Expiry, TxnState
 from flaredb.model.features import Feature
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.commands import MAX_TS, Mutation
@@ -33,6 +33,14 @@ def expiry_read(txn: TxnState, key: bytes) -> int:
     if held is not None and held.has_value:
         return held.expires_ms
     return txn.view.expiries.get(key, 0) if txn.view is not None else 0
+
+
+def expiry_of(txn: TxnState, key: bytes) -> Expiry | None:
+    """When the value expires that the transaction has just read or written; None: never."""
+    if key in txn.writes:
+        return txn.expiries.get(key)
+    expires_ms = expiry_read(txn, key)
+    return Expiry(expires_ms, is_from_commit=False) if expires_ms else None
 
 
 def seconds_left(txn: TxnState, key: bytes) -> float:

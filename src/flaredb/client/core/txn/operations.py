@@ -26,7 +26,7 @@ from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.core.txn import commit, reads, tallies
 from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
-from flaredb.client.core.txn.expiry import expiry_read, require_expiry, seconds_left
+from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
@@ -470,10 +470,7 @@ class TxnOperations:
 
     def _expiry_of(self, key: bytes) -> Expiry | None:
         """When the value expires that was just read."""
-        if key in self.txn.writes:
-            return self.txn.expiries.get(key)
-        expires_ms = expiry_read(self.txn, key)
-        return Expiry(expires_ms, is_from_commit=False) if expires_ms else None
+        return expiry_of(self.txn, key)
 
     def _change(self, action: Action, key: bytes, operand: bytes, expiry: Expiry | None) -> Plan[bytes | None]:
         yield from self._allow(expiry, key)
@@ -594,4 +591,4 @@ class TxnOperations:
 
 def _from_commit(ttl: Any) -> Expiry | None:
     """Errors: ValueError, TypeError."""
-    return None if ttl is None else Expiry(check_exact_ttl(ttl), is_from_commit=True)
+    return ttl if ttl is None or isinstance(ttl, Expiry) else Expiry(check_exact_ttl(ttl), is_from_commit=True)

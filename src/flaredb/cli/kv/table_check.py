@@ -1,0 +1,38 @@
+"""``flaredb kv check-table``."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+
+import click
+
+from flaredb.cli.exits import EXIT_DONE, EXIT_NO
+from flaredb.cli.kv.calls import Call, data_command
+from flaredb.cli.kv.kinds import check_no_family
+from flaredb.cli.notation import KEY
+
+
+@data_command("check-table", is_bulk=True)
+@click.argument("name")
+@click.option("--view", type=KEY, metavar="PREFIX", help="the prefix of the view that has the table")
+async def check_table(call: Call, name: str, view: bytes | None) -> int:
+    """Compare the rows of a table with its indexes. Exit status 3 if they differ.
+
+    It reads one snapshot and changes nothing, so programs may go on writing. It also shows how far the builds of
+    indexes and the rewrites are that have not ended.
+    """
+    from flaredb.client.tables import aio_check
+    from flaredb.client.tables.stored import Layout
+
+    check_no_family(call.cf)
+    found = await aio_check.check_table(call.database, Layout(view or b"", name), call.timeout_s)
+    verdict = "rows and indexes agree" if found else "rows and indexes differ: drop a wrong index, and build it again"
+    lines = [
+        f"table {name!r}: {found.rows:,} rows",
+        *(f"index {index!r}: {entries:,} entries" for index, entries in found.entries.items()),
+        *found.unfinished,
+        *found.problems,
+        verdict,
+    ]
+    call.session.show(asdict(found), "\n".join(lines))
+    return EXIT_DONE if found else EXIT_NO

@@ -1,0 +1,1 @@
+"""Tables: typed records with a primary key and indexes, as a layer on the calls of a database (ADR 70)."""

@@ -1,0 +1,101 @@
+"""Compares a table with its indexes. ``sync_check.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator
+from hashlib import blake2b
+from zlib import crc32
+
+import msgspec
+
+from flaredb.client.core.errors import CodecError, TableError
+from flaredb.client.tables.aio_source import Source
+from flaredb.client.tables.results import TableCheck
+from flaredb.client.tables.stored import Definition, Job, Layout, key_of, shown_key, span
+from flaredb.client.txn.aio_transaction import Snapshot
+from flaredb.tuples import unpack
+
+BUCKETS = 1 << 16
+PROBLEMS_MAX = 100
+
+Entry = tuple[bytes, bytes, float | None]
+"""Key, value and time of expiry."""
+
+
+async def check_table(db: Source, layout: Layout, timeout: float | None = None) -> TableCheck:
+    """Reads one snapshot, and needs no record class. Errors: TableError if there is no such table.
+
+    The entries that rows need and those that exist are summed up by buckets, so memory does not grow with the table. A
+    second pass lists the entries of buckets that differ.
+    """
+    async with db.snapshot(timeout=timeout) as moment:
+        data = await moment.get(layout.definition)
+        if data is None:
+            raise TableError(f"there is no table {layout.name!r}: its first write, or build_indexes(), creates it")
+        comparison = _Comparison(moment, layout, layout.parse(data))
+        sums = [0] * BUCKETS
+        async for _, entry, sign in comparison.entries():
+            digest = blake2b(repr(entry).encode(), digest_size=16).digest()
+            sums[crc32(entry[0]) % BUCKETS] += sign * int.from_bytes(digest)
+        problems = comparison.problems
+        if differing := set([bucket for bucket, total in enumerate(sums) if total][:PROBLEMS_MAX]):
+            problems += await _Comparison(moment, layout, comparison.definition).differences(differing)
+        unfinished = [
+            f"{kind} {unpack(name[len(layout.below(kind)) :])[0]!r}: {job.rows:,} rows are done"
+            for kind in ("build", "rewrite")
+            async for name, value in moment.scan(*span(layout.below(kind)))
+            if not (job := msgspec.json.decode(value, type=Job)).is_done
+        ]
+        return TableCheck(comparison.rows, comparison.counts, unfinished, problems[:PROBLEMS_MAX])
+
+
+class _Comparison:
+    """One pass over the rows and the complete indexes."""
+
+    def __init__(self, moment: Snapshot, layout: Layout, definition: Definition) -> None:
+        self._moment = moment
+        self._layout = layout
+        self.definition = definition
+        self._indexes = {index.name: index for index in definition.indexes if index.ready}
+        self.rows = 0
+        self.counts = dict.fromkeys(self._indexes, 0)
+        self.problems: list[str] = []
+
+    async def entries(self) -> AsyncIterator[tuple[str, Entry, int]]:
+        """Iterate over (index, entry, 1) for each entry that a row needs, and then with -1 for each that exists."""
+        layout = self._layout
+        async for name, data, expires_at in self._moment.scan_with_expiry(*span(layout.rows)):
+            self.rows += 1
+            key = name[len(layout.rows) :]
+            try:
+                row = layout.row(key, data)
+                for index in self._indexes.values():
+                    for entry in set(layout.entries(index, key, row)):
+                        yield index.name, (entry, key, expires_at), 1
+                if (own := key_of(self.definition.key, row)) != key:
+                    raise layout.unfit(key, f"has the fields of the key {shown_key(own)}")
+            except (CodecError, TypeError) as error:
+                text = error if isinstance(error, CodecError) else layout.unfit(key, f"has no key: {error}")
+                self.problems += [str(text)] * (len(self.problems) < PROBLEMS_MAX)
+        for index in self._indexes.values():
+            async for found in self._moment.scan_with_expiry(*span(layout.entries_of(index))):
+                self.counts[index.name] += 1
+                yield index.name, found, -1
+
+    async def differences(self, buckets: set[int]) -> list[str]:
+        """What is wrong in these buckets."""
+        balance: Counter[tuple[str, Entry]] = Counter()
+        async for index, entry, sign in self.entries():
+            if crc32(entry[0]) % BUCKETS in buckets:
+                balance[index, entry] += sign
+        signs: dict[tuple[str, bytes, bytes], int] = {}
+        for (index, (name, key, _)), sign in balance.items():
+            if sign:
+                signs[index, name, key] = signs.get((index, name, key), 0) + sign
+        texts = {1: "is missing", -1: "is stray", 0: "expires at another time than the row"}
+        return [
+            f"index {index!r}: the entry {shown_key(name[len(self._layout.entries_of(self._indexes[index])) :])} "
+            f"for row {shown_key(key)} {texts[sign]}"
+            for (index, name, key), sign in signs.items()
+        ]

@@ -1,0 +1,138 @@
+"""Tables. ``sync_table.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar, overload
+
+from flaredb.client.tables.aio_check import check_table
+from flaredb.client.tables.aio_jobs import BATCH_ROWS, Jobs
+from flaredb.client.tables.aio_reads import TableReads
+from flaredb.client.tables.aio_source import Source
+from flaredb.client.tables.aio_writes import TableWrites
+from flaredb.client.tables.declaration import Declaration, bounds
+from flaredb.client.tables.records import record_type
+from flaredb.client.tables.results import Progress, TableCheck
+from flaredb.client.tables.stored import values_of
+from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
+from flaredb.client.views.aio_watch import TypedWatch
+from flaredb.client.views.coding import Coding
+from flaredb.client.views.joining import client_of, joined
+from flaredb.codecs import Codec
+
+R = TypeVar("R")
+Old = TypeVar("Old")
+
+OnProgress = Callable[[Progress], object]
+
+
+class Table(TableWrites[R]):
+    """Records with a primary key and indexes, by ``db.table``. Each call is one transaction, repeated after conflicts.
+
+    Writes maintain the indexes that are stored with the table, whichever this program declares.
+    """
+
+    _source: Source
+
+    def __init__(self, db: Source, declared: Declaration[R]) -> None:
+        """See Database.table."""
+        if client_of(db) is db:
+            raise TypeError("raw data has no tables: use a database of open()")
+        super().__init__(db, declared)
+
+    @property
+    def name(self) -> str:
+        """As it was declared."""
+        return self._declared.layout.name
+
+    def __repr__(self) -> str:
+        return f"<Table {self.name!r} of {self._source!r}>"
+
+    @overload
+    def within(self, txn: Transaction | TypedTransaction[Any, Any]) -> TableWrites[R]: ...
+    @overload
+    def within(self, txn: Snapshot | TypedSnapshot[Any, Any]) -> TableReads[R]: ...
+    def within(self, txn: Any) -> TableReads[R]:
+        """This table as a part of a transaction or snapshot. Errors: ValueError if that is of another database."""
+        found = joined(self._source, txn, (Transaction, Snapshot))
+        if isinstance(found, Transaction):
+            return TableWrites(found, self._declared)
+        return TableReads(found, self._declared)
+
+    async def watch(
+        self,
+        prefix: Any = (),
+        *,
+        after: str | int | Snapshot | TypedSnapshot[Any, Any] | None = None,
+        old_values: bool = False,
+    ) -> TypedWatch[Any, R]:
+        """Begin to watch the records whose key begins with ``prefix``, as Database.watch does.
+
+        An event's ``key`` is a tuple, or a plain value if the table's key was declared as one name.
+        """
+        declared, rows = self._declared, self._declared.layout.rows
+        low, high = bounds(declared.key, prefix, None, None)
+        await self._confirm_key()
+        behind = after.raw if isinstance(after, TypedSnapshot) else after
+        watch = await self._source.watch(rows + low, rows + high, after=behind, old_values=old_values)
+        key: Callable[[bytes], Any] = (lambda data: values_of(data)[0]) if declared.has_plain_key else values_of
+        codec = Codec(declared.packed_key, key, declared.records.encode, declared.records.decode)
+        return TypedWatch(watch, Coding(codec, rows))
+
+    # ------------------------------------------------------------ changes while others write
+
+    async def build_indexes(self, *, batch: int = BATCH_ROWS, progress: OnProgress | None = None) -> None:
+        """Create the table, and build the declared indexes that it lacks. Returns when all of them can be used.
+
+        It goes on where an interrupted call has stopped, and any number of programs may call it at once. ``progress``
+        is called after each ``batch`` of rows. Errors: UniqueError, CodecError or KeyTooLargeError if rows do not fit
+        an index, which is then dropped again; TableError if an index of that name has other fields.
+        """
+        await Jobs(self._source, self._declared, batch, progress).build_indexes()
+
+    async def drop_index(self, name: str) -> bool:
+        """Remove a stored index, declared or not, and its entries. False if there was none."""
+        return await Jobs(self._source, self._declared).drop_index(name)
+
+    @overload
+    async def rewrite(
+        self, name: str, change: Callable[[R], R], *, batch: int = ..., progress: OnProgress | None = None
+    ) -> int: ...
+    @overload
+    async def rewrite(
+        self,
+        name: str,
+        change: Callable[[Old], R],
+        *,
+        old: type[Old],
+        batch: int = ...,
+        progress: OnProgress | None = None,
+    ) -> int: ...
+    async def rewrite(
+        self,
+        name: str,
+        change: Callable[[Any], R],
+        *,
+        old: type[Any] | None = None,
+        batch: int = BATCH_ROWS,
+        progress: OnProgress | None = None,
+    ) -> int:
+        """Update all records with ``change``, a ``batch`` in each transaction, and return how many there were.
+
+        The table remembers how far the rewrite of this ``name`` is: after a kill or an error the same call goes on, and
+        after the end it does nothing. Records that are written meanwhile may or may not be passed to ``change``.
+        ``old``: the class to read records as; its fields that the table's class lacks are removed. Errors: as update.
+        """
+        if not isinstance(name, str) or not name:
+            raise TypeError(f"a rewrite needs a name, by which it is resumed, not {name!r}")
+        source = self._declared.records if old is None else record_type(old)
+        return await Jobs(self._source, self._declared, batch, progress).rewrite(name, change, source)
+
+    async def check(self) -> TableCheck:
+        """Compare the rows with all stored indexes, at one moment. Errors: TableError if the table does not exist."""
+        return await check_table(self._source, self._declared.layout)
+
+    async def drop(self) -> None:
+        """Remove the rows, the indexes and the definition. A later write creates the table again."""
+        await Jobs(self._source, self._declared).drop()

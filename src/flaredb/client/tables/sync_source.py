@@ -1,0 +1,40 @@
+"""Generated from tables/aio_source.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Protocol, TypeVar
+
+from flaredb.client.database.isolation import Isolation
+from flaredb.client.database.sync_watch import DatabaseWatch
+from flaredb.client.txn.sync_transaction import Snapshot, Transaction
+
+T = TypeVar("T")
+
+
+class Source(Protocol):
+    """These calls of Database, which imports the tables."""
+
+    def get(self, key: bytes) -> bytes | None:
+        """As Database.get."""
+
+    def get_many(self, keys: Iterable[bytes]) -> list[bytes | None]:
+        """As Database.get_many."""
+
+    def ttl(self, key: bytes) -> float | None:
+        """As Database.ttl."""
+
+    def count(self, start: bytes, end: bytes, *, timeout: float | None = ...) -> int:
+        """As Database.count."""
+
+    def delete_range(self, start: bytes, end: bytes, *, in_batches: bool = ..., timeout: float | None = ...) -> None:
+        """As Database.delete_range."""
+
+    def run_transaction(self, work: Callable[[Transaction], T], *, isolation: Isolation | None = ...) -> T:
+        """As Database.run_transaction."""
+
+    def snapshot(self, *, timeout: float | None = ...) -> Snapshot:
+        """As Database.snapshot."""
+
+    def watch(self, start: bytes, end: bytes, *, after: str | int | Snapshot | None, old_values: bool) -> DatabaseWatch:
+        """As Database.watch."""

@@ -1,0 +1,99 @@
+"""Generated from tables/aio_writes.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from datetime import timedelta
+from typing import Any, TypeVar
+
+from flaredb.client.core.limits import check_exact_ttl
+from flaredb.client.tables.sync_reads import TableReads
+from flaredb.client.tables.sync_rows import Rows
+from flaredb.client.tables.sync_source import Source
+from flaredb.client.txn.sync_transaction import Transaction
+
+R = TypeVar("R")
+T = TypeVar("T")
+
+Ttl = float | timedelta
+
+
+class TableWrites(TableReads[R]):
+    """The reads and writes of a table, also by ``table.within(txn)``. A write changes rows and entries, or nothing.
+
+    ``ttl``: seconds or a timedelta until a record expires, together with its entries. Stored fields that the record's
+    class does not know are kept.
+
+    Errors: also UniqueError and KeyExistsError, after which a transaction can go on; CodecError for a record that could
+    not be read back, or does not fit a stored index.
+    """
+
+    _source: Source | Transaction
+
+    def insert(self, record: R, *, ttl: Ttl | None = None) -> None:
+        """Write a record whose key must not have one. Errors: KeyExistsError."""
+        self._put([record], ttl, is_insert=True)
+
+    def put(self, record: R, *, ttl: Ttl | None = None) -> None:
+        """Write a record, in place of the one with its key. Without ``ttl`` it stays."""
+        self._put([record], ttl, is_insert=False)
+
+    def put_many(self, records: Iterable[R], *, ttl: Ttl | None = None) -> None:
+        """Write all records, or none. If a key is given twice, its last record counts."""
+        self._put(records, ttl, is_insert=False)
+
+    def update(self, key: Any, change: Callable[[R], R]) -> R | None:
+        """Write ``change(record)`` in place of a record, and return it; None if there is none. It keeps its expiry.
+
+        ``change`` is called again after a conflict, so it must do nothing else. If it changes the key, the record
+        moves. Errors: KeyExistsError if the new key has a record.
+        """
+
+        def work(rows: Rows[R]) -> R | None:
+            return next(iter((rows.update(change, self._declared.records)).values()), None)
+
+        return self._write([self._declared.packed_key(key)], work)
+
+    def delete(self, key: Any) -> bool:
+        """Remove a record. False if there was none."""
+
+        def work(rows: Rows[R]) -> bool:
+            (change,) = rows.changes.values()
+            change.new = None
+            return change.old is not None
+
+        return self._write([self._declared.packed_key(key)], work)
+
+    def expire(self, key: Any, ttl: Ttl | None) -> bool:
+        """Let a record expire after ``ttl``; None: never. False if there is none."""
+        check_exact_ttl(ttl)
+
+        def work(rows: Rows[R]) -> bool:
+            (change,) = rows.changes.values()
+            change.ttl = ttl
+            return change.old is not None
+
+        return self._write([self._declared.packed_key(key)], work)
+
+    def _put(self, records: Iterable[R], ttl: Ttl | None, is_insert: bool) -> None:
+        check_exact_ttl(ttl)
+        given = {self._declared.key_of(row): row for row in map(self._declared.records.row, records)}
+
+        def work(rows: Rows[R]) -> None:
+            for key, row in given.items():
+                rows.put(key, row, ttl, is_insert)
+
+        self._write(list(given), work)
+
+    def _write(self, keys: list[bytes], work: Callable[[Rows[R]], T]) -> T:
+        def in_transaction(txn: Transaction) -> T:
+            with txn.join().order.alone():
+                rows = Rows(txn, self._declared)
+                rows.read(keys)
+                result = work(rows)
+                rows.write()
+                return result
+
+        if isinstance(self._source, Transaction):
+            return in_transaction(self._source)
+        return self._source.run_transaction(in_transaction)
