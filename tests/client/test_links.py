@@ -18,8 +18,10 @@ from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.rpc.kv import KvCall, KvLinks, KvLinkSettings
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.service import KvService
+from flaredb.txn.commands import Mutation, Op, PessimisticLock
 from flaredb.wire.raw_client import encode_context, encode_request
 from flaredb.wire.services import TIKV_METHODS
+from flaredb.wire.txn_client import encode_txn_request
 from tests.patience import HANG_S
 from tests.server.kv_rig import CLUSTER_ID, STORE_ID, ToyStore, until
 
@@ -136,6 +138,21 @@ def test_a_call_does_not_wait_for_the_answers_to_others() -> None:
             assert not any(call.outcomes for call in waiting)
 
     uvloop.run(calls())
+
+
+async def test_a_call_is_not_held_back_for_requests_that_wait_for_locks() -> None:
+    async with rig(coalesce_ms=3_600_000) as made:
+        made.store.holds = True
+        lock = PessimisticLock([Mutation(Op.PESSIMISTIC_LOCK, b"key")], b"key", 1, 3_000, 1)
+        waiting = [get(b"", due_in_ms=3_600_000) for _ in range(3)]
+        for call in waiting:
+            call.method, call.request = encode_txn_request(lock, CONTEXT)
+        made.send(*waiting)
+        await until(lambda: len(made.store.held) == 3, "the requests for locks")
+        made.store.holds, made.store.held = False, []
+        call = put(b"key")
+        made.send(call)
+        assert await call.outcome() is None
 
 
 async def test_a_frame_ends_with_the_request_that_exceeds_its_bytes() -> None:

@@ -12,6 +12,7 @@ import os
 import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Set
+from itertools import islice
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -402,7 +403,7 @@ class KvLink:
 
         A frame costs client and store as much as ten requests. The frame waits until there are as many pending requests
         as unanswered ones, so that two frames, each with half of the callers, take turns. A single caller never waits,
-        because nothing else is unanswered.
+        because nothing else is unanswered. Requests for locks do not count: they may be waiting for this very frame.
         """
         settings = self._settings
         if self._has_waited or len(self._pending) >= min(len(self._sent), settings.coalesce_requests):
@@ -412,6 +413,9 @@ class KvLink:
                 self._coalesce_timer = None
             return False
         if self._coalesce_timer is None:
+            others = (call for call in self._sent.values() if call is None or call.method.name != "KvPessimisticLock")
+            if len(list(islice(others, len(self._pending) + 1))) <= len(self._pending):
+                return False
             self._coalesce_timer = self._loop.call_later(settings.coalesce_ms / 1000, self._end_wait)
         return True
 
