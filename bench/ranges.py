@@ -13,6 +13,9 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
+from itertools import count
+from random import Random
 from typing import NamedTuple
 from uuid import uuid4
 
@@ -111,9 +114,103 @@ def adds(db: flaredb.Database, arguments: argparse.Namespace) -> None:
     compare_rates("adds", alone_and_in_threads(both), arguments)
 
 
+def fill(db: flaredb.Database, prefix: bytes, rows: float) -> list[bytes]:
+    """Write so many small rows, and return their keys."""
+    keys = [b"%b%08d" % (prefix, number) for number in range(int(rows))]
+    for at in range(0, len(keys), 500):  # one request each, which leaves no locks behind
+        db.put_many(dict.fromkeys(keys[at : at + 500], b"value"))
+    return keys
+
+
+def compare_times(row: str, sides: Mapping[str, Timing]) -> None:
+    """The ratio is of the median times."""
+    first_ms = statistics.median(next(iter(sides.values())).took_ms)
+    for side, timing in sides.items():
+        show(row, side, timing, statistics.median(timing.took_ms) / first_ms)
+
+
+def own_writes(db: flaredb.Database, arguments: argparse.Namespace) -> None:
+    """Small reads in a transaction without writes, and with 50,000. The ratio is of times."""
+    stored = fill(db, b"row/", 50_000 * arguments.scale + 10)
+    puts = {key + b"/new": b"value" for key in stored[10:]}
+    numbers = count()
+
+    def put_and_scan(txn: flaredb.Transaction) -> None:
+        txn.put(b"other/%d" % next(numbers), b"")
+        list(txn.scan(prefix=b"row/", limit=1))
+
+    reads: dict[str, Callable[[flaredb.Transaction], object]] = {
+        "scan": lambda txn: list(txn.scan(prefix=b"row/", limit=1)),
+        "reverse scan": lambda txn: list(txn.scan(prefix=b"row/", limit=1, reverse=True)),
+        "put and scan": put_and_scan,
+        "get_many": lambda txn: txn.get_many(stored[:2]),
+        "count": lambda txn: txn.count(stored[0], stored[5]),
+        "delete_range": lambda txn: txn.delete_range(prefix=b"empty/"),
+    }
+    for is_pessimistic in (False, True):
+        with ExitStack() as open_:
+            sides = {side: db.transaction(pessimistic=is_pessimistic) for side in ("no writes", "puts", "deletes")}
+            for txn in sides.values():
+                open_.callback(txn.rollback)
+            sides["puts"].put_many(puts)
+            sides["deletes"].delete_many(stored[5:-5] if is_pessimistic else stored[:-1])
+            for name in ("scan", "get_many") if is_pessimistic else reads:
+                kind = f"locking {name}" if is_pessimistic else name
+                times = {f"{kind}, {side}": timed(partial(reads[name], txn), 200) for side, txn in sides.items()}
+                compare_times("own_writes", times)
+
+
+def after_deletes(db: flaredb.Database, arguments: argparse.Namespace) -> None:
+    """The first scan(limit=1) after 30,000 keys before its row were deleted. The ratio is of times."""
+
+    tables = (b"%04d/" % number for number in count())
+
+    def in_calls(keys: list[bytes]) -> None:
+        for at in range(0, len(keys), 100):
+            db.delete_many(keys[at : at + 100])
+
+    ways: dict[str, Callable[[list[bytes]], None]] = {
+        "deletes elsewhere": lambda keys: db.delete_many(fill(db, next(tables), len(keys))),
+        "delete_many": db.delete_many,
+        "shuffled calls": lambda keys: in_calls(Random(1).sample(keys, len(keys))),
+        "in_batches": lambda keys: db.delete_range(keys[0], keys[-1] + b"\x00", in_batches=True),
+        "delete_range": lambda keys: db.delete_range(keys[0], keys[-1] + b"\x00"),
+    }
+
+    def first_row(table: bytes, reverse: bool) -> None:
+        next(db.scan(prefix=table, limit=1, reverse=reverse))
+
+    for reverse, direction in ((False, "forward"), (True, "reverse")):
+        took_ms: dict[str, list[float]] = {"before": [], **{way: [] for way in ways}}
+        for way in [*ways] * arguments.rounds:
+            table = next(tables)
+            db.put(table + (b"a" if reverse else b"z"), b"stays")
+            keys = fill(db, table + b"old/", 30_000 * arguments.scale)
+            took_ms["before"] += timed(partial(first_row, table, reverse), 20).took_ms
+            ways[way](keys)
+            took_ms[way] += timed(partial(first_row, table, reverse)).took_ms
+        sides = {f"{direction}, {way}": Timing(1000 / statistics.mean(each), each) for way, each in took_ms.items()}
+        compare_times("after_deletes", sides)
+
+
+def counts(db: flaredb.Database, arguments: argparse.Namespace) -> None:
+    """The size of 200,000 rows: by their keys, by count, and by estimate_size. The ratio is of times."""
+    rows = len(fill(db, b"row/", 200_000 * arguments.scale))
+    calls: dict[str, Call] = {
+        "scan of the keys": lambda: sum(1 for _ in db.scan(keys_only=True)),
+        "count": db.count,
+        f"estimate_size, {db.estimate_size().rows / rows:.0%} of the rows": db.estimate_size,
+        "estimate_size of 100 rows": lambda: db.estimate_size(prefix=b"row/000001"),
+    }
+    compare_times("counts", {side: timed(call, arguments.rounds) for side, call in calls.items()})
+
+
 ROWS: list[Callable[[flaredb.Database, argparse.Namespace], None]] = [
     ids,
     adds,
+    own_writes,
+    after_deletes,
+    counts,
 ]
 
 

@@ -153,7 +153,7 @@ class Store(StoreState):
         heartbeat_ms = config.raftstore.raft_heartbeat_ticks * config.raftstore.raft_base_tick_interval_ms
         self._round_patience_ms = min(2 * heartbeat_ms, config.read_timeout_ms // 4)
         self._executor = ReadExecutor(engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes)
-        self.upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms)
+        self.upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms, self._executor.empty_ranges)
         self._slow_disks = SlowDisks()
         self._was_full = False
         self._load()
@@ -541,6 +541,8 @@ class Store(StoreState):
             trim_log_caches(self)
         if self._executor.empty_ranges:
             self._executor.empty_ranges.written(step.applier.rows.written)
+        if step.applier.rows.vanishing:
+            self.upkeep.survey.note(step.applier.rows.vanishing)
         if self.replicas.reserved:
             self.replicas.end_reservations()
         for peer in handled:

@@ -1,5 +1,5 @@
-"""Work on regions that no request waits for, a slice at the end of each step: split checks, scans for watches, and
-the removal of expired rows and old versions."""
+"""Work on regions that no request waits for, a slice at the end of each step: split checks, scans for watches, the
+survey of deleted keys, and the removal of expired rows and old versions."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import Sweeps
 from flaredb.store.messages import PurgeRange
 from flaredb.store.ranges.split import note_pieces, split_request, wanted_by_check
+from flaredb.store.reads.empty_ranges import EmptyRanges
+from flaredb.store.reads.survey import Survey
 from flaredb.store.replicas.recounts import Recounts, report_if_smaller
 from flaredb.store.state import StoreState
 from flaredb.store.txn.garbage import GarbageCollection
@@ -17,7 +19,8 @@ from flaredb.store.watches.commits import keep_feeds
 class Upkeep:
     """The work that is left to do."""
 
-    def __init__(self, engine: Engine, next_sweep_ms: int) -> None:
+    def __init__(self, engine: Engine, next_sweep_ms: int, known: EmptyRanges) -> None:
+        self.survey = Survey(engine, known)
         self._sweeps = Sweeps(engine, next_sweep_ms)
         self.garbage = GarbageCollection()
         self._recounts = Recounts(next_sweep_ms)
@@ -25,7 +28,13 @@ class Upkeep:
 
     def has_work(self) -> bool:
         """True if the next step could go on. Split checks report this themselves."""
-        return self._sweeps.has_work() or self.garbage.has_work() or self._recounts.has_work() or self._is_scanning
+        return (
+            self._sweeps.has_work()
+            or self.garbage.has_work()
+            or self._recounts.has_work()
+            or self._is_scanning
+            or self.survey.has_work()
+        )
 
     def run(self, store: StoreState) -> None:
         """Run one slice of each. Pre: the step's batch is written."""
@@ -34,6 +43,7 @@ class Upkeep:
         self._sweeps.run(store)
         self.garbage.run(store)
         self._recounts.run(store)
+        self.survey.run(store.wall_ms)
         if store.followed.regions or self._is_scanning:
             keep_feeds(store)
             self._is_scanning = bool(store.followed.scanning)

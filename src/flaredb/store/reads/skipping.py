@@ -112,15 +112,12 @@ class SkippingView:
         rows, has_traces = self._read(cf, low, high, reverse, limit)
         is_link = len(rows) < min(limit, GONE_MIN) and family.adjoins(low, high)
         if has_traces or is_link or (cf == _LATEST and self._is_sparse(rows)):
-            new = SparseRange(*_passed(rows, low, high, reverse, limit))
-            for key, row in reversed(rows) if reverse else rows:
-                since_ts = gone_since(row, self._ts) if cf == _LATEST else None
-                if since_ts is None:
-                    new.live.append(key)
-                else:
-                    new.gone.append((since_ts, key))
-            new.gone.sort()
-            family.insert(new)
+            start, end = _passed(rows, low, high, reverse, limit)
+            ascending = rows[::-1] if reverse else rows
+            if cf == _LATEST:
+                family.insert(SparseRange.of(start, end, ascending, self._ts))
+            else:
+                family.insert(SparseRange(start, end, live=[key for key, _ in ascending]))
         return rows
 
     def _explore_again(self, start: bytes, end: bytes, reverse: bool, limit: int) -> None:

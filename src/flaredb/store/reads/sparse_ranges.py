@@ -1,13 +1,14 @@
 """Remembers the few keys that matter in ranges of ``txn-latest`` and ``txn-lock`` that are mostly deleted (ADR 56).
 
 A deleted or expired key keeps its row until garbage collection, and the engine keeps a trace of every removed row and
-lock for longer. Scans that meet many of them note the range here (skipping.py), and later ones look up its keys.
+lock for longer. Scans that meet many of them note the range here (skipping.py), and so do mass deletes (survey.py).
+Later scans look up its keys.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import field, replace
 from operator import itemgetter
 
@@ -17,6 +18,9 @@ from flaredb.txn.rows import gone_since
 
 LIVE_MAX = 512
 """Keys with a value or lock in one range. If there are more, only its two ends are kept."""
+
+LOCKS_FACTOR = 16
+"""A range takes so many times more locks, because they soon go again."""
 
 END_KEYS = 64
 """Keys that each of these ends keeps."""
@@ -45,6 +49,19 @@ class SparseRange:
     """Timestamp from which on a key has no value, and the key; in order."""
     used: int = 0
     """Number of the last scan that has read it; 0: none since it was cut from a larger one."""
+
+    @classmethod
+    def of(cls, start: bytes, end: bytes, rows: Iterable[tuple[bytes, bytes]], ts: int) -> SparseRange:
+        """From all of its rows of ``txn-latest``, in order. ``ts`` tells which count as expired."""
+        new = cls(start, end)
+        for key, row in rows:
+            since_ts = gone_since(row, ts)
+            if since_ts is None:
+                new.live.append(key)
+            else:
+                new.gone.append((since_ts, key))
+        new.gone.sort()
+        return new
 
     def keys(self, start: bytes, end: bytes, ts: int) -> list[bytes]:
         """The keys of [start, end) at which a read at ``ts`` may find something, in order."""
@@ -84,10 +101,11 @@ class SparseRange:
 class SparseFamily:
     """The sparse ranges of one column family, in order and without overlap."""
 
-    __slots__ = ("_added_bytes", "_scans", "_starts", "ranges")
+    __slots__ = ("_added_bytes", "_live_factor", "_scans", "_starts", "ranges")
 
-    def __init__(self, ranges: list[SparseRange] | None = None) -> None:
+    def __init__(self, ranges: list[SparseRange] | None = None, live_factor: int = 1) -> None:
         self.ranges = ranges or []
+        self._live_factor = live_factor
         self._starts = [each.start for each in self.ranges]
         self._scans = 0
         self._added_bytes = 0
@@ -108,6 +126,11 @@ class SparseFamily:
                 low, high, known = start, min([end, *self._starts[at : at + 1]]), None
             yield low, high, known
             start, end = (start, low) if reverse else (high, end)
+
+    def covers(self, key: bytes) -> bool:
+        """Whether the key is in a range."""
+        at = bisect_right(self._starts, key)
+        return at > 0 and key < self.ranges[at - 1].end
 
     def adjoins(self, start: bytes, end: bytes) -> bool:
         """Whether a range ends at ``start`` or begins at ``end``. Pre: none overlaps [start, end)."""
@@ -136,7 +159,7 @@ class SparseFamily:
         else:
             known.remove(key, since_ts)
         self._added_bytes += len(key) + KEY_OVERHEAD_BYTES
-        if len(known.live) > LIVE_MAX:
+        if len(known.live) > LIVE_MAX * self._live_factor:
             live = known.live
             ends = [known.part(known.start, live[END_KEYS]), known.part(live[-END_KEYS], known.end)]
             self._replace(at, at + 1, ends if known.used else [])
@@ -157,6 +180,8 @@ class SparseFamily:
     def _forget_some(self) -> None:
         kept, size_bytes = [], 0
         for each in sorted(self.ranges, key=lambda each: -each.used)[: RANGES_MAX * 7 // 8]:
+            if size_bytes > SIZE_BYTES_MAX // 2 and each.gone:  # give up older readers first
+                each.floor_ts, each.gone = max(each.floor_ts, each.gone[-1][0]), []
             size_bytes += _size_bytes(each)
             if size_bytes > SIZE_BYTES_MAX:
                 break
@@ -192,7 +217,7 @@ class SparseRanges:
 
     def __init__(self) -> None:
         self.latest = SparseFamily()
-        self.locks = SparseFamily()
+        self.locks = SparseFamily(live_factor=LOCKS_FACTOR)
 
     def __bool__(self) -> bool:
         return bool(self.latest.ranges or self.locks.ranges)

@@ -22,6 +22,7 @@ from flaredb.model.commands import (
     PUT,
     PUT_EXPIRING,
     SWAP_EXPIRING,
+    TXN_LATEST,
     TXN_LOCK,
     CasResult,
     Operation,
@@ -32,12 +33,16 @@ from flaredb.store.expiry.rows import decode_expiry, encode_expiry
 from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.watches.history import Recorder
 from flaredb.store.writes.pending import PendingWrites, Written
+from flaredb.txn import rows as versions
 
 SAMPLE_OPERATIONS = 61
 """One of this many puts and deletes looks up what it replaces. A prime, to avoid resonance with patterns of writes."""
 
 SAMPLE_BYTES = 64 * 1024
 """Likewise after this many bytes, so that each large value is looked up."""
+
+_VANISHING = bytes([versions.DELETE])
+"""A version begins with its kind, and those that expire come after this one."""
 
 Result = CasResult | Modified | None
 """The answer to one operation."""
@@ -53,12 +58,14 @@ class Target(Protocol):
 class RowWriter:
     """Stages operations of any number of regions in one batch. Each sees what the earlier ones did."""
 
-    __slots__ = ("_batch", "_pending", "_wall_ms")
+    __slots__ = ("_batch", "_pending", "_wall_ms", "vanishing")
 
     def __init__(self, engine: Engine, batch: WriteBatch) -> None:
         self._batch = batch
         self._pending = PendingWrites(engine)
         self._wall_ms = 0
+        self.vanishing: list[tuple[bytes, bytes]] = []
+        """The rows of ``txn-latest`` in the batch that are deletes, or expire (reads/survey.py)."""
 
     @property
     def written(self) -> Written:
@@ -117,6 +124,8 @@ class RowWriter:
                     stats.count_expiry(0)
                     stats.note_expiry(decode_expiry(value))
                     has_expiring = True
+                elif cf == TXN_LATEST and value >= _VANISHING:
+                    self.vanishing.append((key, value))
             elif has_expiring:
                 self._set_expiry(target, key, 0)
             puts += 1

@@ -68,6 +68,9 @@ TTL_MS_MIN = 3_000
 LARGE_BYTES = MIB
 """From this size on the commit may take long, so that its locks get heartbeats."""
 
+AWAITED_DELETES = 64
+"""A commit waits until the locks of so many deletes are gone, because the next scan would have to pass them all."""
+
 ASYNC_KEYS_MAX = 256
 ASYNC_KEY_BYTES_MAX = 4_096
 """Of an asynchronous commit, whose primary lock lists all other keys."""
@@ -420,7 +423,10 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan[None]:
         commit_ts = yield from _commit_timestamp(core, job)
     done = {item[0] for item in first}
     rest = [item for item in job.items() if item[0] not in done]
-    if rest:
+    if len(rest) >= AWAITED_DELETES and sum(job.mutations[item[0]].op == Op.DELETE for item in rest) >= AWAITED_DELETES:
+        due_ms = (core.now_ms() + job.deadline_ms) // 2  # the transaction is committed, whatever becomes of these
+        yield AnyOf(Group(), (_commit_rest(core, txn, commit_ts, rest),), due_ms)
+    elif rest:
         yield Background(_commit_rest(core, txn, commit_ts, rest))
 
 
