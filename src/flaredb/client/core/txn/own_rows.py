@@ -31,7 +31,7 @@ class OwnKeys:
         return bool(self.since)
 
     def __contains__(self, key: object) -> bool:
-        return key in self.since and self.since[key] <= self.version  # type: ignore[index]
+        return key in self.since and self.since[key] <= self.version
 
     def includes(self, other: OwnKeys) -> bool:
         """True if all keys of ``other`` are known to be among these."""
