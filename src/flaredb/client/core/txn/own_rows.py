@@ -7,13 +7,17 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, Protocol
 
-if TYPE_CHECKING:
-    from flaredb.client.core.txn.state import HeldLock
 
-Entry: TypeAlias = "bytes | HeldLock | None"
-"""A written value, a lock with the value that it has found, or None for a deleted key."""
+class Found(Protocol):
+    """A lock with the value that it has found."""
+
+    value: bytes | None
+
+
+Entry = bytes | Found | None
+"""A written value, a lock, or None for a deleted key."""
 
 CHUNK_KEYS = 256
 

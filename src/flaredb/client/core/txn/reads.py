@@ -246,7 +246,7 @@ def _values(
     for key, entry in entries:
         if isinstance(entry, HeldLock):
             locks_met.append((key, entry))
-        value = entry.value if isinstance(entry, HeldLock) else entry
+        value = entry if entry is None or isinstance(entry, bytes) else entry.value
         if value is not None:
             yield key, b"" if keys_only else value
 
