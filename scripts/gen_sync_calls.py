@@ -11,6 +11,7 @@ CLIENT = Path(__file__).resolve().parents[1] / "src" / "flaredb" / "client"
 TWINS = {
     "aio_calls.py": "sync_calls.py",
     "aio_data.py": "sync_data.py",
+    "aio_dict_calls.py": "sync_dict_calls.py",
     "aio_paging.py": "sync_paging.py",
     "aio_scan.py": "sync_scan.py",
     "aio_typed.py": "sync_typed.py",
@@ -49,6 +50,8 @@ REPLACED = (
         r"Sync\1",
     ),
     (r"\bSync(DictReads|DictWrites)\b", r"\1"),
+    (r"\bAsyncAsMapping\b", "AsMapping"),
+    (r"\baio_dict_calls\b", "sync_dict_calls"),
     (r"\bSyncIterator\b", "Iterator"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"__a(iter|next|enter|exit)__", r"__\1__"),

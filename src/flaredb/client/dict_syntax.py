@@ -2,15 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import AsyncIterator, Iterator, MutableMapping
+from typing import Any, cast
 
 from flaredb.client.core.limits import Buffer
 from flaredb.client.core.results import Row
 
 
+class _Required:
+    def __repr__(self) -> str:
+        return "..."
+
+
+REQUIRED: Any = _Required()
+"""In place of the default of ``pop``: there is none."""
+
+
+def or_default(key: object, default: Any) -> Any:
+    """What ``pop`` returns for a key without a value. Errors: KeyError."""
+    if default is REQUIRED:
+        raise KeyError(key)
+    return default
+
+
 class DictReads:
-    """``db[b"k"]``, ``b"k" in db``, keys and items."""
+    """``db[b"k"]``, ``b"k" in db``, keys, values and items."""
 
     def get(self, key: Buffer) -> bytes | None:
         """The value, or None if there is none."""
@@ -38,6 +54,10 @@ class DictReads:
         """The keys with a prefix, lazily and in order."""
         return self.scan(prefix=prefix, keys_only=True)
 
+    def values(self, prefix: Buffer = b"") -> Iterator[bytes]:
+        """The values of the keys with a prefix, lazily and in the order of the keys."""
+        return (value for _, value in self.scan(prefix=prefix))
+
     def items(self, prefix: Buffer = b"") -> Iterator[Row]:
         """(key, value) of the keys with a prefix, lazily and in order."""
         return self.scan(prefix=prefix)
@@ -62,8 +82,36 @@ class DictWrites:
         self.delete(key)
 
 
+class AsMapping:
+    """The call that gives a database or transaction the whole protocol of a dict."""
+
+    def mapping(self) -> MutableMapping[bytes, bytes]:
+        """All its pairs as a MutableMapping, as ``shelve`` needs one. That has a ``len``, and is false if empty."""
+        from flaredb.client.views.coding import Coding  # here, because programs that store bytes need no views
+        from flaredb.client.views.sync_calls import TypedWrites
+        from flaredb.codecs import binary
+
+        return TypedWrites(self, Coding(binary())).mapping()
+
+
 class AsyncDictReads:
-    """An asyncio client has no such syntax: its reads need ``await``."""
+    """keys, values and items. Asyncio has none of the syntax: its reads need ``await``."""
+
+    def keys(self, prefix: Buffer = b"") -> AsyncIterator[bytes]:
+        """The keys with a prefix, lazily and in order."""
+        return cast("AsyncIterator[bytes]", cast(Any, self).scan(prefix=prefix, keys_only=True))
+
+    def values(self, prefix: Buffer = b"") -> AsyncIterator[bytes]:
+        """The values of the keys with a prefix, lazily and in the order of the keys."""
+        return (value async for _, value in self.items(prefix))
+
+    def items(self, prefix: Buffer = b"") -> AsyncIterator[Row]:
+        """(key, value) of the keys with a prefix, lazily and in order."""
+        return cast("AsyncIterator[Row]", cast(Any, self).scan(prefix=prefix))
+
+
+class AsyncAsMapping:
+    """See AsyncDictReads."""
 
 
 class AsyncDictWrites:

@@ -29,9 +29,14 @@ class SyncReads:
     def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
         raise NotImplementedError
 
-    def get(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
-        """The value of a key; None if it has none. b"" is a value."""
-        return self._run(self._operations.get(key, cf, timeout), timeout)
+    @overload
+    def get(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None: ...
+    @overload
+    def get(self, key: Buffer, default: T, *, cf: str | None = None, timeout: float | None = None) -> bytes | T: ...
+    def get(self, key: Buffer, default: Any = None, *, cf: str | None = None, timeout: float | None = None) -> Any:
+        """The value of a key; ``default`` if it has none. b"" is a value."""
+        value = self._run(self._operations.get(key, cf, timeout), timeout)
+        return default if value is None else value
 
     def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
         """Seconds until a key of the default column family expires; math.inf if it stays, None if it has no value."""

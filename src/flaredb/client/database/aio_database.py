@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
 from flaredb.client.aio_calls import AsyncCalls
-from flaredb.client.aio_data import AsyncWrites
+from flaredb.client.aio_dict_calls import DictCalls
 from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import Pending
 from flaredb.client.core.limits import Buffer
@@ -31,7 +31,7 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 
-class Database(AsyncWrites, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
+class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
     """A database, by ``open``. Every call is one transaction, on the data that transactions see.
 
     Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that

@@ -16,7 +16,7 @@ from flaredb.client.database.isolation import Isolation, is_serializable
 from flaredb.client.database.sync_watch import DatabaseWatch
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_calls import SyncCalls
-from flaredb.client.sync_data import SyncWrites
+from flaredb.client.sync_dict_calls import DictCalls
 from flaredb.client.sync_paging import Paging
 from flaredb.client.sync_scan import Pending
 from flaredb.client.txn.cores import txn_core
@@ -31,7 +31,7 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 
-class Database(SyncWrites, DictReads, DictWrites, Paging, Viewing):
+class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     """A database, by ``open``. Every call is one transaction, on the data that transactions see.
 
     Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that

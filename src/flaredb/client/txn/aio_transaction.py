@@ -7,7 +7,8 @@ from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
 from typing import TypeVar
 
-from flaredb.client.aio_data import AsyncReads, AsyncWrites
+from flaredb.client.aio_data import AsyncReads
+from flaredb.client.aio_dict_calls import DictCalls
 from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import AsyncScan, Pending
 from flaredb.client.core.errors import ClientError, TransactionError
@@ -97,7 +98,7 @@ class UncheckedReads(AsyncReads, AsyncDictReads):
         return self._txn._begin(plan, timeout)
 
 
-class Transaction(_Reads, AsyncWrites, AsyncDictWrites):
+class Transaction(_Reads, DictCalls, AsyncDictWrites):
     """One transaction, by ``db.transaction()`` or ``db.run_transaction()``.
 
     It has the calls of a database. Others see its writes from the commit on, and a ``ttl`` counts from then; its own

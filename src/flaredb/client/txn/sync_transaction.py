@@ -13,7 +13,8 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.repeats import Repeats
 from flaredb.client.dict_syntax import DictReads, DictWrites
-from flaredb.client.sync_data import SyncReads, SyncWrites
+from flaredb.client.sync_data import SyncReads
+from flaredb.client.sync_dict_calls import DictCalls
 from flaredb.client.sync_paging import Paging
 from flaredb.client.sync_scan import Pending, SyncScan
 from flaredb.client.txn.call_order import SyncCallOrder
@@ -95,7 +96,7 @@ class UncheckedReads(SyncReads, DictReads):
         return self._txn._begin(plan, timeout)
 
 
-class Transaction(_Reads, SyncWrites, DictWrites):
+class Transaction(_Reads, DictCalls, DictWrites):
     """One transaction, by ``db.transaction()`` or ``db.run_transaction()``.
 
     It has the calls of a database. Others see its writes from the commit on, and a ``ttl`` counts from then; its own

@@ -14,13 +14,15 @@ from flaredb.client.aio_paging import read_page
 from flaredb.client.clock import now_s
 from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
+from flaredb.client.dict_syntax import REQUIRED, or_default
 from flaredb.client.pages import Page
-from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
+from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites
 from flaredb.client.views.joining import client_of
 
 K = TypeVar("K")
 V = TypeVar("V")
+T = TypeVar("T")
 
 Ttl = float | timedelta
 
@@ -43,10 +45,15 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         """What all its stored keys begin with."""
         return self._coding.prefix
 
-    async def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
-        """The value of a key; None if it has none."""
+    @overload
+    async def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None: ...
+    @overload
+    async def get(self, key: K, default: T, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | T: ...
+    async def get(self, key: K, default: Any = None, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> Any:
+        """The value of a key; ``default`` if it has none."""
         name = self._coding.name(key)
-        return self._coding.value(name, await self._calls.get(name, **given(raw, timeout)))
+        data = await self._calls.get(name, **given(raw, timeout))
+        return default if data is None else self._coding.value(name, data)
 
     async def get_many(
         self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]
@@ -263,6 +270,24 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """Remove a key and return the value that it had. One that does not decode stays."""
         return await self._exchange(self._coding.name(key), None, None, given(raw, timeout))
 
+    @overload
+    async def pop(self, key: K, *, timeout: float | None = None) -> V: ...
+    @overload
+    async def pop(self, key: K, default: T, *, timeout: float | None = None) -> V | T: ...
+    async def pop(self, key: K, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
+        """Like get_and_delete, but for a key without a value: ``default``. Errors: KeyError without a ``default``."""
+        coding = self._coding.marking_none
+        value = await self._exchange(coding.name(key), None, None, {"timeout": timeout}, coding)
+        if value is None:
+            return or_default(key, default)
+        return None if value is STORED_NONE else value
+
+    async def setdefault(self, key: K, default: V, *, ttl: Ttl | None = None, timeout: float | None = None) -> V:
+        """Write ``default`` unless the key has a value, and return the value afterwards. ``ttl``: if it writes."""
+        name, data = self._coding.row(key, default)
+        before = (await self._calls.compare_and_swap(name, None, data, ttl=ttl, timeout=timeout)).previous
+        return default if before is None else self._coding.pair((name, before))[1]
+
     async def compare_and_swap(
         self,
         key: K,
@@ -366,9 +391,16 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
             raise TypeError(f"only text, bytes and lists can be appended, not {type(value).__name__}")
         return len(await self._combine(name, lambda old, more: old + more, value, options))
 
-    async def _exchange(self, name: bytes, data: bytes | None, ttl: Ttl | None, options: dict[str, Any]) -> V | None:
-        """Replace or, for None, remove a value, but only one that decodes. Returns it."""
-        coding, calls, write = self._coding, self._calls, dict(options, ttl=ttl)
+    async def _exchange(
+        self,
+        name: bytes,
+        data: bytes | None,
+        ttl: Ttl | None,
+        options: dict[str, Any],
+        other: Coding[K, V] | None = None,
+    ) -> V | None:
+        """Replace or, for None, remove a value, but only one that decodes (by ``other``, if given). Returns it."""
+        coding, calls, write = other or self._coding, self._calls, dict(options, ttl=ttl)
         check_exact_ttl(ttl)
         if hasattr(calls, "_repeated") and options.keys() <= {"timeout", "cf"}:  # a database
             old: V | None = await calls._repeated(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 K = TypeVar("K")
 V = TypeVar("V")
+
+STORED_NONE = object()
 
 
 class RawOptions(TypedDict, total=False):
@@ -134,6 +136,16 @@ class Coding(Generic[K, V]):
             return self.codec.decode_value(data)
         except Exception as error:
             raise _undecoded(name, data, error) from error
+
+    @cached_property
+    def marking_none(self) -> Coding[K, Any]:
+        """The same, but a value that is None decodes to STORED_NONE, so that it differs from no value."""
+
+        def decode(data: bytes) -> Any:
+            value = self.codec.decode_value(data)
+            return STORED_NONE if value is None else value
+
+        return self if self.reads_everything else Coding(replace(self.codec, decode_value=decode), self.prefix)
 
     def exchange(self, txn: TxnOperations, name: bytes, data: bytes | None, ttl: Any) -> Plan[V | None]:
         """Replace or, for None, remove a value. Result: the value before, decoded ahead of the commit."""

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any, Generic, TypeVar
+from collections.abc import AsyncIterator, Iterator, MutableMapping
+from typing import Any, Generic, TypeVar, cast
 
 from flaredb.client.views.coding import Coding
+from flaredb.client.views.mapping import StoredMapping
 
 K = TypeVar("K")
 V = TypeVar("V")
 
 
 class TypedDictReads(Generic[K, V]):
-    """``view[key]``, ``key in view``, keys and items."""
+    """``view[key]``, ``key in view``, keys, values and items."""
 
     _calls: Any
     _coding: Coding[K, V]
@@ -40,6 +41,10 @@ class TypedDictReads(Generic[K, V]):
         """The keys with a prefix, lazily and in order."""
         return self.scan(prefix=prefix, keys_only=True)
 
+    def values(self, prefix: K | None = None) -> Iterator[V]:
+        """The values of the keys with a prefix, lazily and in the order of the keys."""
+        return (value for _, value in self.scan(prefix=prefix))
+
     def items(self, prefix: K | None = None) -> Iterator[tuple[K, V]]:
         """(key, value) of the keys with a prefix, lazily and in order."""
         return self.scan(prefix=prefix)
@@ -58,9 +63,29 @@ class TypedDictWrites(Generic[K, V]):
         """Remove a key. Unlike with a dict, it need not exist."""
         self._calls.delete(self._coding.name(key))
 
+    def mapping(self) -> MutableMapping[K, V]:
+        """All its pairs as a MutableMapping, as ``shelve`` needs one. That has a ``len``, and is false if empty."""
+        return StoredMapping(cast(Any, self))
+
 
 class AsyncTypedDictReads(Generic[K, V]):
-    """A view for asyncio has no such syntax: its reads need ``await``."""
+    """keys, values and items. A view for asyncio has none of the syntax: its reads need ``await``."""
+
+    def scan(self, *args: Any, **named: Any) -> AsyncIterator[Any]:
+        """Rows, or keys with ``keys_only``."""
+        raise NotImplementedError
+
+    def keys(self, prefix: K | None = None) -> AsyncIterator[K]:
+        """The keys with a prefix, lazily and in order."""
+        return self.scan(prefix=prefix, keys_only=True)
+
+    def values(self, prefix: K | None = None) -> AsyncIterator[V]:
+        """The values of the keys with a prefix, lazily and in the order of the keys."""
+        return (value async for _, value in self.scan(prefix=prefix))
+
+    def items(self, prefix: K | None = None) -> AsyncIterator[tuple[K, V]]:
+        """(key, value) of the keys with a prefix, lazily and in order."""
+        return self.scan(prefix=prefix)
 
 
 class AsyncTypedDictWrites(Generic[K, V]):

@@ -13,14 +13,16 @@ from typing import Any, Literal, TypeVar, Unpack, overload
 from flaredb.client.clock import now_s
 from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
+from flaredb.client.dict_syntax import REQUIRED, or_default
 from flaredb.client.pages import Page
 from flaredb.client.sync_paging import read_page
-from flaredb.client.views.coding import Coding, RawOptions, TypedSwapResult, given
+from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import TypedDictReads, TypedDictWrites
 from flaredb.client.views.joining import client_of
 
 K = TypeVar("K")
 V = TypeVar("V")
+T = TypeVar("T")
 
 Ttl = float | timedelta
 
@@ -43,10 +45,15 @@ class TypedReads(TypedDictReads[K, V]):
         """What all its stored keys begin with."""
         return self._coding.prefix
 
-    def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
-        """The value of a key; None if it has none."""
+    @overload
+    def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None: ...
+    @overload
+    def get(self, key: K, default: T, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | T: ...
+    def get(self, key: K, default: Any = None, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> Any:
+        """The value of a key; ``default`` if it has none."""
         name = self._coding.name(key)
-        return self._coding.value(name, self._calls.get(name, **given(raw, timeout)))
+        data = self._calls.get(name, **given(raw, timeout))
+        return default if data is None else self._coding.value(name, data)
 
     def get_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> list[V | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
@@ -259,6 +266,24 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         """Remove a key and return the value that it had. One that does not decode stays."""
         return self._exchange(self._coding.name(key), None, None, given(raw, timeout))
 
+    @overload
+    def pop(self, key: K, *, timeout: float | None = None) -> V: ...
+    @overload
+    def pop(self, key: K, default: T, *, timeout: float | None = None) -> V | T: ...
+    def pop(self, key: K, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
+        """Like get_and_delete, but for a key without a value: ``default``. Errors: KeyError without a ``default``."""
+        coding = self._coding.marking_none
+        value = self._exchange(coding.name(key), None, None, {"timeout": timeout}, coding)
+        if value is None:
+            return or_default(key, default)
+        return None if value is STORED_NONE else value
+
+    def setdefault(self, key: K, default: V, *, ttl: Ttl | None = None, timeout: float | None = None) -> V:
+        """Write ``default`` unless the key has a value, and return the value afterwards. ``ttl``: if it writes."""
+        name, data = self._coding.row(key, default)
+        before = (self._calls.compare_and_swap(name, None, data, ttl=ttl, timeout=timeout)).previous
+        return default if before is None else self._coding.pair((name, before))[1]
+
     def compare_and_swap(
         self,
         key: K,
@@ -362,9 +387,16 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
             raise TypeError(f"only text, bytes and lists can be appended, not {type(value).__name__}")
         return len(self._combine(name, lambda old, more: old + more, value, options))
 
-    def _exchange(self, name: bytes, data: bytes | None, ttl: Ttl | None, options: dict[str, Any]) -> V | None:
-        """Replace or, for None, remove a value, but only one that decodes. Returns it."""
-        coding, calls, write = self._coding, self._calls, dict(options, ttl=ttl)
+    def _exchange(
+        self,
+        name: bytes,
+        data: bytes | None,
+        ttl: Ttl | None,
+        options: dict[str, Any],
+        other: Coding[K, V] | None = None,
+    ) -> V | None:
+        """Replace or, for None, remove a value, but only one that decodes (by ``other``, if given). Returns it."""
+        coding, calls, write = other or self._coding, self._calls, dict(options, ttl=ttl)
         check_exact_ttl(ttl)
         if hasattr(calls, "_repeated") and options.keys() <= {"timeout", "cf"}:  # a database
             old: V | None = calls._repeated(

@@ -1,0 +1,32 @@
+"""pop and setdefault. ``sync_dict_calls.py`` is generated from this file: scripts/gen_sync_calls.py."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any, overload
+
+from flaredb.client.aio_data import AsyncWrites
+from flaredb.client.core.limits import Buffer, as_bytes
+from flaredb.client.core.steps import T
+from flaredb.client.dict_syntax import REQUIRED, AsyncAsMapping, or_default
+
+
+class DictCalls(AsyncWrites, AsyncAsMapping):
+    """The changes of a dict that databases and transactions have. Each is atomic."""
+
+    @overload
+    async def pop(self, key: Buffer, *, timeout: float | None = None) -> bytes: ...
+    @overload
+    async def pop(self, key: Buffer, default: T, *, timeout: float | None = None) -> bytes | T: ...
+    async def pop(self, key: Buffer, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
+        """Remove a key and return its value, or ``default`` if it has none. Errors: KeyError without a ``default``."""
+        value = await self.get_and_delete(key, timeout=timeout)
+        return or_default(key, default) if value is None else value
+
+    async def setdefault(
+        self, key: Buffer, default: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> bytes:
+        """Write ``default`` unless the key has a value, and return the value afterwards. ``ttl``: if it writes."""
+        value = as_bytes(default, "the value")
+        before = (await self.compare_and_swap(key, None, value, ttl=ttl, timeout=timeout)).previous
+        return value if before is None else before

@@ -1,0 +1,32 @@
+"""Generated from aio_dict_calls.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any, overload
+
+from flaredb.client.core.limits import Buffer, as_bytes
+from flaredb.client.core.steps import T
+from flaredb.client.dict_syntax import REQUIRED, AsMapping, or_default
+from flaredb.client.sync_data import SyncWrites
+
+
+class DictCalls(SyncWrites, AsMapping):
+    """The changes of a dict that databases and transactions have. Each is atomic."""
+
+    @overload
+    def pop(self, key: Buffer, *, timeout: float | None = None) -> bytes: ...
+    @overload
+    def pop(self, key: Buffer, default: T, *, timeout: float | None = None) -> bytes | T: ...
+    def pop(self, key: Buffer, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
+        """Remove a key and return its value, or ``default`` if it has none. Errors: KeyError without a ``default``."""
+        value = self.get_and_delete(key, timeout=timeout)
+        return or_default(key, default) if value is None else value
+
+    def setdefault(
+        self, key: Buffer, default: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
+    ) -> bytes:
+        """Write ``default`` unless the key has a value, and return the value afterwards. ``ttl``: if it writes."""
+        value = as_bytes(default, "the value")
+        before = (self.compare_and_swap(key, None, value, ttl=ttl, timeout=timeout)).previous
+        return value if before is None else before
