@@ -11,6 +11,7 @@ from flaredb.model.ids import PeerId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.raft import HardState, StateRole
 from flaredb.store.replicas.peer import Peer, PeerParts, Replica
+from flaredb.store.replication.raft_storage import RaftStorage
 
 
 class Hibernated(Replica):
@@ -51,11 +52,16 @@ class Hibernated(Replica):
         """The leader that this replica believes in."""
         return self.region.peer(PeerId(self.rest.leader_id))
 
+    def note_log(self, storage: RaftStorage) -> None:
+        """Its log was compacted by way of ``storage``."""
+        self.truncated_index = storage.apply_state.truncated_index
+        self.log_size_bytes = storage.log_size_bytes
+
     def make_peer(self, parts: PeerParts) -> Peer:
         """The replica with its Raft node, read from the engine unless it was kept. Errors: StateCorrupted."""
         peer = self.kept or Peer(parts, self.meta, self.region, rest=self.rest)
         peer.take_facts(self)
-        peer.storage.log_size_bytes = self.log_size_bytes
+        peer.storage.recall_size(self.log_size_bytes)
         return peer
 
     def status(self) -> dict[str, Any]:

@@ -141,9 +141,8 @@ def drop_log(store: StoreState, region_id: RegionId, index: int) -> None:
     storage.compact_to(index, batch)
     storage.set_apply_state(batch)
     store.engine.write(batch)
-    replica.synced_applied_index = max(replica.synced_applied_index, index)
     if isinstance(replica, Hibernated):
-        replica.truncated_index, replica.log_size_bytes = index, storage.log_size_bytes
+        replica.note_log(storage)
 
 
 def trim_log_caches(store: StoreState) -> None:

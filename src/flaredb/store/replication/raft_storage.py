@@ -144,6 +144,10 @@ class RaftStorage:
         if cache:
             self._cache_first = cache[0].index
 
+    def recall_size(self, size_bytes: int) -> None:
+        """Take the size that the log had when its replica began to hibernate."""
+        self.log_size_bytes = size_bytes
+
     def forget(self) -> None:
         """Keep only the last entry in memory. Pre: all entries are in the engine."""
         del self._cache[:-1]
