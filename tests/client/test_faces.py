@@ -57,7 +57,7 @@ def test_the_faces_have_the_same_calls_with_the_same_signatures() -> None:
 def test_clients_are_made_alike() -> None:
     assert parameters(flaredb.Client.__init__) == parameters(aio.Client.__init__)
     assert parameters(flaredb.connect) == parameters(aio.connect)
-    assert public(flaredb.Client).keys() - public(aio.Client).keys() == {"keys", "items"}
+    assert public(flaredb.Client).keys() - public(aio.Client).keys() == {"keys", "values", "items"}
     for real, double in ((flaredb.Client, MemoryClient), (aio.Client, AsyncMemoryClient)):
         assert public(real).keys() == public(double).keys()
 

@@ -7,8 +7,9 @@ from typing import Any, overload
 
 from flaredb.client.aio_data import AsyncWrites
 from flaredb.client.core.limits import Buffer, as_bytes
+from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.core.steps import T
-from flaredb.client.dict_syntax import REQUIRED, AsyncAsMapping, or_default
+from flaredb.client.dict_syntax import AsyncAsMapping
 
 
 class DictCalls(AsyncWrites, AsyncAsMapping):

@@ -9,22 +9,6 @@ from flaredb.client.core.limits import Buffer
 from flaredb.client.core.results import Row
 
 
-class _Required:
-    def __repr__(self) -> str:
-        return "..."
-
-
-REQUIRED: Any = _Required()
-"""In place of the default of ``pop``: there is none."""
-
-
-def or_default(key: object, default: Any) -> Any:
-    """What ``pop`` returns for a key without a value. Errors: KeyError."""
-    if default is REQUIRED:
-        raise KeyError(key)
-    return default
-
-
 class DictReads:
     """``db[b"k"]``, ``b"k" in db``, keys, values and items."""
 

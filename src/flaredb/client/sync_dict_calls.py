@@ -6,8 +6,9 @@ from datetime import timedelta
 from typing import Any, overload
 
 from flaredb.client.core.limits import Buffer, as_bytes
+from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.core.steps import T
-from flaredb.client.dict_syntax import REQUIRED, AsMapping, or_default
+from flaredb.client.dict_syntax import AsMapping
 from flaredb.client.sync_data import SyncWrites
 
 

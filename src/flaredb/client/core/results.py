@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 Row = tuple[bytes, bytes]
 """(key, value); the value is b"" in scans of keys only."""
@@ -37,3 +38,19 @@ class RangeSize:
     rows: int
     size_bytes: int
     """Total size of keys and values, without compression."""
+
+
+class _Required:
+    def __repr__(self) -> str:
+        return "..."
+
+
+REQUIRED: Any = _Required()
+"""In place of the default of ``pop``: there is none."""
+
+
+def or_default(key: object, default: Any) -> Any:
+    """What ``pop`` returns for a key without a value. Errors: KeyError."""
+    if default is REQUIRED:
+        raise KeyError(key)
+    return default

@@ -14,7 +14,7 @@ from flaredb.client.aio_paging import read_page
 from flaredb.client.clock import now_s
 from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
-from flaredb.client.dict_syntax import REQUIRED, or_default
+from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.pages import Page
 from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, MutableMapping
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, TypeVar
 
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.mapping import StoredMapping
@@ -65,7 +65,7 @@ class TypedDictWrites(Generic[K, V]):
 
     def mapping(self) -> MutableMapping[K, V]:
         """All its pairs as a MutableMapping, as ``shelve`` needs one. That has a ``len``, and is false if empty."""
-        return StoredMapping(cast(Any, self))
+        return StoredMapping(self)
 
 
 class AsyncTypedDictReads(Generic[K, V]):

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar, cast
 
-from flaredb.client.dict_syntax import REQUIRED
-
-if TYPE_CHECKING:
-    from flaredb.client.views.sync_calls import TypedWrites
+from flaredb.client.core.results import REQUIRED
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -21,26 +18,26 @@ class StoredMapping(MutableMapping[K, V]):
     On a database each method is atomic, and an iteration shows one moment. ``len`` counts all keys.
     """
 
-    def __init__(self, view: TypedWrites[K, V]) -> None:
+    def __init__(self, view: Any) -> None:
         self._view = view
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._view.prefix!r} of {self._view._calls!r}>"
 
     def __getitem__(self, key: K) -> V:
-        return self._view[key]
+        return cast(V, self._view[key])
 
     def __contains__(self, key: Any) -> bool:
         return key in self._view
 
     def __iter__(self) -> Iterator[K]:
-        return self._view.keys()
+        return iter(self._view)
 
     def __reversed__(self) -> Iterator[K]:
-        return self._view.scan(keys_only=True, reverse=True)
+        return iter(self._view.scan(keys_only=True, reverse=True))
 
     def __len__(self) -> int:
-        return self._view.count()
+        return int(self._view.count())
 
     def __bool__(self) -> bool:
         return bool(list(self._view.scan(keys_only=True, limit=1)))
@@ -90,14 +87,14 @@ class _Items(ItemsView[K, V]):
     _mapping: StoredMapping[K, V]
 
     def __iter__(self) -> Iterator[tuple[K, V]]:
-        return self._mapping._view.items()
+        return iter(self._mapping._view.items())
 
 
 class _Values(ValuesView[V]):
     _mapping: StoredMapping[Any, V]
 
     def __iter__(self) -> Iterator[V]:
-        return self._mapping._view.values()
+        return iter(self._mapping._view.values())
 
     def __contains__(self, value: object) -> bool:
         return any(found == value for found in self)
