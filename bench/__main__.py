@@ -15,6 +15,7 @@ MEASUREMENTS = {
     "watch": "how long events take to reach a watch of a database, and what it costs writers",
     "deleted": "takes from a transactional queue, before and after many jobs",
     "ranges": "range deletes, contention, counters, ids and large transactions",
+    "tables": "a page of a table with a million rows, against one with a thousand",
     "split": "splits and many regions",
     "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
     "moves": "moves between stores",

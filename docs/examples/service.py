@@ -1,4 +1,4 @@
-"""A small shop: sessions that expire, counters, orders that are queued in their transaction, workers and a leader.
+"""A small shop: sessions that expire, counters, a table of orders with a queue, workers and a leader.
 
 Beside FlareDB it needs `pip install fastapi uvicorn`. Run `uvicorn service:app` as often as you like: all instances
 share the directory ./shop, or the cluster that FLAREDB_URL names.
@@ -20,10 +20,12 @@ from flaredb.errors import ClientError
 from flaredb.recipes.aio import Election, Job, LeaseLostError, Lock, Queue, RateLimiter
 
 SESSION_S = 1800
+PAGE_ORDERS = 8
 
 
 @dataclass
 class Order:
+    number: int
     customer: str
     item: str
     state: str = "waiting"
@@ -33,7 +35,7 @@ def make_app(name: str) -> FastAPI:
     """One instance of the service; all that use the same database work together."""
     db = aio.open(os.environ.get("FLAREDB_URL", "./shop"))
     sessions = db.view("session/", "utf-8")
-    orders = db.view("order/", codecs.json(Order))
+    orders = db.table("orders", Order, key="number", indexes={"by_customer": ("customer", "state")})
     counts = db.view("count/", codecs.json(int))
     to_pack = Queue(db, b"to-pack/", deadline=10)
     logins = RateLimiter(db, b"logins/", limit=5, per=60)
@@ -49,7 +51,7 @@ def make_app(name: str) -> FastAPI:
     async def pack(txn: aio.Transaction, job: Job) -> None:
         """Counts each order once, even if two workers get its job."""
         await job.done(txn=txn)
-        await orders.within(txn).update(job.data.decode(), lambda order: order and replace(order, state="packed"))
+        await orders.within(txn).update(int(job.data), lambda order: replace(order, state="packed"))
         await counts.within(txn).increment("packed")
 
     async def work() -> None:
@@ -67,6 +69,7 @@ def make_app(name: str) -> FastAPI:
     @asynccontextmanager
     async def lifespan(_app: FastAPI) -> AsyncIterator[None]:
         async with db:
+            await orders.build_indexes()  # those that this release has added
             tasks = [asyncio.create_task(forever(job)) for job in (work, lambda: election.run(lead, asyncio.Event()))]
             yield
             for task in tasks:
@@ -101,11 +104,23 @@ def make_app(name: str) -> FastAPI:
 
     @app.post("/orders/{item}")
     async def order(item: str, session: Annotated[str, Cookie()] = "") -> str:
-        number, customer = secrets.token_hex(8), await customer_of(session)
-        async with orders.transaction() as txn:  # no order without its job, and no job without its order
-            await txn.put(number, Order(customer, item))
-            await to_pack.put(number.encode(), txn=txn)
-        return number
+        number, customer = await db.new_id(), await customer_of(session)
+        async with db.transaction() as txn:  # no order without its job, and no job without its order
+            await orders.within(txn).insert(Order(number, customer, item))
+            await to_pack.put(b"%d" % number, txn=txn)
+        return str(number)  # JavaScript would round it
+
+    @app.get("/orders")
+    async def my_orders(
+        state: str = "packed", after: str | None = None, session: Annotated[str, Cookie()] = ""
+    ) -> dict[str, object]:
+        """The newest first. No cursor leads to the orders of another customer."""
+        mine = (await customer_of(session), state)
+        try:
+            page = await orders.index("by_customer").page(mine, limit=PAGE_ORDERS, reverse=True, after=after)
+        except ValueError as error:
+            raise HTTPException(400, str(error)) from error
+        return {"orders": {str(order.number): order.item for order in page.records}, "next": page.cursor}
 
     @app.get("/report")
     async def report() -> str:

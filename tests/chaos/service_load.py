@@ -22,11 +22,18 @@ import httpx2
 import flaredb
 from flaredb.errors import ClientError
 from flaredb.recipes import LeaseLostError
+from flaredb.tuples import pack
 from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
 CUSTOMERS = 10
-REQUESTS = {("GET", "/"): 10, ("POST", "/orders/tea"): 5, ("GET", "/report"): 4, ("POST", "/login/{}"): 1}
+REQUESTS = {
+    ("GET", "/"): 8,
+    ("GET", "/orders"): 2,
+    ("POST", "/orders/tea"): 5,
+    ("GET", "/report"): 4,
+    ("POST", "/login/{}"): 1,
+}
 """With their weights."""
 
 
@@ -63,7 +70,7 @@ async def shop(browser: httpx2.AsyncClient, name: str, period_s: float, findings
             findings.note(error)
             status = 500
         findings.statuses[status] += 1
-        findings.orders += status == 200 and path.startswith("/orders")
+        findings.orders += status == 200 and path.startswith("/orders/")
         await asyncio.sleep(due_s - time.monotonic())
 
 
@@ -73,7 +80,8 @@ async def settle() -> tuple[int, int]:
     async with flaredb.aio.open(timeout=HANG_S) as db:
         while True:
             async with db.snapshot() as now:
-                orders, packed = await now.count(prefix=b"order/"), int(await now.get(b"count/packed") or 0)
+                orders = await now.count(prefix=pack(("table", "orders", "row")))
+                packed = int(await now.get(b"count/packed") or 0)
             if packed >= orders or time.monotonic() > end_s:
                 return orders, packed
             await asyncio.sleep(0.2)

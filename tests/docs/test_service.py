@@ -10,12 +10,16 @@ from typing import Any
 import pytest
 
 import flaredb
+from flaredb import codecs
 from flaredb.local.waiting import pause
 from flaredb.testing import Cluster
+from flaredb.tuples import pack
 from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
 pytest.importorskip("fastapi")
+
+ORDERS = pack(("table", "orders", "row"))
 
 
 def load() -> ModuleType:
@@ -55,6 +59,10 @@ def shop(between: Any) -> None:
         while int(until_served(lambda: first.get("/report")).split()[0].replace("nothing", "0")) < len(orders):
             assert time.monotonic() < deadline_s
             pause(0.2)
+        page = until_served(lambda: first.get("/orders"))
+        rest = until_served(lambda: second.get("/orders", params={"after": page["next"]}))
+        assert [number for number in (*page["orders"], *rest["orders"]) if number in orders] == orders[::-1]
+        assert rest["next"] is None
 
 
 @pytest.mark.process
@@ -65,7 +73,7 @@ def test_the_service_in_a_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: A
     monkeypatch.chdir(tmp_path)
     shop(lambda: None)
     with flaredb.open("./shop", codec="json") as db, flaredb.open("./shop") as same, flaredb.open("./b") as other:
-        assert [order["state"] for _, order in db.scan(prefix="order/")] == ["packed"] * 10
+        assert [order["state"] for _, order in db.view(ORDERS, codecs.tuple_keys("json")).scan()] == ["packed"] * 10
         assert db.within(same.snapshot()).get("count/packed") == 10
         with pytest.raises(ValueError, match="of another database"):
             db.within(other.snapshot())
@@ -77,4 +85,4 @@ def test_the_service_in_a_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: A
 def test_the_service_through_a_killed_store(monkeypatch: pytest.MonkeyPatch) -> None:
     with Cluster(stores=3) as cluster:
         monkeypatch.setenv("FLAREDB_URL", cluster.url)
-        shop(lambda: cluster.kill(cluster.leader(b"order/")))
+        shop(lambda: cluster.kill(cluster.leader(ORDERS)))
