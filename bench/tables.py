@@ -24,6 +24,7 @@ from hashlib import blake2b
 from itertools import count
 
 import flaredb
+from flaredb.local.waiting import pause
 from flaredb.testing import Cluster
 
 PAGE = 50
@@ -110,7 +111,7 @@ def main(argv: list[str] | None = None) -> None:
             cluster = stack.enter_context(Cluster(stores=1))
             sides.append(cases(stack.enter_context(flaredb.open(cluster.url, timeout=60)), rows))
         print(f"loaded in {time.monotonic() - began:.0f} s; medians in ms")
-        time.sleep(arguments.rest)
+        pause(arguments.rest)
         print(f"{'rows':<12}{SMALL:>12,}{arguments.rows:>12,}{'ratio':>8}")
         for name in sides[0]:
             rounds = [[side[name]() for side in sides] for _ in range(arguments.calls)]
