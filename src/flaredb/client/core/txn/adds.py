@@ -6,14 +6,12 @@ A later write of the key takes the place of its add. Reads of the key put the am
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from flaredb.client.core.errors import RequestRefusedError, shown
 from flaredb.client.core.results import Row
+from flaredb.client.core.txn.view import Expiry
 from flaredb.model.modify import Action, modify
-
-if TYPE_CHECKING:
-    from flaredb.client.core.txn.state import Expiry
 
 Summing = Callable[[bytes, bytes | None, int], bytes]
 """Takes a key, its value and an amount, and returns the new value. Errors: ClientError."""
@@ -58,7 +56,7 @@ class ScannedAdds:
 
     def merge(self, rows: list[Row], is_last: bool) -> list[Row]:
         """The next page with the adds. ``is_last``: the range has no more rows. Errors: ClientError."""
-        adds, passed = self._adds, {}
+        adds, passed = self._adds, dict[bytes, Add]()
         while adds and (is_last or (adds[-1][0] >= rows[-1][0] if self._reverse else adds[-1][0] <= rows[-1][0])):
             passed.update([adds.pop()])
         values = dict(rows)

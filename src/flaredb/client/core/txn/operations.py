@@ -34,9 +34,9 @@ from flaredb.client.core.txn.past import Moment, past_timestamp
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Expiry, Phase, TxnState
+from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Phase, TxnState
 from flaredb.client.core.txn.unchecked import UncheckedState
-from flaredb.client.core.txn.view import ReadView
+from flaredb.client.core.txn.view import Expiry, ReadView
 from flaredb.model.features import Feature
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from enum import Enum
-from typing import NamedTuple
 
 from flaredb.client.core.errors import ClosedError, ConflictError, TransactionTooLargeError, shown
 from flaredb.client.core.limits import ClientOptions
@@ -13,7 +12,7 @@ from flaredb.client.core.txn.adds import Add, Summing, decimal_sum
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
 from flaredb.client.core.txn.read_set import ReadSet
-from flaredb.client.core.txn.view import Changes, ReadView
+from flaredb.client.core.txn.view import Changes, Expiry, ReadView
 from flaredb.lazy_dataclasses import dataclass
 
 PAIR_OVERHEAD_BYTES = 64
@@ -48,14 +47,6 @@ class HeldLock:
 
     is_read: bool = False
     """The caller has seen that value."""
-
-
-class Expiry(NamedTuple):
-    """When a value that a transaction writes expires."""
-
-    ms: int
-    is_from_commit: bool
-    """``ms`` count from the commit. Otherwise they are a Unix time."""
 
 
 @dataclass(slots=True)

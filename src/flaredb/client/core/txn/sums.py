@@ -13,7 +13,8 @@ from flaredb.client.core.txn.keeping import beat_soon
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.releasing import release
-from flaredb.client.core.txn.state import Expiry, TxnState
+from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.view import Expiry
 from flaredb.txn.times import physical_ms
 
 EXPIRING_MS = 100

@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import field
+from typing import NamedTuple
 
 from flaredb.client.core.txn.own_rows import ReplacedRanges
 from flaredb.lazy_dataclasses import dataclass
 
 Changes = dict[bytes, bytes | None]
 """Values that a transaction sees instead of the snapshot's; None: the key has no value."""
+
+
+class Expiry(NamedTuple):
+    """When a value that a transaction writes expires."""
+
+    ms: int
+    is_from_commit: bool
+    """``ms`` count from the commit. Otherwise they are a Unix time."""
 
 
 @dataclass(slots=True)
