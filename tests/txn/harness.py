@@ -14,16 +14,22 @@ from flaredb.txn.commands import (
     Commit,
     KvGet,
     KvScan,
+    LockRange,
     Mutation,
     Op,
     PessimisticAction,
     PessimisticLock,
     Prewrite,
+    RangeCommand,
+    RangeMode,
     ReadCommand,
     WriteCommand,
 )
 from flaredb.txn.decide import decide, ts_read
+from flaredb.txn.ranges import next_slice
 from flaredb.txn.reads import read, refuse_old
+from flaredb.txn.span_changes import after_operations
+from flaredb.txn.span_view import for_readers, with_spans
 from flaredb.txn.view import MemoryRows
 
 TTL = 3000
@@ -59,18 +65,20 @@ class Rows(MemoryRows):
         super().__init__()
         self.max_ts = 0
         self.safe_point = 0
+        self.spans = None
 
     def run(self, command: WriteCommand) -> Any:
         """Decide and apply; returns the answer."""
         self.max_ts = max(self.max_ts, ts_read(command))
-        decision = decide(command, self, self.max_ts, self.safe_point)
+        decision = decide(command, with_spans(self, self.spans), self.max_ts, self.safe_point)
         self.apply(decision.operations)
+        self.spans = after_operations(self.spans, decision.operations)
         return decision.answer
 
     def read(self, command: ReadCommand) -> Any:
         """Answer a read."""
         self.max_ts = max(self.max_ts, ts_read(command))
-        return refuse_old(command, self.safe_point) or read(command, self)
+        return refuse_old(command, self.safe_point) or read(command, for_readers(self, self.spans, command))
 
     def value(self, key: bytes, ts: int = MAX_TS, **context: Any) -> Any:
         """The value at a timestamp, or the error."""
@@ -110,3 +118,22 @@ class Rows(MemoryRows):
             PessimisticLock(wanted, primary, start_ts, TTL, for_update_ts, **fields)
         )
         return answer
+
+    def lock_range(self, start_ts, start, end, mode=RangeMode.EXCLUSIVE, primary=None, for_update_ts=0, **fields):
+        """Lock a range. Returns the errors."""
+        first = [Mutation(Op.PESSIMISTIC_LOCK, start)]
+        primary, for_update_ts = start if primary is None else primary, for_update_ts or start_ts
+        return self.run(
+            LockRange(first, primary, start_ts, TTL, for_update_ts, end_key=end, mode=mode, **fields)
+        ).errors
+
+    def walk(self, command: RangeCommand) -> int:
+        """Carry out a command on the whole region. Returns the number of its parts."""
+        start, parts = b"", 0
+        while start is not None:
+            found = next_slice(command, with_spans(self, self.spans), start, b"")
+            if found.command is not None:
+                self.run(found.command)
+                parts += 1
+            start = found.next_start
+        return parts

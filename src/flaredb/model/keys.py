@@ -20,6 +20,7 @@ expire (store/expiry/rows.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` 
            region_id:u64be 03 index:u64be       log entry
            region_id:u64be 04                   since when changes are recorded for watches; absent if they are not
            region_id:u64be 04 01                where transactional rows changed without versions; absent if nowhere
+           region_id:u64be 04 02                range locks and range tombstones; absent if there are none
            region_id:u64be 05 version:u64be index:u64be
                                                 changes of one log entry, applied while the region had that version
 """
@@ -124,6 +125,11 @@ def gaps_key(region_id: RegionId) -> bytes:
     return history_state_key(region_id) + b"\x01"
 
 
+def spans_key(region_id: RegionId) -> bytes:
+    """Key in ``raft`` of a region's range locks and tombstones (store/txn/spans.py)."""
+    return history_state_key(region_id) + b"\x02"
+
+
 def changes_key(region_id: RegionId, version: int, index: int) -> bytes:
     """Key in ``raft`` of the changes of one log entry; keys of one region sort by position."""
     return _changes_struct.pack(region_id, _CHANGES_SUFFIX, version, index)
@@ -136,7 +142,7 @@ def decode_changes_key(key: bytes) -> tuple[int, int]:
 
 
 def history_range(region_id: RegionId) -> tuple[bytes, bytes]:
-    """[start, end) in ``raft`` of all that a region keeps for watches, and that its snapshots carry."""
+    """[start, end) in ``raft`` of what a region's snapshots carry: its records for watches, and its spans."""
     return history_state_key(region_id), _pack_region(region_id) + b"\x06"
 
 
@@ -203,6 +209,12 @@ def plain_key_from(bound: bytes) -> bytes:
                 length = marked + (len(rest) > 1)
         return bytes(out + group[:length])
     return bytes(out)
+
+
+def shared_bytes(left: bytes, right: bytes) -> int:
+    """Length of the common prefix of two keys."""
+    differing = (at for at, (one, other) in enumerate(zip(left, right, strict=False)) if one != other)
+    return next(differing, min(len(left), len(right)))
 
 
 def whole_key(key: bytes) -> bytes:

@@ -29,6 +29,7 @@ from flaredb.sim.world import MS, SECOND, Violation
 from flaredb.txn import rows
 from flaredb.txn.commands import MAX_TS
 from flaredb.txn.decide import decide
+from flaredb.txn.span_view import with_spans
 from flaredb.txn.versions import value_of
 
 if TYPE_CHECKING:
@@ -291,7 +292,7 @@ def decide_again(rows_before: Reader, txns: Iterable[Pending]) -> None:
     for pending in txns:
         if isinstance(pending.command, TxnDelete):
             continue
-        again = decide(pending.command, rows_before, pending.max_ts)
+        again = decide(pending.command, with_spans(rows_before, pending.spans), pending.max_ts)
         if again.operations != pending.operations:
             raise Violation(
                 f"{pending.command} was decided as {pending.operations}, but is {again.operations} once it is applied"

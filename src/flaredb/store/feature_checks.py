@@ -5,13 +5,15 @@ from __future__ import annotations
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.features import Feature, Features
 from flaredb.store.config import BUSY_BACKOFF_MS
-from flaredb.txn.answers import Abort, GetAnswer, PrewriteAnswer
-from flaredb.txn.commands import CANNOT_EXPIRE, KvGet, Prewrite
+from flaredb.txn.answers import Abort, GetAnswer, PessimisticLockAnswer, PrewriteAnswer
+from flaredb.txn.commands import CANNOT_EXPIRE, CANNOT_LOCK_RANGES, KvGet, LockRange, Prewrite
+
+_Answer = GetAnswer | PrewriteAnswer | PessimisticLockAnswer
 
 
-def answer_by_version(features: Features, command: object) -> GetAnswer | PrewriteAnswer | ServerIsBusy | None:
+def answer_by_version(features: Features, command: object) -> _Answer | ServerIsBusy | None:
     """The answer to a client that asks for the version, or writes what some store cannot read; None for all others."""
-    answer: GetAnswer | PrewriteAnswer
+    answer: _Answer
     if type(command) is KvGet and command.asks_version:
         answer = GetAnswer(cluster_version=features.version)
     elif (
@@ -20,6 +22,8 @@ def answer_by_version(features: Features, command: object) -> GetAnswer | Prewri
         and any(mutation.expires_ms for mutation in command.mutations)
     ):
         answer = PrewriteAnswer([Abort(CANNOT_EXPIRE)])
+    elif type(command) is LockRange and not features.has(Feature.RANGE_LOCKS):
+        answer = PessimisticLockAnswer([Abort(CANNOT_LOCK_RANGES)])
     else:
         return None
     return answer if features.version else version_unknown()

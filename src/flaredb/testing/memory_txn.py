@@ -27,6 +27,9 @@ from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.reads import read
 from flaredb.txn.rows import encode_key
+from flaredb.txn.span_changes import after_operations
+from flaredb.txn.span_view import for_readers, with_spans
+from flaredb.txn.spans import NO_SPANS, Spans
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import lock_on
 from flaredb.txn.view import MemoryRows
@@ -42,6 +45,7 @@ class MemoryTransactions:
         """``clock`` returns the seconds that timestamps are made of."""
         self._clock = clock
         self._rows = MemoryRows()
+        self._spans: Spans | None = None
         self._lock = threading.RLock()
         self._feeds = RegionFeeds(0, count(1))
         self._ticked_ms = 0
@@ -65,7 +69,7 @@ class MemoryTransactions:
             if isinstance(command, ReadCommits):
                 return self._read_commits(command)
             if isinstance(command, KvGet | KvBatchGet | KvScan | ScanLock):
-                return read(command, self._rows)
+                return read(command, for_readers(self._rows, self._spans, command))
             if isinstance(command, ResolveLock | PessimisticRollback | CollectGarbage) and not command.keys:
                 return self._answer_range(command)
             answer = self._decide(command)
@@ -83,7 +87,7 @@ class MemoryTransactions:
         if now_ms - self._ticked_ms >= WAIT_MS:
             self._ticked_ms = now_ms
             feeds.tidy(now_ms)
-        answer = feeds.read(command, self._rows, now_ms)
+        answer = feeds.read(command, with_spans(self._rows, self._spans), now_ms)
         while feeds.scanning:
             feeds.scan_slice()
         return answer
@@ -92,18 +96,28 @@ class MemoryTransactions:
         answer: Any = None
         start: bytes | None = b""
         while start is not None:
-            found = next_slice(command, self._rows, start, b"")
+            found = next_slice(command, with_spans(self._rows, self._spans), start, b"")
             if found.command is not None:
                 answer = self._decide(found.command)
-            start = found.next_start
+            start = found.next_start if found.command is None or self._spans is None else start
         return answer if answer is not None else self._decide(command)
 
     def _decide(self, command: Any) -> Any:
-        decision = decide(command, self._rows, self._max_ts)
+        decision = decide(command, with_spans(self._rows, self._spans), self._max_ts)
         self._rows.apply(decision.operations)
+        before, self._spans = self._spans, after_operations(self._spans, decision.operations)
         if self._ticked_ms:
+            self._feeds.note_spans(before, self._spans)
             self._feeds.note(decision.operations)
         return decision.answer
+
+    def _holds(self, start_ts: int, key: bytes) -> bool:
+        encoded = encode_key(key)
+        held = [
+            lock_on(self._rows, encoded),
+            *(s for s in (self._spans or NO_SPANS).locks() if s.start <= encoded < s.end),
+        ]
+        return any(each is not None and each.start_ts == start_ts for each in held)
 
     def _find_deadlock(self, command: PessimisticLock, answer: PessimisticLockAnswer) -> None:
         """Answer Deadlock if the lock's holder waits, maybe through others, for the one that asks."""
@@ -116,8 +130,7 @@ class MemoryTransactions:
         chain = [WaitForEntry(waiting, lock.start_ts, lock.key)]
         while chain[-1].wait_for_txn != waiting:
             holder, key, since_ms = self._waits.get(chain[-1].wait_for_txn, (0, b"", 0))
-            held = lock_on(self._rows, encode_key(key))
-            if held is None or held.start_ts != holder or now_ms - since_ms > WAIT_MS:
+            if not self._holds(holder, key) or now_ms - since_ms > WAIT_MS:
                 self._waits[waiting] = lock.start_ts, lock.key, now_ms
                 return
             chain.append(WaitForEntry(chain[-1].wait_for_txn, holder, key))

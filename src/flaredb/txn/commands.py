@@ -24,6 +24,11 @@ FOLLOWS_RULE = "flaredb-fate"
 EXPIRING_OP = 100
 """Added on the wire to the Op of a mutation that expires. Stores of 0.2 would skip a field, but refuse this."""
 
+RANGE_OP = 200
+"""Plus its RangeMode, the operation of a LockRange on the wire. The mutation's value is the end of the range."""
+
+CANNOT_LOCK_RANGES = "ranges can be locked only if all stores run FlareDB 0.4 or newer"
+
 CANNOT_EXPIRE = "values of transactions can expire only if all stores run FlareDB 0.3 or newer"
 
 
@@ -305,6 +310,36 @@ class PessimisticLock:
     """Milliseconds to wait for a foreign lock; 0: the server's default; negative: do not wait. For the caller."""
 
 
+class RangeMode(IntEnum):
+    """What a lock on a range is for. Each does all that those before it do."""
+
+    SHARED = 1
+    """Others cannot write there."""
+    EXCLUSIVE = 2
+    """Nor can they lock the range."""
+    DELETE = 3
+    """The prewrite of a range delete."""
+
+
+@dataclass(slots=True)
+class LockRange(PessimisticLock):
+    """Lock the keys from that of the only mutation up to ``end_key``, which lie in one region (ADR 68).
+
+    A lock that protects may be placed although the answer has errors: it is granted once those locks on keys are gone.
+    """
+
+    end_key: bytes = b""
+    """Empty: no bound."""
+    mode: RangeMode = RangeMode.EXCLUSIVE
+    is_behind_others: bool = False
+    """Older transactions wait for the range, so a shared lock does not join others. The server sets it."""
+
+    @property
+    def start_key(self) -> bytes:
+        """The first key of the range."""
+        return self.mutations[0].key
+
+
 @dataclass(slots=True)
 class PessimisticRollback:
     """Remove pessimistic locks without a rollback record.
@@ -315,7 +350,7 @@ class PessimisticRollback:
     RESULT: ClassVar[answers.PessimisticRollbackAnswer]
     start_ts: int
     for_update_ts: int
-    """Only locks with a for_update_ts up to this."""
+    """Only locks with a for_update_ts up to this. With MAX_TS also all by which it protects ranges in the region."""
     keys: list[bytes] = field(default_factory=list)
 
 
@@ -329,6 +364,13 @@ class CollectGarbage:
     RESULT: ClassVar[answers.GarbageAnswer]
     safe_point: int
     keys: list[bytes] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class CollectRange(CollectGarbage):
+    """Remove the range tombstones up to ``safe_point`` from its only key up to ``end_key``, and the rows they hide."""
+
+    end_key: bytes = b""
 
 
 @dataclass(slots=True)

@@ -13,10 +13,12 @@ from flaredb.txn.commands import (
     CheckTxnStatus,
     Cleanup,
     CollectGarbage,
+    CollectRange,
     Commit,
     KvBatchGet,
     KvGet,
     KvScan,
+    LockRange,
     Op,
     PessimisticLock,
     PessimisticRollback,
@@ -38,6 +40,9 @@ from flaredb.txn.finishing import (
 from flaredb.txn.garbage import decide_garbage
 from flaredb.txn.locking import decide_pessimistic_lock, decide_pessimistic_rollback
 from flaredb.txn.prewriting import decide_prewrite
+from flaredb.txn.range_garbage import decide_collect_range
+from flaredb.txn.range_locking import decide_among_spans, decide_lock_range
+from flaredb.txn.span_view import SpanView
 from flaredb.txn.status import decide_secondary_locks, decide_txn_status
 from flaredb.txn.view import View
 
@@ -51,6 +56,7 @@ _DECIDERS: dict[type, Callable[[Any, View], Decision]] = {
     TxnHeartBeat: decide_heart_beat,
     PessimisticRollback: decide_pessimistic_rollback,
     CollectGarbage: decide_garbage,
+    CollectRange: decide_collect_range,
 }
 
 
@@ -61,8 +67,16 @@ def decide(command: WriteCommand, view: View, max_ts: int = 0, safe_point: int =
     Transactions that began below ``safe_point``, PD's GC safe point, can lock nothing any more.
     The result depends on the rows and the arguments alone.
     """
+    if type(view) is SpanView and range_of(command) is None:
+        return decide_among_spans(command, view, lambda part, shown: _decide(part, shown, max_ts, safe_point))
+    return _decide(command, view, max_ts, safe_point)
+
+
+def _decide(command: WriteCommand, view: View, max_ts: int, safe_point: int) -> Decision:
     if isinstance(command, Prewrite):
         return decide_prewrite(command, view, max_ts, safe_point)
+    if isinstance(command, LockRange):
+        return decide_lock_range(command, view, safe_point)
     if isinstance(command, PessimisticLock):
         return decide_pessimistic_lock(command, view, safe_point)
     return _DECIDERS[type(command)](command, view)
@@ -79,6 +93,12 @@ def keys_of(command: WriteCommand) -> list[bytes]:
     return command.keys
 
 
+def range_of(command: WriteCommand) -> tuple[bytes, bytes] | None:
+    """The users' keys [start, end) that must be latched as well; None: the command concerns single keys."""
+    return (keys_of(command)[0], command.end_key) if isinstance(command, _ON_RANGES) else None
+
+
+_ON_RANGES = (LockRange, CollectRange)
 _CHECKS_EXISTENCE = (Op.INSERT, Op.CHECK_NOT_EXISTS)
 
 

@@ -73,7 +73,7 @@ def commit(encoded: bytes, lock: Lock, latest: bytes | None, commit_ts: int) -> 
     operations: list[Operation] = [(PUT_ROW, TXN_LATEST, encoded, row)]
     if latest is not None and newest is not None and 0 < newest.commit_ts < commit_ts:
         operations.append(_into_history(encoded, newest.commit_ts, latest))
-    elif kind == DELETE and newest is None:
+    elif kind == DELETE and (newest is None or not newest.commit_ts):
         operations.append(_into_history(encoded, commit_ts, row))  # GC finds deleted keys by their history
     if kind >= PUT_EXPIRING or (newest is not None and newest.kind >= PUT_EXPIRING):
         operations += _move_mark(encoded, expiry_of(latest), expiry_of(row))

@@ -11,6 +11,7 @@ from math import log2
 from random import Random
 from typing import NamedTuple
 
+from flaredb.model.keys import shared_bytes
 from flaredb.txn.answers import Tally
 from flaredb.txn.rows import LONG_KINDS, decode_key, has_value
 from flaredb.txn.versions import value_of
@@ -118,7 +119,7 @@ class _Sample:
     def _open(self, tree: _Subtree) -> Generator[int, None, _Branches]:
         small: _Rows = []
         large = []
-        depth = _shared_bytes(tree.first, tree.last) + 1
+        depth = shared_bytes(tree.first, tree.last) + 1
         start, end = tree.first, tree.last + b"\x00"
         while start < end:
             rows = self.scan(start, end, SMALL_ROWS)
@@ -148,12 +149,6 @@ class _Sample:
                 break
         if read_weight:
             self.size_bytes += weighted_bytes / read_weight * sum(weight for *_, weight in self._long)
-
-
-def _shared_bytes(one: bytes, other: bytes) -> int:
-    """The length of the common prefix."""
-    size = min(len(one), len(other))
-    return size - ((int.from_bytes(one[:size]) ^ int.from_bytes(other[:size])).bit_length() + 7) // 8
 
 
 def _distance_bits(low: bytes, high: bytes) -> float:

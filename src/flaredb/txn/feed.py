@@ -27,6 +27,8 @@ from flaredb.txn.rows import (
     version_key,
     versions_end,
 )
+from flaredb.txn.span_view import spans_in
+from flaredb.txn.spans import interval_of
 from flaredb.txn.versions import lock_on, value_of, version_row
 from flaredb.txn.view import View
 
@@ -66,7 +68,7 @@ class _Locked:
 class Feed:
     """The changes and locks of [start, end). Invariant, after the scan: ``entries`` has all in (since, until]."""
 
-    __slots__ = ("_holders", "_txns", "end", "entries", "read_up_to", "since", "start", "until")
+    __slots__ = ("_holders", "_range_locks", "_txns", "end", "entries", "read_up_to", "since", "start", "until")
 
     def __init__(self, start: bytes, end: bytes, since: Position) -> None:
         self.start, self.end = start, end
@@ -76,11 +78,13 @@ class Feed:
         self._holders: dict[bytes, int] = {}
         """By key: the start_ts of its lock."""
         self._txns: dict[int, _Locked] = {}
+        self._range_locks: dict[int, int] = {}
+        """By start_ts: the range deletes that were undecided at the last read, and when one first met them."""
 
     @property
     def has_locks(self) -> bool:
         """True if a key may be locked for a change."""
-        return bool(self._holders)
+        return bool(self._holders or self._range_locks)
 
     def covers(self, after: Position) -> bool:
         """True if it knows what follows this position."""
@@ -209,7 +213,7 @@ class Feed:
 
     def _resolved_ts(self, command: ReadCommits, view: View, now_ms: int, reported: list[LockInfo]) -> int:
         """The timestamp up to which no locked key can commit."""
-        resolved_ts = command.max_version
+        resolved_ts = self._below_range_locks(command, view, now_ms, reported)
         for start_ts, txn in list(self._txns.items()):
             lock = self._lock_of(view, start_ts, txn)
             if lock is None:
@@ -224,6 +228,19 @@ class Feed:
             if now_ms - txn.met_ms >= patience_ms and len(reported) < REPORTED_LOCKS_MAX:
                 keys = islice(txn.keys, _FEW_LOCKS if lock.txn_size > 2 * _FEW_LOCKS else REPORTED_LOCKS_MAX)
                 reported += [LockInfo(key, lock.primary, start_ts, lock.ttl, lock.txn_size, Op.PUT) for key in keys]
+        return resolved_ts
+
+    def _below_range_locks(self, command: ReadCommits, view: View, now_ms: int, reported: list[LockInfo]) -> int:
+        """The same for the range deletes."""
+        resolved_ts, deleting = command.max_version, spans_in(view).deleting
+        spans = deleting.overlapping(*interval_of(self.start, self.end)) if deleting else []
+        self._range_locks = {span.start_ts: self._range_locks.get(span.start_ts, now_ms) for span in spans}
+        for span in spans:
+            above_ts = max(span.start_ts, command.pushed.get(span.start_ts, 0))
+            if above_ts < command.max_version:
+                resolved_ts = min(resolved_ts, above_ts)
+                if now_ms - self._range_locks[span.start_ts] >= LOCK_PATIENCE_MS:
+                    reported.append(span.info())
         return resolved_ts
 
     def _lock_of(self, view: View, start_ts: int, txn: _Locked) -> Lock | None:

@@ -9,6 +9,7 @@ from flaredb.txn.commands import CollectGarbage
 from flaredb.txn.decision import Decision
 from flaredb.txn.rows import (
     ABSENT,
+    DELETE,
     LOCK,
     LONG_KINDS,
     decode_version,
@@ -71,7 +72,9 @@ def _old_versions(view: View, encoded: bytes, safe_point: int, rows_max: int) ->
     kept = next((row_key for row_key, old_row in reversed(old) if old_row[0] != LOCK), None)
     """The newest of them. A read at the safe point sees it, unless it has no value then or txn-latest is as old."""
     for row_key, old_row in old:
-        if row_key == kept and not (is_all and (latest.commit_ts <= safe_point or not has_value(old_row, safe_point))):
+        # A newer delete is found by this row only, so it stays although it has no value.
+        is_unneeded = latest.commit_ts <= safe_point or not (has_value(old_row, safe_point) or latest.kind == DELETE)
+        if row_key == kept and not (is_all and is_unneeded):
             continue
         operations.append((DELETE_ROW, TXN_HISTORY, row_key))
         operations += _long_value(encoded, old_row)

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.txn.commands import CollectGarbage, PessimisticRollback, RangeCommand, ResolveLock
+from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, RangeCommand, RangeMode, ResolveLock
+from flaredb.txn.range_garbage import next_range
 from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, parse_history_key, without_values
+from flaredb.txn.span_view import SpanView, spans_in
+from flaredb.txn.spans import Span
 from flaredb.txn.view import View
 
 KEYS_MAX = 256
@@ -58,6 +61,8 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> S
                 break
     is_over = len(rows) < READ_ROWS_MAX and (not rows or row_key == rows[-1][0])
     next_start = None if is_over else row_key + b"\x00"
+    if is_over and not keys:
+        keys = [decode_key(span.start) for span in spans_in(view).locks() if _ends(command, span)][:1]
     if not keys:
         return Slice(None, next_start)
     if isinstance(command, ResolveLock):
@@ -65,8 +70,16 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> S
     return Slice(PessimisticRollback(command.start_ts, command.for_update_ts, keys), next_start)
 
 
+def _ends(command: ResolveLock | PessimisticRollback, span: Span) -> bool:
+    if isinstance(command, ResolveLock):
+        return span.start_ts in command.txns
+    return span.start_ts == command.start_ts and span.kind != RangeMode.DELETE and command.for_update_ts == MAX_TS
+
+
 def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> Slice:
     """Find the keys with versions, rollback records or an expiry up to the safe point, garbage or not."""
+    if isinstance(view, SpanView) and (of_range := next_range(view, command.safe_point)) is not None:
+        return Slice(of_range, start)
     found: dict[bytes, int] = {}
     expiry_ts = 0
     rows = list(view.scan("txn-history", start, end or None, limit=READ_ROWS_MAX, keys_only=True))
@@ -81,5 +94,5 @@ def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> S
     if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == READ_ROWS_MAX:
         next_start = start  # one key fills the slice, and has more: all but one of these rows will be gone
     if not found:
-        return Slice(None, next_start, expiry_ts, is_clean=not records)
+        return Slice(None, next_start, expiry_ts, is_clean=not records and not isinstance(view, SpanView))
     return Slice(CollectGarbage(command.safe_point, [decode_key(encoded) for encoded in found]), next_start, expiry_ts)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable
+from itertools import groupby
 from typing import NamedTuple
 
 from flaredb.model.features import STORE_VERSION
@@ -12,6 +13,7 @@ from flaredb.txn.answers import (
     ConflictReason,
     GetAnswer,
     Locked,
+    LockInfo,
     PairsAnswer,
     ReadAnswer,
     ScanLockAnswer,
@@ -46,6 +48,8 @@ from flaredb.txn.rows import (
     expiry_of,
     has_value,
 )
+from flaredb.txn.span_view import spans_in
+from flaredb.txn.spans import Span
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import value_of, value_of_lock, version_row
 from flaredb.txn.view import View
@@ -368,6 +372,7 @@ def _scan_lock(command: ScanLock, view: View, region: _Bounds) -> Generator[int,
     answer = ScanLockAnswer([])
     start, end = encoded_bounds(command.start_key, command.end_key, region)
     wanted = command.limit or MAX_TS
+    of_ranges = [span.info() for span in _range_locks(view, start, end) if span.start_ts <= command.max_version]
     while len(answer.locks) < wanted:
         rows = list(view.scan("txn-lock", start, end, limit=CHUNK_ROWS))
         for encoded, row in rows:
@@ -378,5 +383,17 @@ def _scan_lock(command: ScanLock, view: View, region: _Bounds) -> Generator[int,
             break
         start = rows[-1][0] + b"\x00"
         yield sum(len(encoded) + len(row) for encoded, row in rows)
+    if of_ranges:
+        answer.locks = _one_for_each_key(answer.locks + of_ranges)
     del answer.locks[wanted:]
     return answer
+
+
+def _range_locks(view: View, start: bytes, end: bytes | None) -> list[Span]:
+    return [span for span in spans_in(view).locks() if start <= span.start and (end is None or span.start < end)]
+
+
+def _one_for_each_key(locks: list[LockInfo]) -> list[LockInfo]:
+    """Callers go on behind the last key. Prewritten locks of one key are of one transaction, and end together."""
+    locks.sort(key=lambda lock: (lock.key, lock.op == Op.PESSIMISTIC_LOCK))
+    return [next(alike) for _, alike in groupby(locks, lambda lock: lock.key)]

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
-from flaredb.model.commands import DATA_CFS, DELETE, DELETE_RANGE, PUT, Operation
+from flaredb.model.commands import CHANGE_SPANS, DATA_CFS, DELETE, DELETE_RANGE, PUT, Operation
 
 
 class View(Protocol):
@@ -54,7 +54,7 @@ class MemoryRows:
             elif operation[0] == DELETE:
                 if values.pop(key, None) is not None:
                     del keys[at]
-            else:
+            elif operation[0] != CHANGE_SPANS:
                 assert operation[0] == DELETE_RANGE, operation
                 below = bisect_left(keys, operation[3]) if operation[3] else len(keys)
                 for gone in keys[at:below]:

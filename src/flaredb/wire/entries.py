@@ -33,6 +33,7 @@ import msgspec
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import (
+    CHANGE_SPANS,
     COMPARE_AND_SWAP,
     DATA_CFS,
     DELETE,
@@ -124,9 +125,15 @@ class _Modify(_Array, tag=MODIFY):
     ttl_ms: _Count
 
 
+class _ChangeSpans(_Array, tag=CHANGE_SPANS):
+    cf: _Cf
+    key: bytes
+    change: bytes
+
+
 class _Write(_Array, tag=WRITE):
     version: _Count
-    operations: list[_Put | _Delete | _DeleteRange | _CompareAndSwap]
+    operations: list[_Put | _Delete | _DeleteRange | _CompareAndSwap | _ChangeSpans]
 
 
 class _TimedWrite(_Array, tag=TIMED_WRITE):

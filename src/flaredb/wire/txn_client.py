@@ -386,6 +386,12 @@ def _lock(command: commands.PessimisticLock) -> _Request:
     return _LOCK, request, None
 
 
+def _lock_range(command: commands.LockRange) -> _Request:
+    method, request, seen = _lock(command)
+    request.mutations[0].op, request.mutations[0].value = commands.RANGE_OP + command.mode, command.end_key
+    return method, request, seen
+
+
 def _unlock(command: commands.PessimisticRollback) -> _Request:
     request = pb.PessimisticRollbackRequest(
         keys=command.keys, start_version=command.start_ts, for_update_ts=command.for_update_ts
@@ -408,6 +414,7 @@ _ENCODERS: dict[type, Callable[[Any], _Request]] = {
     commands.TxnHeartBeat: _heartbeat,
     commands.ScanLock: _scan_lock,
     commands.PessimisticLock: _lock,
+    commands.LockRange: _lock_range,
     commands.PessimisticRollback: _unlock,
     ReadCommits: commit_calls.encode_request,
     AwaitCommits: commit_calls.encode_request,

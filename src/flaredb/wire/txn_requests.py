@@ -20,7 +20,10 @@ from flaredb.txn.rows import EXPIRES_MS_MAX
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.requests import Immediate, RequestRules
 
-_Number = TypeVar("_Number", c.Op, c.Assertion, c.AssertionLevel, c.PessimisticAction, c.Isolation)
+_Number = TypeVar("_Number", c.Op, c.Assertion, c.AssertionLevel, c.PessimisticAction, c.Isolation, c.RangeMode)
+
+RANGE_KEY_BYTES_MAX = 14 * 1024
+"""A bound may be longer than any key. Encoded, it must still fit the engine."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,6 +200,8 @@ def _expiring_op(mutation: pb.Mutation) -> c.Op:
 
 def read_pessimistic_lock(request: pb.PessimisticLockRequest, rules: RequestRules) -> TxnWrite | Immediate:
     """A PessimisticLock."""
+    if len(request.mutations) == 1 and request.mutations[0].op > c.RANGE_OP:
+        return _read_lock_range(request)
     mutations, size_bytes = _mutations(request.mutations, rules)
     if not mutations:
         return Immediate(a.PessimisticLockAnswer())
@@ -215,6 +220,26 @@ def read_pessimistic_lock(request: pb.PessimisticLockRequest, rules: RequestRule
         request.wait_timeout,
     )
     return TxnWrite(command, size_bytes)
+
+
+def _read_lock_range(request: pb.PessimisticLockRequest) -> TxnWrite:
+    start, end = request.mutations[0].key, request.mutations[0].value
+    if end and start >= end:
+        raise InvalidRequest(f"the range {format_range(start, end)} is empty; its start must be below its end")
+    if max(len(start), len(end), len(request.primary_lock)) > RANGE_KEY_BYTES_MAX:
+        raise InvalidRequest(f"the keys of a range lock can have {RANGE_KEY_BYTES_MAX} bytes at most")
+    command = c.LockRange(
+        [c.Mutation(c.Op.PESSIMISTIC_LOCK, start)],
+        request.primary_lock,
+        request.start_version,
+        request.lock_ttl,
+        request.for_update_ts,
+        is_first_lock=request.is_first_lock,
+        wait_timeout=request.wait_timeout,
+        end_key=end,
+        mode=_number(c.RangeMode, request.mutations[0].op - c.RANGE_OP, "mode of a range lock"),
+    )
+    return TxnWrite(command, len(start) + len(end))
 
 
 def read_pessimistic_rollback(request: pb.PessimisticRollbackRequest, _rules: RequestRules) -> TxnWrite:

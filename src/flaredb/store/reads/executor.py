@@ -26,6 +26,7 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import GetAnswer, Locked, PairsAnswer
 from flaredb.txn.commands import MAX_TS, KvGet
 from flaredb.txn.reads import get
+from flaredb.txn.span_view import for_readers
 
 STEP_BYTES = 4 * SLICE_BYTES
 """How much the reads of one step may take together. The last of them may exceed it."""
@@ -178,7 +179,7 @@ class ReadExecutor:
             self._begin(peer, request, DELETED_UNNOTED)
 
     def _get_version(self, peer: Peer, request: Request, command: KvGet) -> None:
-        answer = get(command, self._engine)
+        answer = get(command, self._engine if peer.spans is None else for_readers(self._engine, peer.spans, command))
         value = answer.value if isinstance(answer, GetAnswer) else answer
         size_bytes = len(command.key) + len(value or b"")
         peer.stats.traffic.keys_read += 1

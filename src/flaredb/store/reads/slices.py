@@ -30,6 +30,7 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import Abort, PairsAnswer
 from flaredb.txn.commands import KvScan, ScanLock
 from flaredb.txn.reads import encoded_bounds, judged_at, read_slices
+from flaredb.txn.span_view import for_readers
 from flaredb.wire.crc64 import crc64_xz
 
 Row = tuple[bytes, bytes]
@@ -153,7 +154,7 @@ class ReadJob:
         if isinstance(asked, KvScan | ScanLock):
             ts = judged_at(asked) if isinstance(asked, KvScan) else 0
             view = SkippingView(self._engine, self.moment, self._empty_ranges.sparse, ts)
-        slices = read_slices(asked, view or self.moment, bounds)
+        slices = read_slices(asked, for_readers(view or self.moment, self.peer.spans, asked), bounds)
         while True:
             try:
                 size_bytes = next(slices)

@@ -22,6 +22,7 @@ from flaredb.model.keys import (
     install_key,
     log_key,
     region_state_key,
+    spans_key,
 )
 from flaredb.model.region import Region
 from flaredb.raft import ConfState, Snapshot, SnapshotMetadata
@@ -136,8 +137,8 @@ class OutgoingSnapshots:
             return None
         region, metadata = made
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
-        is_watched = any(self._engine.multi_get(CF_RAFT, [history_state_key(region_id), gaps_key(region_id)]))
-        history = self._engine.range_reader(*history_range(region_id)) if is_watched else None
+        records = self._engine.multi_get(CF_RAFT, [key(region_id) for key in (history_state_key, gaps_key, spans_key)])
+        history = self._engine.range_reader(*history_range(region_id)) if any(records) else None
         self._prepared[key] = RegionSnapshot(reader, history, self.sizes.get(region_id, 0))
         return Snapshot(encode_region(region), metadata)
 

@@ -8,7 +8,7 @@ from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import Abort, GetAnswer, PairsAnswer, ReadAnswer, ScanLockAnswer
 from flaredb.txn.commands import KvGet, ReadCommand, ScanLock
-from flaredb.txn.decide import keys_of
+from flaredb.txn.decide import keys_of, range_of
 
 
 def txns_of(peer: Peer) -> RegionTxns:
@@ -28,7 +28,8 @@ def collect_txn(peer: Peer, request: Request, deadline_ms: int) -> None:
     txns = txns_of(peer)
     keys = keys_of(command.command)
     if keys:
-        txns.add(Pending(request, command.command, keys if len(keys) == 1 else list(dict.fromkeys(keys))))
+        keys = keys if len(keys) == 1 else list(dict.fromkeys(keys))
+        txns.add(Pending(request, command.command, keys, range=range_of(command.command)))
     else:
         txns.walks.append(Walk(request, peer.region.start_key))
 

@@ -111,8 +111,8 @@ def _break(store: StoreState, circle: list[Wait]) -> None:
     peer = store.awake.get(region.id) if region is not None else None
     if peer is None or peer.txns is None:
         return
-    for pending in list(peer.txns.lock_waits.get(encoded, ())):
-        if pending.command.start_ts == wait.txn:
+    for pending in peer.txns.waiting_at(encoded):
+        if pending.wait is not None and (pending.wait.txn, pending.wait.key) == (wait.txn, wait.key):
             peer.txns.drop(pending)
             store.answer(pending.request, PessimisticLockAnswer([_error(circle)]))
 

@@ -9,6 +9,7 @@ A restore takes no latches; commands on its keys are refused while its entries a
 from __future__ import annotations
 
 from flaredb.model.commands import (
+    CHANGE_SPANS,
     DELETE_RANGE,
     PUT,
     TXN_CFS,
@@ -35,11 +36,12 @@ from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_wa
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
 from flaredb.txn.answers import PessimisticRollbackAnswer, ResolveLockAnswer
-from flaredb.txn.commands import PessimisticLock, PessimisticRollback, Prewrite, RangeCommand, ResolveLock
+from flaredb.txn.commands import LockRange, PessimisticLock, PessimisticRollback, Prewrite, RangeCommand, ResolveLock
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.parts import InParts
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.rows import encode_key
+from flaredb.txn.span_view import SpanView, with_spans
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 
 KEYS_PER_STEP = 256
@@ -82,7 +84,8 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
         if batch and size_bytes + more_bytes > share_bytes:
             _propose(store, peer, txns, batch, size_bytes)
             batch, size_bytes = [], 0
-        batch.append(pending)
+        # A replica without spans looks for a change of them in an entry's first operation only.
+        batch.insert(len(batch) if pending.range is None else 0, pending)
         size_bytes += more_bytes
     if batch:
         _propose(store, peer, txns, batch, size_bytes)
@@ -114,7 +117,7 @@ def settle(store: StoreState, peer: Peer) -> bool:
 def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> int:
     """Decide a command, or a part of it. Returns the size of its entry; 0: there is none, or none yet."""
     command = pending.command
-    if peer.proposals.restored and peer.proposals.is_restoring(peer.term, pending.keys):
+    if peer.proposals.restored and _meets_restore(peer, pending):
         if txns.drop_request(pending):
             store.answer(pending.request, ServerIsBusy("these keys are being restored", BUSY_BACKOFF_MS))
         return 0
@@ -127,22 +130,26 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         for request in txns.give_up_locks(command):
             answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
         waits_ended(store, txns)
+    pending.spans = peer.spans
     if refers(store, peer.region, txns, pending):
         return 0
     store.read_times.note(ts_read(command), store.now_ms)
     pending.max_ts = store.read_times.max_ts
     if pending.awaited_since_ms:
         add_waited_time(store, pending)
+    if type(command) is LockRange:
+        command.is_behind_others = txns.has_older_waiter(command)
+    view = store.engine if peer.spans is None else SpanView(store.engine, peer.spans)
     if len(pending.keys) > KEYS_PER_STEP:
         if pending.under_decision is None:
             pending.under_decision = InParts(command, KEYS_PER_STEP)
-        part = pending.under_decision.go_on(store.engine, pending.max_ts, store.read_times.safe_point)
+        part = pending.under_decision.go_on(view, pending.max_ts, store.read_times.safe_point)
         if part is None:
             txns.ready.append(pending)
             return 0
         decision = part
     else:
-        decision = decide(command, store.engine, pending.max_ts, store.read_times.safe_point)
+        decision = decide(command, view, pending.max_ts, store.read_times.safe_point)
     lock = None if decision.operations else lock_in_way(decision.answer)
     if lock is not None:
         _set_answer(pending.request, decision.answer)
@@ -165,6 +172,12 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     pending.operations, pending.reads_wait_from = decision.operations, decision.blocks_reads_from
     _set_answer(pending.request, decision.answer)
     return size_bytes
+
+
+def _meets_restore(peer: Peer, pending: Pending) -> bool:
+    if pending.range is None:
+        return peer.proposals.is_restoring(peer.term, pending.keys)
+    return any(term == peer.term for term, _, _ in peer.proposals.restored.values())
 
 
 def _has_space(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending, size_bytes: int) -> bool:
@@ -213,7 +226,7 @@ def _entry_size_bytes(operations: list[Operation]) -> int:
     size_bytes = WRITE_OVERHEAD_BYTES_MAX + len(operations) * OPERATION_OVERHEAD_BYTES
     for operation in operations:
         size_bytes += len(operation[2])
-        if operation[0] == PUT or operation[0] == DELETE_RANGE:
+        if operation[0] == PUT or operation[0] == DELETE_RANGE or operation[0] == CHANGE_SPANS:
             size_bytes += len(operation[3])
     return size_bytes
 
@@ -264,7 +277,7 @@ def _go_on(store: StoreState, peer: Peer, txns: RegionTxns, walk: Walk) -> None:
     command = walk.request.command
     assert isinstance(command, TxnWrite)
     assert isinstance(command.command, RangeCommand)
-    part = next_slice(command.command, store.engine, walk.next_start, peer.region.end_key)
+    part = next_slice(command.command, with_spans(store.engine, peer.spans), walk.next_start, peer.region.end_key)
     if part.command is not None:
         walk.is_under_way = True
         txns.add(Pending(walk.request, part.command, part.command.keys, walk))

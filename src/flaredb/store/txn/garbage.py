@@ -23,6 +23,7 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.txn.commands import CollectGarbage
 from flaredb.txn.ranges import next_slice
+from flaredb.txn.span_view import with_spans
 from flaredb.txn.times import physical_ms
 
 WAIT_MS_MAX = 10_000
@@ -149,7 +150,7 @@ class GarbageCollection:
         view = Moment(store.engine, DELETED_MAX)
         start = region.start_key if self._cursor is None else max(self._cursor, region.start_key)
         try:
-            part = next_slice(CollectGarbage(self._safe_point), view, start, region.end_key)
+            part = next_slice(CollectGarbage(self._safe_point), with_spans(view, peer.spans), start, region.end_key)
         except TooManyDeleted:
             store.emit(PurgeRange(region.id, view.scanned_cf, region.start_key, region.end_key or None))
             self._finish()  # the next safe point comes soon enough

@@ -2,17 +2,23 @@
 
 A command queues for all its keys at once and runs when it is the first at each of them. So commands on one key run in
 the order of their arrival, and none can wait for another in a circle.
+
+A command on a range queues at every key of it that has a queue, and behind the earlier commands on ranges that overlap
+it. Until it is released, it is put at the head of each new queue in its range.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import field
 from typing import Any
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Operation, Request
+from flaredb.model.region import ranges_overlap
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.parts import InParts
+from flaredb.txn.spans import Spans
 
 
 @dataclass(slots=True, eq=False)
@@ -41,6 +47,12 @@ class Pending:
     walk: Walk | None = None
     """The command is a part of this walk. It has no answer of its own."""
 
+    range: tuple[bytes, bytes] | None = None
+    """The users' keys [start, end) that it latches as well. An empty end is no bound."""
+
+    spans: Spans | None = None
+    """Those of the region when it was decided."""
+
     blocked_at: int = 0
     """Number of keys at which other commands are ahead."""
 
@@ -68,14 +80,24 @@ class Pending:
     awaited_since_ms: int = 0
     """When its last wait began; 0 once it is decided again."""
 
+    def covers(self, key: bytes) -> bool:
+        """True if the key is in its ``range``."""
+        return self.range is not None and self.range[0] <= key and (not self.range[1] or key < self.range[1])
+
+
+_Latch = bytes | Pending
+"""A key, or a command on a range: later ones queue behind it."""
+
 
 class Latches:
     """The queues of one region's keys."""
 
-    __slots__ = ("_queues",)
+    __slots__ = ("_queues", "_ranges")
 
     def __init__(self) -> None:
-        self._queues: dict[bytes, list[Pending]] = {}
+        self._queues: dict[_Latch, list[Pending]] = {}
+        self._ranges: dict[Pending, list[_Latch]] = {}
+        """The commands on ranges, in the order of their arrival, and the queues that each is in."""
 
     def __len__(self) -> int:
         """Number of keys that are latched."""
@@ -85,7 +107,7 @@ class Latches:
         """Queue for all keys. True if the command has them all; otherwise a ``release`` will return it."""
         queues = self._queues
         blocked_at = 0
-        for key in pending.keys:
+        for key in self._latches_of(pending) if self._ranges or pending.range else pending.keys:
             queue = queues.get(key)
             if queue is None:
                 queues[key] = [pending]
@@ -95,11 +117,25 @@ class Latches:
         pending.blocked_at = blocked_at
         return not blocked_at
 
+    def _latches_of(self, pending: Pending) -> Sequence[_Latch]:
+        """Where a command must queue while there are commands on ranges."""
+        if pending.range is not None:
+            latches: list[_Latch] = [key for key in self._queues if type(key) is bytes and pending.covers(key)]
+            latches += [other for other in self._ranges if other.range and ranges_overlap(*other.range, *pending.range)]
+            self._ranges[pending] = [*latches, pending]
+            return self._ranges[pending]
+        for key in [key for key in pending.keys if key not in self._queues]:
+            for at, other in enumerate(other for other in self._ranges if other.covers(key)):
+                self._queues.setdefault(key, []).append(other)
+                self._ranges[other].append(key)
+                other.blocked_at += at > 0  # it waits for the first one already
+        return pending.keys
+
     def release(self, pending: Pending) -> list[Pending]:
         """Leave the queues, whether the command had its keys or not. Returns the commands that have all theirs now."""
         queues = self._queues
         free = []
-        for key in pending.keys:
+        for key in pending.keys if pending.range is None else self._ranges.pop(pending):
             queue = queues[key]
             if queue[0] is not pending:
                 queue.remove(pending)

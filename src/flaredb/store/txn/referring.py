@@ -14,6 +14,7 @@ from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.doubts import InDoubt, doubted_locks
 from flaredb.txn.rows import encode_key
+from flaredb.txn.span_view import with_spans
 from flaredb.txn.witnesses import Witnesses, all_evidence, locks_in, restore_evidence
 
 REFERRALS_MAX = 8
@@ -29,7 +30,8 @@ def refers(store: StoreState, region: Region, txns: RegionTxns, pending: Pending
     if not isinstance(asked, TxnWrite) or not asked.is_guarded or pending.under_decision is not None:
         return False
     engine = store.engine
-    locks = doubted_locks(pending.command, engine, lambda key: engine if region.contains(encode_key(key)) else None)
+    view = with_spans(engine, pending.spans)
+    locks = doubted_locks(pending.command, view, lambda key: engine if region.contains(encode_key(key)) else None)
     if locks and txns.drop_request(pending):
         _refer(store, pending.request, asked, locks)
     return bool(locks)

@@ -10,10 +10,15 @@ from typing import Any
 
 from flaredb.model.commands import DELETE, TXN_LOCK, Request, TxnDelete
 from flaredb.model.keys import encode_memcomparable
+from flaredb.model.region import ranges_overlap
 from flaredb.store.txn.latches import Latches, Pending, Walk
 from flaredb.store.txn.wait_graph import Wait
-from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, PessimisticLock, PessimisticRollback
+from flaredb.txn.commands import MAX_TS, KvBatchGet, KvGet, KvScan, LockRange, PessimisticLock, PessimisticRollback
+from flaredb.txn.span_changes import ends_locks
 from flaredb.txn.witnesses import Witnesses
+
+_ANY_RANGE = b"range"
+"""In place of an encoded key: those who wait for a range lock look again whenever one ends."""
 
 
 class RegionTxns:
@@ -240,11 +245,25 @@ class RegionTxns:
 
     # ------------------------------------------------ waits for locks
 
-    def await_lock(self, pending: Pending, key: bytes) -> None:
-        """Let a command that has its latches wait without them until the lock on ``key`` is gone."""
+    def await_lock(self, pending: Pending, key: bytes | None) -> None:
+        """Let a command that has its latches wait without them until the lock on ``key``, or a range, is gone."""
         self._unlatch(pending)
-        pending.awaited_lock = encode_memcomparable(key)
+        pending.awaited_lock = _ANY_RANGE if key is None else encode_memcomparable(key)
         self.lock_waits.setdefault(pending.awaited_lock, []).append(pending)
+
+    def waiting_at(self, encoded: bytes) -> list[Pending]:
+        """The commands that may be waiting at a key: for its own lock, or for that of a range."""
+        return [*self.lock_waits.get(encoded, ()), *self.lock_waits.get(_ANY_RANGE, ())]
+
+    def has_older_waiter(self, command: LockRange) -> bool:
+        """True if an older transaction waits for a range lock, and wants keys of this range."""
+        start, end = command.start_key, command.end_key
+        return any(
+            ranges_overlap(*bounds, start, end)
+            for pending in self.lock_waits.get(_ANY_RANGE, ())
+            if pending.command.start_ts < command.start_ts
+            for bounds in ([pending.range] if pending.range else ((key, key + b"\x00") for key in pending.keys))
+        )
 
     def give_up_locks(self, command: PessimisticRollback) -> list[Request]:
         """Remove and return the requests by which a transaction waits for locks that it no longer wants.
@@ -252,15 +271,16 @@ class RegionTxns:
         Some may have been woken already, by the end of the transaction that they waited for: they queue behind
         ``command`` for their keys.
         """
-        given_up = dict.fromkeys(
+        keys = set(command.keys)
+        given_up = [
             pending
-            for key in command.keys
-            for pending in (*self.lock_waits.get(encode_memcomparable(key), ()), *self._latches.queue(key))
+            for pending in self.waiting
             if pending.awaited_until_ms
             and isinstance(pending.command, PessimisticLock)
             and pending.command.start_ts == command.start_ts
             and pending.command.for_update_ts <= command.for_update_ts
-        )
+            and (command.for_update_ts == MAX_TS if pending.range else not keys.isdisjoint(pending.keys))
+        ]
         for pending in given_up:
             self.drop(pending)
         return [pending.request for pending in given_up]
@@ -286,6 +306,8 @@ class RegionTxns:
             if operation[0] == DELETE and operation[1] == TXN_LOCK:
                 woken += self.lock_waits.pop(operation[2], ())
                 self.released_reads += [request for request, _ in self._locked_reads.pop(operation[2], ())]
+            elif ends_locks(operation):
+                woken += self.lock_waits.pop(_ANY_RANGE, ())
         if not woken:
             return
         behind = {pending for key in done.keys for pending in self._latches.queue(key)[1:]}

@@ -20,6 +20,7 @@ from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import Op, PessimisticLock, Prewrite
+from flaredb.txn.range_locking import is_range_lock
 from flaredb.txn.requests import LOCK_TTL_MS_MAX
 from flaredb.txn.rows import encode_key
 from flaredb.txn.times import is_expired
@@ -60,7 +61,7 @@ def command_waits(store: StoreState, txns: RegionTxns, pending: Pending, lock: L
         return False
     pending.awaited_since_ms = store.now_ms
     pending.under_decision = None
-    txns.await_lock(pending, lock.key)
+    txns.await_lock(pending, None if is_range_lock(lock) else lock.key)
     if isinstance(command, PessimisticLock) and not command.is_first_lock:
         pending.wait = Wait(command.start_ts, lock.start_ts, lock.key)
         wait_begins(store, pending.wait)

@@ -1,26 +1,47 @@
-"""What watches need of the entries that every replica applies: writes of transactional rows, splits and merges."""
+"""What watches and spans need of the entries that every replica applies: transactional writes, splits and merges."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from flaredb.engine.base import WriteBatch
-from flaredb.model.commands import Operation
+from flaredb.model.commands import CHANGE_SPANS, DELETE, Operation
 from flaredb.model.region import Region
 from flaredb.store.replicas.peer import Peer, Replica
+from flaredb.store.txn.spans import stage_part, stage_spans
 from flaredb.store.watches.gaps import UNKNOWN_TS, gap_in, stage_gap, stage_gaps
 from flaredb.store.watches.history import Changed
 from flaredb.store.watches.inheriting import copy_history
 from flaredb.store.watches.record import record_merged
+from flaredb.txn.span_changes import after_operations, without_deletes
+from flaredb.txn.spans import Spans, rounded
 
 
 def note_write(peer: Peer, operations: Sequence[Operation], batch: WriteBatch) -> None:
     """Take operations that are being applied."""
-    gap = gap_in(operations) if operations else None
+    if not operations:
+        return
+    gap = gap_in(operations)
+    if peer.spans is not None or operations[0][0] == CHANGE_SPANS:
+        _change_spans(peer, operations, gap, batch)
     if gap is not None:
         peer.gaps = stage_gap(peer.region, peer.gaps, *gap, batch)
     elif peer.feeds is not None:
         peer.feeds.note(operations)
+
+
+def _change_spans(
+    peer: Peer, operations: Sequence[Operation], gap: tuple[bytes, bytes] | None, batch: WriteBatch
+) -> None:
+    """No range delete hides the rows of a restore, which may be older than it."""
+    before = after = peer.spans
+    if gap is not None and (gap[1] or operations[-1][0] != DELETE):  # else the gap's range is not known
+        after = without_deletes(before, rounded(*gap))
+    after = after_operations(after, operations)
+    if after is not before:
+        peer.spans = stage_spans(peer.region.id, after, batch)
+        if peer.feeds is not None:
+            peer.feeds.note_spans(before, after)
 
 
 def note_split(parent: Peer, created: Sequence[Region], unwritten: Changed, batch: WriteBatch) -> None:
@@ -30,12 +51,19 @@ def note_split(parent: Peer, created: Sequence[Region], unwritten: Changed, batc
     if parent.gaps is not None:
         for region in created:
             stage_gaps(region, parent.gaps.gaps, batch)
+    if parent.spans is not None:
+        for region in created:
+            stage_part(region, parent.spans, batch)
+        parent.spans = stage_part(parent.region, parent.spans, batch)
 
 
 def note_merge(target: Peer, before: Region, source: Peer, unwritten: Changed, batch: WriteBatch) -> None:
     """Stage what a target takes over from its source, in the entry that it is applying."""
     if source.gaps is not None:
         target.gaps = stage_gaps(target.region, source.gaps.gaps + (target.gaps.gaps if target.gaps else []), batch)
+    if source.spans is not None:
+        both = Spans(source.spans.all() + (target.spans.all() if target.spans else []))
+        target.spans = stage_spans(target.region.id, both, batch)
     if target.history is not None or source.history is not None:
         record_merged(target, before, source, unwritten, batch)
 

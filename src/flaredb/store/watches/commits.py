@@ -24,6 +24,7 @@ from flaredb.store.watches.gaps import UNKNOWN_TS
 from flaredb.txn.answers import Abort, ScanLockAnswer
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits, behind, needed_from
 from flaredb.txn.rows import encode_key
+from flaredb.txn.span_view import with_spans
 
 TICK_MS = 50
 TIDY_MS = 500
@@ -75,7 +76,7 @@ def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | Scan
     if peer.feeds is None:
         peer.feeds = followed.regions[region.id] = RegionFeeds(region.epoch.version, followed.stamps)
     try:
-        answer = peer.feeds.read(command, followed.view, store.now_ms)
+        answer = peer.feeds.read(command, with_spans(followed.view, peer.spans), store.now_ms)
     except TooManyDeleted:
         _purge(store, region)
         return purging

@@ -10,6 +10,7 @@ from flaredb.store.watches.range_index import RangeIndex
 from flaredb.txn.commits import Commits, ReadCommits
 from flaredb.txn.feed import Feed
 from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock
+from flaredb.txn.spans import NO_SPANS, Spans, interval_of
 from flaredb.txn.view import View
 
 UNUSED_MS = 30_000
@@ -76,6 +77,8 @@ class RegionFeeds:
         kept.asked_ms = now_ms
         answer = kept.feed.read(command, view, now_ms) if kept.scan is None else Commits(reached=command.after)
         answer.stamp = kept.stamp
+        if kept.feed.has_locks:
+            self._locked[kept] = None
         return answer
 
     def _begin(self, command: ReadCommits, view: View, now_ms: int) -> KeptFeed:
@@ -132,6 +135,17 @@ class RegionFeeds:
                     for kept in feeds:
                         if kept.feed.note_version(key, operation[3]) and kept.scan is None:
                             self.wake(kept)
+
+    def note_spans(self, before: Spans | None, after: Spans | None) -> None:
+        """Take a change of the region's spans. The keys of a range delete that has ended are found by a new scan."""
+        old, new = (before or NO_SPANS).deleting, (after or NO_SPANS).deleting
+        for kept in self.all() if old or new else ():
+            bounds = interval_of(kept.feed.start, kept.feed.end)
+            had, has = ({span.start_ts for span in each.overlapping(*bounds)} for each in (old, new))
+            if had - has:
+                self.drop(kept)
+            elif has - had:
+                self.wake(kept)
 
     def wake(self, kept: KeptFeed) -> None:
         """Let the watches of a feed read again."""

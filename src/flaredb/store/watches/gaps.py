@@ -13,9 +13,8 @@ from itertools import pairwise
 from flaredb.engine.base import CF_RAFT, Engine, WriteBatch
 from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, TXN_CFS, TXN_HISTORY, Operation
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import gaps_key
+from flaredb.model.keys import gaps_key, shared_bytes
 from flaredb.model.region import Region, ranges_overlap
-from flaredb.store.watches.spans import shared_bytes
 from flaredb.txn.rows import split_key
 from flaredb.wire.history import Gap
 from flaredb.wire.records import dump_record, load_record

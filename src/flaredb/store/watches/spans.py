@@ -6,6 +6,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from heapq import heappop, heappush
 
+from flaredb.model.keys import shared_bytes
 from flaredb.model.watch import Position
 
 SPANS_MAX = 128
@@ -75,12 +76,6 @@ class Spans:
             else:
                 self.starts.append(start)
                 self.positions.append(position)
-
-
-def shared_bytes(left: bytes, right: bytes) -> int:
-    """Length of the common prefix of two keys."""
-    differing = (at for at, (one, other) in enumerate(zip(left, right, strict=False)) if one != other)
-    return next(differing, min(len(left), len(right)))
 
 
 def _short_end(end: bytes) -> bytes:

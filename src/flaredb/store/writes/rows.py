@@ -11,6 +11,7 @@ from typing import Protocol
 
 from flaredb.engine.base import CF_EXPIRY, Engine, WriteBatch
 from flaredb.model.commands import (
+    CHANGE_SPANS,
     COMPARE_AND_SWAP,
     DATA_CFS,
     DELETE,
@@ -149,7 +150,7 @@ class RowWriter:
             return self._modify(target, cf, key, operation[3], operation[4], operation[5])
         elif operation[0] == SWAP_EXPIRING:
             return self._compare_and_swap(target, cf, key, operation[3], operation[4], operation[5])
-        else:
+        elif operation[0] != CHANGE_SPANS:
             assert operation[0] == COMPARE_AND_SWAP, f"unknown operation {operation[0]}"
             return self._compare_and_swap(target, cf, key, operation[3], operation[4])
         return None

@@ -1,0 +1,202 @@
+"""Shows range deletes as rows of single keys, so that the rules for keys serve them too (ADR 68).
+
+A key under a tombstone looks as if the same transaction had deleted it by name: ``txn-latest`` has a version of kind
+DELETE, and its real row is the newest version in ``txn-history``. Whoever writes the key stores these two rows first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from msgspec.structs import replace
+
+from flaredb.model.commands import DELETE as DELETE_ROW
+from flaredb.model.commands import PUT as PUT_ROW
+from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, Operation
+from flaredb.model.keys import whole_key
+from flaredb.txn.commands import Op, ReadCommand, ScanLock
+from flaredb.txn.rows import (
+    DELETE,
+    decode_key,
+    decode_lock,
+    decode_version,
+    encode_lock,
+    encode_version,
+    expiry_key,
+    expiry_of,
+    version_key,
+)
+from flaredb.txn.spans import END, NO_SPANS, Span, Spans, outside
+from flaredb.txn.view import View
+
+Row = tuple[bytes, bytes]
+
+
+def deletion_of(spans: Spans, encoded: bytes, latest: bytes | None) -> bytes | None:
+    """The version by which a tombstone deletes a key whose real row in txn-latest is given; None: none does."""
+    if latest is None or latest[0] == DELETE or not (covering := spans.tombstones.covering(encoded)):
+        return None
+    version = decode_version(latest)
+    later = [(span.commit_ts, span.start_ts) for span in covering if span.commit_ts > version.commit_ts]
+    if not later:
+        return None
+    commit_ts, start_ts = min(later)
+    return encode_version(DELETE, commit_ts, start_ts, max(commit_ts, version.newest_ts))
+
+
+def as_key_rows(spans: Spans, encoded: bytes, latest: bytes | None) -> list[Operation]:
+    """Operations that store what a tombstone does to a key. Afterwards the key's rows say the same without it."""
+    deletion = deletion_of(spans, encoded, latest)
+    if deletion is None or latest is None:
+        return []
+    operations: list[Operation] = [
+        (PUT_ROW, TXN_HISTORY, version_key(encoded, decode_version(latest).commit_ts), latest),
+        (PUT_ROW, TXN_LATEST, encoded, deletion),
+    ]
+    if expires_ms := expiry_of(latest):
+        operations.append((DELETE_ROW, TXN_HISTORY, expiry_key(encoded, expires_ms)))
+    return operations
+
+
+def deleting_lock(spans: Spans, encoded: bytes, lock_row: bytes | None) -> Span | None:
+    """The undecided range delete that concerns a key, unless the key's own lock changes it."""
+    covering = spans.deleting.covering(encoded)
+    if not covering or (lock_row is not None and decode_lock(lock_row).op in (Op.PUT, Op.DELETE)):
+        return None
+    return None if covering[0].primary == decode_key(encoded) else covering[0]
+
+
+def lock_for_readers(spans: Spans, encoded: bytes, lock_row: bytes | None, latest: bytes | None) -> bytes | None:
+    """The row of txn-lock that readers meet on a key, given its real rows.
+
+    A range delete leaves alone the keys without a value, and those that its transaction has committed already.
+    """
+    span = deleting_lock(spans, encoded, lock_row)
+    if span is None or latest is None or latest[0] == DELETE or decode_version(latest).start_ts == span.start_ts:
+        return lock_row
+    return encode_lock(span.as_lock())
+
+
+class SpanView:
+    """A View of a region that has spans. Its ``txn-lock`` is the real one."""
+
+    __slots__ = ("rows", "spans")
+
+    def __init__(self, rows: View, spans: Spans) -> None:
+        self.rows = rows
+        self.spans = spans
+
+    def get(self, cf: str, key: bytes) -> bytes | None:
+        """See View."""
+        return self._shown(cf, key, self.rows.get(cf, key))
+
+    def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
+        """See View."""
+        return [self._shown(cf, key, row) for key, row in zip(keys, self.rows.multi_get(cf, keys), strict=True)]
+
+    def _shown(self, cf: str, key: bytes, row: bytes | None) -> bytes | None:
+        return (deletion_of(self.spans, key, row) or row) if cf == "txn-latest" else row
+
+    def scan(
+        self,
+        cf: str,
+        start: bytes,
+        end: bytes | None,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+    ) -> Iterator[Row]:
+        """See View. Of ``txn-history`` it adds a row only to ascending scans of one key's versions."""
+        rows = self.rows.scan(cf, start, end, reverse=reverse, limit=limit, keys_only=keys_only)
+        encoded = whole_key(start)
+        if keys_only or cf == "txn-lock" or not self.spans.tombstones.overlapping(encoded, end or END):
+            return rows
+        if cf == "txn-latest":
+            return ((key, deletion_of(self.spans, key, row) or row) for key, row in rows)
+        if reverse or end is None or not end.startswith(encoded):
+            return rows
+        hidden = as_key_rows(self.spans, encoded, self.rows.get("txn-latest", encoded))
+        if not hidden or hidden[0][0] != PUT_ROW or not start <= hidden[0][2] < end:
+            return rows
+        return islice(sorted([*rows, (hidden[0][2], hidden[0][3])]), limit)
+
+
+class ReadersView(SpanView):
+    """What a read at ``ts`` sees: the locks of range deletes, too. Its scans skip what is known to be deleted."""
+
+    __slots__ = ("_ts",)
+
+    def __init__(self, rows: View, spans: Spans, ts: int) -> None:
+        super().__init__(rows, spans)
+        self._ts = ts
+
+    def _shown(self, cf: str, key: bytes, row: bytes | None) -> bytes | None:
+        if cf == "txn-lock" and self.spans.deleting.covering(key):
+            return lock_for_readers(self.spans, key, row, self.get("txn-latest", key))
+        return super()._shown(cf, key, row)
+
+    def scan(
+        self,
+        cf: str,
+        start: bytes,
+        end: bytes | None,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+    ) -> Iterator[Row]:
+        """See View."""
+        if cf == "txn-latest":
+            return iter(self._latest(start, end or END, reverse, limit))
+        rows = super().scan(cf, start, end, reverse=reverse, limit=limit, keys_only=keys_only)
+        if cf != "txn-lock" or not (deleting := self.spans.deleting.overlapping(start, end or END)):
+            return rows
+        locks = dict(rows)
+        for span in deleting:
+            # Each row gets one, or the caller would take a short result for the last.
+            harmless = encode_lock(replace(span.as_lock(), op=Op.LOCK))
+            found = self._latest(max(start, span.start), min(end or END, span.end), reverse, limit)
+            real = self.rows.multi_get(cf, [key for key, _ in found])
+            for (key, latest), row in zip(found, real, strict=True):
+                locks[key] = lock_for_readers(self.spans, key, row, latest) or harmless
+        return islice(sorted(locks.items(), reverse=reverse), limit)
+
+    def _latest(self, start: bytes, end: bytes, reverse: bool, limit: int | None) -> list[Row]:
+        seen = (span for span in self.spans.tombstones.overlapping(start, end) if span.commit_ts <= self._ts)
+        pieces = outside(start, end, (part for span in seen for part in span.unwritten()))
+        rows: list[Row] = []
+        for low, high in reversed(pieces) if reverse else pieces:
+            left = None if limit is None else limit - len(rows)
+            if left == 0:
+                break
+            rows += super().scan("txn-latest", low, None if high == END else high, reverse=reverse, limit=left)
+        return rows
+
+
+class PrewrittenView(SpanView):
+    """Shows the lock of a range delete on every key of its range."""
+
+    __slots__ = ()
+
+    def _shown(self, cf: str, key: bytes, row: bytes | None) -> bytes | None:
+        span = deleting_lock(self.spans, key, row) if cf == "txn-lock" else None
+        return super()._shown(cf, key, row) if span is None else encode_lock(span.as_lock())
+
+
+def spans_in(view: View) -> Spans:
+    """The spans of the region that a view shows."""
+    return view.spans if isinstance(view, SpanView) else NO_SPANS
+
+
+def with_spans(rows: View, spans: Spans | None) -> View:
+    """The view for decisions and watches."""
+    return rows if spans is None else SpanView(rows, spans)
+
+
+def for_readers(rows: View, spans: Spans | None, command: ReadCommand) -> View:
+    """The view for a read."""
+    if spans is None or isinstance(command, ScanLock):
+        return with_spans(rows, spans)
+    return ReadersView(rows, spans, command.version)

@@ -1,0 +1,202 @@
+"""What a region knows about whole ranges of keys: their locks and their tombstones (ADR 68).
+
+All bounds here are encoded keys, or END. A region's Spans never change: each change makes new ones, so a long read
+keeps those of its moment.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate, pairwise
+
+import msgspec
+from msgspec.structs import replace
+
+from flaredb.model.keys import plain_key_from, shared_bytes
+from flaredb.txn.answers import LockInfo
+from flaredb.txn.commands import MAX_TS, Op, RangeMode
+from flaredb.txn.rows import Lock, decode_key, encode_key
+
+END = b"\xff" * (1 << 15)
+"""Stands for no upper bound, and is above every key. It is stored as an empty end."""
+
+TOMBSTONE = 10
+"""Kind of a span: a range delete has committed. A key is deleted by it if the key's newest version is older."""
+
+FENCE = 11
+"""Kind of a span: transactions that began before its ``commit_ts`` cannot write here. A tombstone is kept only where
+it may hide a row; this is the whole range of the delete."""
+
+WRITTEN_MAX = 32
+"""Intervals in ``Span.written``. Beyond that the closest ones are joined."""
+
+TXN_SIZE = 1 << 20
+"""What a range lock shows as the size of its transaction, so that clients resolve the whole region at once."""
+
+Interval = tuple[bytes, bytes]
+
+
+class Span(msgspec.Struct, array_like=True, frozen=True):
+    """The keys [start, end), and what one transaction does to them. New fields go to the end, with defaults."""
+
+    start: bytes
+    end: bytes
+    kind: int
+    """A RangeMode for a lock; TOMBSTONE or FENCE."""
+    start_ts: int
+    commit_ts: int = 0
+    primary: bytes = b""
+    """Of a lock: the user's key that tells the outcome. A range delete leaves this key out: it has a row of its own."""
+    ttl: int = 0
+    awaited: tuple[int, ...] = ()
+    """Of a lock that protects: the transactions that held keys of the range before it. They may lock more there."""
+    written: tuple[Interval, ...] = ()
+    """Of a range delete: outside these ascending intervals no row was written since its prewrite."""
+
+    def as_lock(self) -> Lock:
+        """The lock that others meet on a key of the range."""
+        op = Op.DELETE if self.kind == RangeMode.DELETE else Op.PESSIMISTIC_LOCK
+        # As with a forced lock, the primary's record counts: the request for it may have come after the commit.
+        return Lock(op, self.start_ts, self.primary, self.ttl, TXN_SIZE, 0, MAX_TS, locked_with_conflict=True)
+
+    def info(self) -> LockInfo:
+        """The lock as clients see it: on its first key."""
+        return self.as_lock().info(decode_key(self.start))
+
+    def part(self, start: bytes, end: bytes) -> Span | None:
+        """What it has of [start, end); None: nothing."""
+        start, end = max(start, self.start), min(end, self.end)
+        if self.kind == RangeMode.DELETE and start == encode_key(self.primary):
+            start = next_key(start)  # a lock is found by its first key
+        if start >= end:
+            return None
+        written = tuple((max(low, start), min(high, end)) for low, high in self.written if low < end and start < high)
+        return replace(self, start=start, end=end, written=written)
+
+    def without(self, holes: Iterable[Interval]) -> list[Span]:
+        """Its parts outside the holes."""
+        return [part for piece in outside(self.start, self.end, holes) if (part := self.part(*piece)) is not None]
+
+    def unwritten(self) -> list[Interval]:
+        """The parts of a range delete in which all rows are older than it."""
+        return outside(self.start, self.end, self.written)
+
+    def with_written(self, keys: Sequence[bytes]) -> Span:
+        """The same, after rows of these ascending keys were written; itself if that changes nothing."""
+        written = self.written
+        starts = [low for low, _ in written]
+        inside = keys[bisect_left(keys, self.start) : bisect_left(keys, self.end)]
+        new = [key for key in inside if not (at := bisect_right(starts, key)) or key >= written[at - 1][1]]
+        return replace(self, written=joined([*written, *((key, next_key(key)) for key in new)])) if new else self
+
+
+def next_key(encoded: bytes) -> bytes:
+    """The encoded key that follows another."""
+    return encode_key(decode_key(encoded) + b"\x00")
+
+
+def interval_of(start: bytes, end: bytes) -> Interval:
+    """The interval of the users' keys [start, end). An empty end is no bound."""
+    return encode_key(start), encode_key(end) if end else END
+
+
+def rounded(start: bytes, end: bytes) -> Interval:
+    """The interval of the keys whose rows lie between two bounds, such as a region's. An empty end is no bound."""
+    return encode_key(plain_key_from(start)), encode_key(plain_key_from(end)) if end else END
+
+
+def outside(start: bytes, end: bytes, holes: Iterable[Interval]) -> list[Interval]:
+    """The parts of [start, end) that no hole covers, ascending."""
+    parts = []
+    for low, high in sorted(holes):
+        if start < min(low, end):
+            parts.append((start, min(low, end)))
+        start = max(start, high)
+    return [*parts, (start, end)] if start < end else parts
+
+
+def joined(intervals: list[Interval]) -> tuple[Interval, ...]:
+    """At most WRITTEN_MAX ascending intervals that cover the given ones. The widest gaps between them stay."""
+    if not intervals:
+        return ()
+    intervals = sorted(intervals)
+    ends = list(accumulate((high for _, high in intervals), max))
+    gaps = [
+        (shared_bytes(ends[at - 1], intervals[at][0]), at)
+        for at in range(1, len(intervals))
+        if ends[at - 1] < intervals[at][0]
+    ]
+    cuts = [0, *sorted(at for _, at in sorted(gaps)[: WRITTEN_MAX - 1]), len(intervals)]
+    return tuple((intervals[first][0], ends[stop - 1]) for first, stop in pairwise(cuts))
+
+
+class SpanIndex:
+    """Spans in the order of their starts. They may overlap."""
+
+    __slots__ = ("_reach", "_starts", "spans")
+
+    def __init__(self, spans: Iterable[Span]) -> None:
+        self.spans = sorted(spans, key=lambda span: (span.start, span.kind, span.start_ts, span.end))
+        self._starts = [span.start for span in self.spans]
+        self._reach = list(accumulate((span.end for span in self.spans), max))
+        """The highest end of the spans up to each one."""
+
+    def __iter__(self) -> Iterator[Span]:
+        return iter(self.spans)
+
+    def __bool__(self) -> bool:
+        return bool(self.spans)
+
+    def covering(self, key: bytes) -> list[Span]:
+        """Those that have an encoded key."""
+        near = self.spans[bisect_right(self._reach, key) : bisect_right(self._starts, key)]
+        return [span for span in near if key < span.end]
+
+    def overlapping(self, start: bytes, end: bytes) -> list[Span]:
+        """Those that have a part of [start, end)."""
+        near = self.spans[bisect_right(self._reach, start) : bisect_left(self._starts, end)]
+        return [span for span in near if start < span.end]
+
+
+class Spans:
+    """All spans of a region, by their kind."""
+
+    __slots__ = ("deleting", "fences", "protecting", "tombstones")
+
+    def __init__(self, spans: Sequence[Span] = ()) -> None:
+        self.protecting = SpanIndex(span for span in spans if span.kind in (RangeMode.SHARED, RangeMode.EXCLUSIVE))
+        self.deleting = SpanIndex(span for span in spans if span.kind == RangeMode.DELETE)
+        self.tombstones = SpanIndex(span for span in spans if span.kind == TOMBSTONE)
+        self.fences = SpanIndex(span for span in spans if span.kind == FENCE)
+
+    def all(self) -> list[Span]:
+        """Every span."""
+        return [*self.deleting, *self.protecting, *self.tombstones, *self.fences]
+
+    def locks(self) -> list[Span]:
+        """The locks; first those of range deletes."""
+        return [*self.deleting, *self.protecting]
+
+    def part(self, start: bytes, end: bytes) -> Spans | None:
+        """What a region with these bounds keeps of them; None: nothing."""
+        bounds = rounded(start, end)
+        return spans_of([part for span in self.all() if (part := span.part(*bounds)) is not None])
+
+
+NO_SPANS = Spans()
+
+
+def spans_of(spans: Sequence[Span]) -> Spans | None:
+    """None stands for no spans, so that regions without any need a single test."""
+    return Spans(spans) if spans else None
+
+
+def to_stored(span: Span) -> Span:
+    """The span as logs and disks have it."""
+    return replace(span, end=b"") if span.end == END else span
+
+
+def from_stored(span: Span) -> Span:
+    """Inverse of :func:`to_stored`."""
+    return span if span.end else replace(span, end=END)

@@ -1,0 +1,279 @@
+"""Range deletes on the rows of one region (ADR 68). They must look like deletes of each key, but not cost as much."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from flaredb.model.commands import DATA_CFS
+from flaredb.txn import spans as spans_module
+from flaredb.txn.answers import Locked, LockNotFound, WriteConflict
+from flaredb.txn.commands import (
+    COUNT,
+    MAX_TS,
+    BatchRollback,
+    CheckTxnStatus,
+    CollectGarbage,
+    Isolation,
+    KvBatchGet,
+    KvScan,
+    Mutation,
+    Op,
+    RangeMode,
+    ResolveLock,
+    ScanLock,
+)
+from flaredb.txn.commits import ReadCommits, behind
+from flaredb.txn.doubts import doubted_locks
+from flaredb.txn.feed import Feed
+from flaredb.txn.span_changes import without_deletes
+from flaredb.txn.span_view import with_spans
+from flaredb.txn.spans import interval_of
+from tests.txn.harness import Rows
+
+DELETE = RangeMode.DELETE
+PRIMARY = b"z/primary"
+
+
+def key_of(number):
+    return b"k%05d" % number
+
+
+def filled(count=10):
+    rows = Rows()
+    rows.write(1, 2, {key_of(number): b"old" for number in range(count)})
+    return rows
+
+
+def prewrite_range(rows, start_ts, start=b"k", end=b"l"):
+    assert not rows.prewrite(start_ts, {PRIMARY: b"p"}).errors
+    assert not rows.lock_range(start_ts, start, end, DELETE, PRIMARY)
+
+
+def delete_range(rows, start_ts, commit_ts, start=b"k", end=b"l"):
+    prewrite_range(rows, start_ts, start, end)
+    assert rows.commit(start_ts, commit_ts, PRIMARY).error is None
+
+
+def stored(rows):
+    return {cf: found for cf in DATA_CFS if (found := len(list(rows.scan(cf, b"", None))))}
+
+
+class Counting(Rows):
+    read_rows = 0
+
+    def scan(self, *arguments, **options):
+        found = list(super().scan(*arguments, **options))
+        self.read_rows += len(found)
+        return iter(found)
+
+
+def test_nothing_reads_or_writes_the_deleted_keys():
+    rows = Counting()
+    rows.write(1, 2, {key_of(number): b"old" for number in range(5_000)})
+    delete_range(rows, 10, 11)
+    rows.write(12, 13, {key_of(2_500): b"new"})
+    assert rows.read_rows == 0
+    assert stored(rows) == {"txn-latest": 5_001, "txn-history": 2}
+    rows.read_rows = 0
+    assert rows.scan_pairs(b"k", b"l", 10, 20) == [(key_of(2_500), b"new")]
+    assert rows.scan_pairs(b"k", b"l", 10, 20, reverse=True) == [(key_of(2_500), b"new")]
+    assert rows.read(KvScan(b"k", b"l", 1, 20, key_only=True, tally=COUNT)).tally.keys == 1
+    assert rows.walk(CollectGarbage(20)) <= 5
+    assert rows.read_rows < 50
+    assert (stored(rows), rows.spans) == ({"txn-latest": 2}, None)
+
+
+def test_readers_meet_a_lock_on_each_value_and_writers_on_any_key():
+    rows = filled(3)
+    prewrite_range(rows, 10)
+    assert [pair[1] for pair in rows.scan_pairs(b"k", b"l", ts=9)] == [b"old"] * 3
+    met = rows.scan_pairs(b"k", b"l", ts=20)
+    assert [(key, error.lock.key, error.lock.primary) for key, error in met] == [
+        (key_of(number), key_of(number), PRIMARY) for number in range(3)
+    ]
+    assert isinstance(rows.value(key_of(1)), Locked)
+    assert isinstance(rows.value(key_of(1), isolation=Isolation.RC_CHECK_TS), WriteConflict)
+    assert rows.value(key_of(1), 20, resolved_locks=frozenset([10])) == b"old"
+    assert rows.value(key_of(1), 20, committed_locks=frozenset([10])) is None
+    assert rows.value(b"k-absent", 20) is None
+    assert isinstance(rows.prewrite(20, {b"k-absent": b"v"}).errors[0], Locked)
+    assert isinstance(rows.lock(20, 20, b"k-absent").errors[0], Locked)
+    assert [lock.key for lock in rows.read(ScanLock(20)).locks] == [b"k", PRIMARY]
+
+
+@pytest.mark.parametrize(("commit_ts", "left"), [(11, 0), (0, 10)])
+@pytest.mark.parametrize("keys", [[], [key_of(4)], [b"k-absent"]])
+def test_whoever_resolves_one_key_ends_the_whole_range(commit_ts, left, keys):
+    rows = filled()
+    assert not rows.lock_range(10, b"k", b"l", DELETE, PRIMARY)
+    for _ in range(2):
+        if keys:
+            assert rows.run(ResolveLock({10: commit_ts}, keys)).error is None
+        else:
+            rows.walk(ResolveLock({10: commit_ts}))
+        assert len(rows.scan_pairs(b"k", b"l", ts=20)) == left
+        assert not rows.read(ScanLock(MAX_TS)).locks
+
+
+def test_a_primary_that_was_rolled_back_commits_no_range():
+    rows = filled()
+    assert not rows.prewrite(10, {key_of(3): None}).errors
+    assert not rows.lock_range(10, b"k", b"l", DELETE, key_of(3))
+    rows.run(CheckTxnStatus(key_of(3), 10, 0, MAX_TS))
+    assert isinstance(rows.commit(10, 11, key_of(3)).error, LockNotFound)
+    assert rows.spans.deleting
+    assert not rows.spans.tombstones
+
+
+def test_a_wrong_rollback_by_another_client_is_doubted_or_leaves_the_range_alone():
+    rows = filled()
+    assert not rows.lock(10, 10, b"stale", key_of(1), primary=b"given up").errors
+    assert not rows.lock_range(10, b"k", b"l", DELETE, PRIMARY)
+    for command in (ResolveLock({10: 0}, [key_of(1)]), BatchRollback([key_of(2)], 10)):
+        assert doubted_locks(command, with_spans(rows, rows.spans), lambda _key: None)
+    rows.run(ResolveLock({10: 0}, [b"stale"]))
+    assert rows.spans.deleting
+
+
+def test_it_waits_for_locks_in_its_range_and_places_nothing():
+    rows = filled()
+    assert not rows.prewrite(5, {key_of(5): b"v"}).errors
+    assert rows.lock_range(10, b"k", b"l", DELETE, PRIMARY)[0].lock.key == key_of(5)
+    assert rows.spans is None
+
+
+def test_writers_that_began_before_it_conflict_also_on_absent_keys():
+    rows = filled()
+    delete_range(rows, 10, 20)
+    for key in (key_of(1), b"k-absent"):
+        error = rows.prewrite(15, {key: b"v"}, try_one_pc=True).errors[0]
+        assert (type(error), error.conflict_commit_ts) == (WriteConflict, 20)
+        assert isinstance(rows.lock(15, 15, key).errors[0], WriteConflict)
+    result = rows.lock(15, 15, key_of(1), force_lock=True).results[0]
+    assert (result.existence, result.locked_with_conflict_ts) == (False, 20)
+    assert not rows.prewrite(21, {key_of(2): Mutation(Op.INSERT, key_of(2), b"v")}).errors
+
+
+def test_a_late_duplicate_deletes_nothing_that_was_written_since():
+    rows = filled()
+    delete_range(rows, 10, 11)
+    rows.write(12, 13, {key_of(1): b"new"})
+    assert isinstance(rows.lock_range(10, b"k", b"l", DELETE, PRIMARY)[0], WriteConflict)
+    assert rows.scan_pairs(b"k", b"l") == [(key_of(1), b"new")]
+
+
+def test_garbage_collection_keeps_a_later_range_delete_whole():
+    rows = filled()
+    delete_range(rows, 10, 11, key_of(2), key_of(5))
+    prewrite_range(rows, 20)
+    rows.walk(CollectGarbage(15))
+    assert isinstance(rows.prewrite(21, {key_of(3): b"v"}).errors[0], Locked)
+
+
+def test_trimming_a_log_piles_up_no_tombstones():
+    rows = filled(100)
+    for number in range(1, 100):
+        delete_range(rows, 10 * number, 10 * number + 1, b"k", key_of(number))
+    assert len(rows.spans.tombstones.covering(interval_of(key_of(0), b"")[0])) == 1
+    assert len(rows.spans.fences.spans) == 1
+
+
+def test_rows_of_a_restore_are_not_hidden():
+    rows = filled()
+    delete_range(rows, 10, 11)
+    rows.spans = without_deletes(rows.spans, interval_of(key_of(2), key_of(4)))
+    assert [key for key, _ in rows.scan_pairs(b"k", b"l")] == [key_of(2), key_of(3)]
+
+
+class Model:
+    """The versions of each key, oldest first, as (commit_ts, value, expires_ms)."""
+
+    def __init__(self):
+        self.versions = {}
+
+    def value(self, key, ts):
+        _, value, expires_ms = max((each for each in self.versions.get(key, ()) if each[0] <= ts), default=(0, None, 0))
+        return None if 0 < expires_ms <= ts >> 18 else value
+
+    def pairs(self, start, end, ts):
+        keys = sorted(key for key in self.versions if start <= key and (not end or key < end))
+        return [(key, value) for key in keys if (value := self.value(key, ts)) is not None]
+
+    def commit(self, ts, mutations, ranges):
+        doomed = {key: Mutation(Op.DELETE, key) for bounds in ranges for key, _ in self.pairs(*bounds, ts)}
+        for key, mutation in (doomed | {key: each for key, each in mutations.items() if each.op != Op.LOCK}).items():
+            value = mutation.value if mutation.op == Op.PUT else None
+            self.versions.setdefault(key, []).append((ts, value, mutation.expires_ms))
+
+    def events(self, after_ts):
+        return sorted(
+            (ts, key, value)
+            for key, versions in self.versions.items()
+            for ts, value, _ in versions
+            if ts > after_ts and (value is not None or self.value(key, ts - 1) is not None)
+        )
+
+
+def events_of(rows, after_ts, ts):
+    view, feed, found = with_spans(rows, rows.spans), Feed(b"", b"", behind(after_ts)), []
+    list(feed.scan(view))
+    after = feed.since
+    while after != behind(ts):
+        answer = feed.read(ReadCommits(ts, after=after), view, 0)
+        found += [(position[0], position[2], value) for position, value, _, expired, _ in answer.changes if not expired]
+        after = answer.reached
+    return found
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_random_histories_look_like_deletes_of_each_key(seed, monkeypatch):
+    monkeypatch.setattr(spans_module, "WRITTEN_MAX", 3)
+    rng, rows, model = random.Random(seed), Rows(), Model()
+    keys = [key_of(number) for number in range(30)]
+
+    def some_range():
+        start, end = sorted(rng.sample(keys, 2))
+        return rng.choice([start, start, b""]), rng.choice([end, end, b""])
+
+    def check(ts):
+        (start, end), limit, reverse = some_range(), rng.choice([1, 3, 100]), rng.random() < 0.5
+        expected = model.pairs(start, end, ts)[:: -1 if reverse else 1][:limit]
+        assert rows.scan_pairs(start, end, limit, ts, reverse=reverse) == expected
+        assert rows.read(KvBatchGet(keys, ts)).pairs == model.pairs(b"", b"", ts)
+        key = rng.choice(keys)
+        answer = rows.read_get(key, ts)
+        assert getattr(answer, "value", answer) == model.value(key, ts)
+
+    for step in range(1, 120):
+        start_ts, commit_ts = (step << 18) + 1, (step << 18) + 5
+        ranges = [some_range() for _ in range(rng.choice([0, 0, 1, 2]))]
+        mutations = {}
+        for key in rng.sample(keys, rng.choice([1, 2, 8])):
+            op = rng.choice([Op.PUT, Op.PUT, Op.DELETE, Op.LOCK if mutations else Op.PUT])
+            expires_ms = rng.choice([0, 0, step + 3]) if op == Op.PUT else 0
+            mutations[key] = Mutation(op, key, b"%d" % step * rng.choice([1, 300]), expires_ms=expires_ms)
+        primary, *rest = mutations
+        assert not rows.prewrite(start_ts, mutations).errors
+        for start, end in ranges:
+            assert not rows.lock_range(start_ts, start, end, DELETE, primary)
+        if rng.random() < 0.2:
+            rows.walk(ResolveLock({start_ts: 0}))
+            continue
+        model.commit(commit_ts, mutations, ranges)
+        seen_through = rows.scan_pairs(ts=commit_ts, committed_locks=frozenset([start_ts]))
+        assert seen_through == model.pairs(b"", b"", commit_ts)
+        for key in (primary, *rest):
+            assert rows.commit(start_ts, commit_ts, key).error is None
+        check(commit_ts)
+        check(rng.randint(rows.safe_point, commit_ts))
+        if rng.random() < 0.1:
+            assert events_of(rows, rows.safe_point, commit_ts) == model.events(rows.safe_point)
+            rows.safe_point = rng.randint(rows.safe_point, commit_ts)
+            rows.walk(CollectGarbage(rows.safe_point))
+    rows.walk(CollectGarbage(200 << 18))
+    live = model.pairs(b"", b"", 200 << 18)
+    assert (rows.scan_pairs(ts=200 << 18), rows.spans) == (live, None)
+    long_values = sum(len(value) > 255 for _, value in live)
+    assert sum(stored(rows).values()) == len(live) + long_values
