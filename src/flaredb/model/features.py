@@ -31,6 +31,8 @@ class Feature(IntEnum):
     """Stores count the keys of a range, and estimate its size (ADR 71)."""
     RANGE_LOCKS = auto()
     """Transactions lock and delete whole ranges (ADR 68)."""
+    POLICIES = auto()
+    """Stores keep PD's policies, and enforce rights by prefix (ADR 73)."""
 
 
 class StoreVersion(NamedTuple):
@@ -44,7 +46,7 @@ class StoreVersion(NamedTuple):
 VERSIONS = {
     "0.2": StoreVersion("6.5.0", Feature.BASE),
     "0.3": StoreVersion("6.5.1", Feature.WATCHED_MERGES),
-    "0.4": StoreVersion("6.5.2", Feature.RANGE_LOCKS),
+    "0.4": StoreVersion("6.5.2", Feature.POLICIES),
 }
 """By the first release that has them, oldest first. A release without a new feature needs no entry."""
 

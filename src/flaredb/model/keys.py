@@ -15,6 +15,7 @@ expire (store/expiry/rows.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` 
            0b                                   last known members of PD
            0c                                   millisecond of a recent timestamp; absent if none was ahead of the clock
            0d                                   how far garbage collection has got; only in a database directory
+           0e                                   policies, as PD last told them (wire/policies.py)
     raft   region_id:u64be 01                   hard state
            region_id:u64be 02                   apply state
            region_id:u64be 03 index:u64be       log entry
@@ -51,6 +52,7 @@ ADDRESSES_END = b"\x08"
 PD_MEMBERS_KEY = b"\x0b"
 TIMESTAMP_KEY = b"\x0c"
 GC_PROGRESS_KEY = b"\x0d"
+POLICIES_KEY = b"\x0e"
 
 _HARD_STATE_SUFFIX = b"\x01"
 _APPLY_STATE_SUFFIX = b"\x02"

@@ -36,6 +36,7 @@ from flaredb.pd.schedule.scheduling import Scheduling
 from flaredb.pd.schedule.splitter import Job
 from flaredb.pd.waiting_calls import WaitingCalls
 from flaredb.wire.pd_states import PdIdent
+from flaredb.wire.policies import Policies
 
 
 class PdCore:
@@ -115,6 +116,11 @@ class PdCore:
     def time(self) -> Timekeeper:
         """The cluster time as of the last step."""
         return self._handlers.time
+
+    @property
+    def policies(self) -> Policies:
+        """The policies by name."""
+        return self._handlers.policies.all
 
     @property
     def gc(self) -> GcSafePoints:

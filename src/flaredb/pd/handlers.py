@@ -11,6 +11,7 @@ import msgspec
 
 from flaredb.model.clocks import ClusterClock
 from flaredb.model.cluster import NodeState, SplitIds
+from flaredb.model.features import Feature, Features
 from flaredb.model.ids import INVALID_ID, ClusterId, PeerId, RegionId
 from flaredb.model.region import Region
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -31,9 +32,11 @@ from flaredb.pd.cluster.messages import (
     BeginGc,
     Bootstrap,
     Call,
+    ChangePolicy,
     CompareClocks,
     DeleteGcBarrier,
     EndBackup,
+    ExchangePolicies,
     GcState,
     GetAllStores,
     GetClusterConfig,
@@ -66,6 +69,7 @@ from flaredb.pd.cluster.messages import (
     UpdateGcSafePoint,
     UpdateServiceSafePoint,
 )
+from flaredb.pd.cluster.policies import PdPolicies
 from flaredb.pd.cluster.region_tree import RegionTree, StaleRegion, TreeChange
 from flaredb.pd.cluster.state import CLUSTER_KEY, EXPIRING_KEY, IDENT_KEY, LAYOUT_KEY, PdState
 from flaredb.pd.cluster.stores import Stores, version_on_disk
@@ -140,6 +144,7 @@ class Handlers:
         last_ms = self.tso.offset.unix_ms(self.tso.physical_ms) or self.bootstrapped_at_ms or 0
         self.time = Timekeeper(clock, self.stores, self.gc, last_ms, config.is_started_by_clients)
         self.version_gaps = VersionGaps(state)
+        self.policies = PdPolicies(state)
         self.backups = BackupSchedule(state, self.settings)
         self.notes: list[Note] = []
         """Log lines since the last ``take_notes``."""
@@ -222,6 +227,10 @@ class Handlers:
             RaiseTimestamps: self._raise_timestamps,
             GetVersionGaps: lambda _request: self.version_gaps.all,
             SetVersionGaps: lambda request: self.version_gaps.set(request, self.gc.safe_point),
+            ChangePolicy: lambda call: self.policies.change(call, self.time.time_ms),
+            ExchangePolicies: lambda call: self.policies.exchange(
+                call.said, self._now_ms, has_heard_all=self.ids.is_sure
+            ),
             ReportBackup: self._report_backup,
             EndBackup: lambda request: self.backups.end(request.place, request.error, self.time.time_ms),
             AskBatchSplit: self._ask_batch_split,
@@ -398,6 +407,8 @@ class Handlers:
         self._check_claimed()
         record = self.stores.report(request.stats, self._now_ms, self._wall_ms, request.process)
         self.time.hear_heartbeat(request.stats)
+        if not Features(record.meta.version).has(Feature.POLICIES):
+            self.policies.hear_store(self._now_ms, has_heard_all=self.ids.is_sure)
         return StoreOrders(str(self.stores.version), record.meta.node_state)
 
     # ------------------------------------------------------------ regions

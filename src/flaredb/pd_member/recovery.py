@@ -20,6 +20,7 @@ from flaredb.pd.cluster.state import (
     CLUSTER_KEY,
     ID_BOUND_KEY,
     IDENT_KEY,
+    POLICIES_UNSURE_KEY,
     REGIONS_END,
     REGIONS_START,
     ROWS_END,
@@ -62,6 +63,7 @@ def keep_one_member(engine: Engine) -> list[str]:
     epoch = RegionEpoch(before.epoch.version, before.epoch.conf_ver + FORCED_CONF_VER_STEP)
     batch = engine.batch()
     write_region(replace(before, epoch=epoch, peers=mine), batch)
+    batch.put(CF_META, POLICIES_UNSURE_KEY, dump_record(True))
     batch.put(CF_META, RECOVERED_KEY, b"")
     engine.write(batch)
     engine.sync()

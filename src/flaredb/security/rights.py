@@ -45,6 +45,32 @@ class Owner:
         return self.name in names or any(name in names for name in self.alternative_names)
 
 
+ANONYMOUS = "anonymous"
+"""The name by which rights are granted to clients without a certificate."""
+
+
+@dataclass(frozen=True, slots=True)
+class Caller:
+    """Who is at the other end of a connection."""
+
+    name: str = ""
+    """The common name of its certificate, or else the first alternative one; "" without a certificate."""
+
+    host: str = ""
+    """Its IP address."""
+
+    is_client: bool = False
+    """True if it has only the right CLIENT. Rights by prefix concern no others."""
+
+    @property
+    def label(self) -> str:
+        """What operators see: the name, or without one the address."""
+        return self.name or self.host
+
+
+NOBODY = Caller()
+
+
 @dataclass(frozen=True, slots=True)
 class AllowLists:
     """Names that have a right. Names are compared exactly; an empty list stands for the default of its right."""

@@ -11,10 +11,11 @@ import socket
 import ssl
 from collections.abc import Callable, Sequence
 from dataclasses import field
+from functools import lru_cache
 from typing import Any, cast
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.security.rights import AllowLists, Owner, Right
+from flaredb.security.rights import AllowLists, Caller, Owner, Right
 from flaredb.security.tls import HANDSHAKE_SECONDS, NO_TLS, Tls
 from flaredb.server.handshakes import Handshakes
 
@@ -74,6 +75,15 @@ class Security:
         if connection is not None:
             return self.lists.rights_of(_owner(connection))
         return self.rights_without_tls(transport.get_extra_info("peername"))
+
+    def caller_of(self, transport: asyncio.BaseTransport) -> Caller:
+        """Who the client of an accepted connection is."""
+        connection, peername = transport.get_extra_info("ssl_object"), transport.get_extra_info("peername")
+        owner = Owner("") if connection is None else _owner(connection)
+        host = str(peername[0]) if peername else ""
+        is_gone = connection is None and not peername
+        is_client = bool(self.tls) and (is_gone or self.rights_of(transport) in Right.CLIENT)
+        return Caller(owner.name or next(iter(owner.alternative_names), ""), host, is_client)
 
     def rights_without_tls(self, peername: Any) -> Right:
         """The rights of a connection without TLS from this socket address."""
@@ -186,8 +196,11 @@ def know_owner(certificate: bytes, owner: Owner) -> None:
 
 def _owner(connection: Any) -> Owner:
     certificate = connection.getpeercert(True)
-    if certificate in _known_owners:
-        return _known_owners[certificate]
+    return _known_owners.get(certificate) or _read_owner(certificate)
+
+
+@lru_cache(maxsize=256)
+def _read_owner(certificate: bytes) -> Owner:
     from flaredb.security.certificates import facts_of_der  # loads slowly, and plain processes do not need it
 
     facts = facts_of_der(certificate)

@@ -7,6 +7,7 @@ durable.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import field
 from enum import IntEnum
 from typing import Any
@@ -19,6 +20,7 @@ from flaredb.model.region import Region
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.schedule_messages import SchedulingCall, SendOrder
+from flaredb.wire.policies import Exchange
 
 # ---------------------------------------------------------------- errors
 
@@ -287,6 +289,21 @@ class RaiseTimestamps:
 
 
 @dataclass(frozen=True, slots=True)
+class ChangePolicy:
+    """Replace the data of a policy by what ``change`` makes of it. Answer: Policy."""
+
+    name: str
+    change: Callable[[bytes], bytes]
+
+
+@dataclass(frozen=True, slots=True)
+class ExchangePolicies:
+    """A store says which policies it has. Answer: Exchange."""
+
+    said: Exchange
+
+
+@dataclass(frozen=True, slots=True)
 class GetVersionGaps:
     """Answer: a list of VersionGap."""
 
@@ -370,6 +387,8 @@ Call = (
     | UpdateServiceSafePoint
     | ReportBackup
     | RaiseTimestamps
+    | ChangePolicy
+    | ExchangePolicies
     | GetVersionGaps
     | SetVersionGaps
     | EndBackup

@@ -6,6 +6,8 @@
     10 03                  versions that restores have removed
     10 04 hash:u64be       a bound that merges spare
     10 05                  present once a store has held a transactional value that expires
+    10 06                  policies (wire/policies.py)
+    10 07                  true while a rebuilt PD has not heard which policies the stores have
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
     13                     upper bound of the issued timestamps, unix milliseconds
@@ -39,6 +41,8 @@ BACKUP_KEY = b"\x10\x02"
 VERSION_GAPS_KEY = b"\x10\x03"
 _BOUND_PREFIX, _BOUNDS_END = b"\x10\x04", b"\x10\x05"
 EXPIRING_KEY = b"\x10\x05"
+POLICIES_KEY = b"\x10\x06"
+POLICIES_UNSURE_KEY = b"\x10\x07"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"
 TSO_BOUND_KEY = b"\x13"

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from enum import IntEnum
 
 from flaredb.model.limits import MIB
+from flaredb.security.rights import NOBODY
 from flaredb.server.grpc import frames as f
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.frames import ConnectionFault, ErrorCode
@@ -65,6 +66,7 @@ class Connection(Sender):
         connections of the process."""
         super().__init__(limits.turn_bytes_max, on_output, held or Held())
         self.limits = limits
+        self.caller = NOBODY
         self._receive_window = limits.connection_window_bytes
         self._uncredited_bytes = 0
         self._is_withheld = False

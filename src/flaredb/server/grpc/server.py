@@ -16,6 +16,7 @@ from contextlib import suppress
 
 from flaredb.model.address import Address
 from flaredb.security.rights import Right
+from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.grpc.call import Route
 from flaredb.server.grpc.connection import Connection
 from flaredb.server.grpc.dispatch import Dispatcher
@@ -32,8 +33,9 @@ log = logging.getLogger(__name__)
 class Http2Protocol(asyncio.Protocol):
     """One socket. An error ends this connection only."""
 
-    def __init__(self, server: Http2Server, rights: Right = Right.ALL) -> None:
-        """``rights`` are those of the client."""
+    def __init__(self, server: Http2Server, rights: Right = Right.ALL, security: Security = NO_SECURITY) -> None:
+        """``rights`` are those of the client. ``security`` tells who it is."""
+        self._security = security
         self._server = server
         self._loop = server.loop
         self._limits = server.limits
@@ -54,6 +56,7 @@ class Http2Protocol(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport: asyncio.Transport = transport  # type: ignore[assignment]
         self._transport.set_write_buffer_limits(high=self._limits.write_buffer_bytes_max)
+        self.connection.caller = self._security.caller_of(transport)
         self._socket = transport.get_extra_info("socket")
         self._server.protocols.add(self)
         self._handshake = self._loop.call_later(self._limits.handshake_seconds, self._on_handshake_time)
@@ -234,7 +237,8 @@ class Http2Server:
     def start(self, host: str, port: int, setting: str = "the port") -> int:
         """Listen, and return the port. Errors: ConfigError that names ``setting`` if the address cannot be bound."""
         self._listener = listener = Listener(Address(host, port), self._connection_limits, setting)
-        listener.accept(lambda rights: Http2Protocol(self, rights), lambda: len(self.protocols), is_http=True)
+        security = self._connection_limits.door.security
+        listener.accept(lambda rights: Http2Protocol(self, rights, security), lambda: len(self.protocols), is_http=True)
         self.watch()
         return listener.port
 

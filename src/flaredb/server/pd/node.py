@@ -61,6 +61,7 @@ from flaredb.server.pd.member_generation import MemberGeneration
 from flaredb.server.pd.members_service import MembersService
 from flaredb.server.pd.meta_storage_service import meta_storage_routes
 from flaredb.server.pd.pages.api import PdApi
+from flaredb.server.pd.policy_service import PolicyService
 from flaredb.server.pd.service import LOCAL, PdService
 from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.server.process import run_server
@@ -200,6 +201,7 @@ class PdNode:
         mux, self.address = self._bind("client-urls", settings.address, next(iter(settings.advertise_addresses), ""))
         url = self._url(self.address)
         service = self.service = PdService(self.loop, security.outgoing)
+        self._policies = PolicyService(self.loop)
         self._backups = BackupWorker(self.loop, self.address, security.outgoing)
         self._api = PdApi(
             self.loop,
@@ -217,11 +219,18 @@ class PdNode:
         forwarding = Forwarding(self.loop, service.bounds, security.outgoing)
         self._members = MembersService(self.loop, generation, security.outgoing)
         self.loop.check_membership = self._members.check_membership
-        self._closers += [service.survey.stop, coroutines.stop, forwarding.stop, self._members.stop]
+        self._closers += [
+            service.survey.stop,
+            coroutines.stop,
+            forwarding.stop,
+            self._members.stop,
+            self._policies.stop,
+        ]
         routes = {
             **service.routes(coroutines),
             **EtcdService(self.loop, me.group_id).routes(coroutines),
             **self._members.routes(),
+            **self._policies.routes(),
         }
         local = {path: routes[path] for path in (MEMBER_LIST, *(PD_METHODS[name].path for name in LOCAL))}
         routes = {
@@ -270,7 +279,7 @@ class PdNode:
         """Load the HTTP API, on the first request."""
         from flaredb.server.pd.pages.app import make_app
 
-        return make_app(self._api, self.loop.call, self._security)
+        return make_app(self._api, self.loop.call, self._security, self._policies)
 
     async def hand_over(self) -> None:
         """Let another member lead, if there is one that can, before this one stops."""

@@ -62,6 +62,7 @@ from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
 from flaredb.server.store.metrics import store_metrics
 from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.server.store.pd_members import remember_members
+from flaredb.server.store.policies import StorePolicies
 from flaredb.server.store.prefetch import Prefetcher
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.reclaimer import Reclaimer
@@ -190,6 +191,9 @@ class StoreNode:
             self._leave_damaged if settings.storage.replace_damaged else None,
         )
         self._closers.append(self._checks.stop)
+        self.policies = StorePolicies(engine, client, known, has_tls=bool(self._security.tls))
+        self._closers.append(self.policies.stop)
+        await self.policies.start(is_pd_there=is_pd_there, is_new=not store.is_started)
         await self._open_peer_port(cluster_id)
         await self._open_client_port(cluster_id)
         self._open_status_port()

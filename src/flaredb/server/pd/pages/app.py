@@ -26,6 +26,7 @@ from flaredb.server.pd.pages.regions import RegionPages
 from flaredb.server.pd.pages.relay import relay
 from flaredb.server.pd.pages.stores import StorePages, UnknownStore
 from flaredb.server.pd.pages.traffic import TrafficPages
+from flaredb.server.pd.policy_service import PolicyService
 from flaredb.status.pd_http import PdRefused, PdUnreachable
 
 BODY_BYTES_MAX = 1024 * 1024
@@ -42,8 +43,11 @@ NOT_OFFERED = {
 Page = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-def make_app(api: PdApi, ask: Ask, security: Security = NO_SECURITY) -> web.Application:
+def make_app(
+    api: PdApi, ask: Ask, security: Security = NO_SECURITY, policies: PolicyService | None = None
+) -> web.Application:
     """Make the HTTP application. It reads from ``api`` and passes calls to the core by ``ask``."""
+    policies = policies or PolicyService(api.loop)
     guards = [guard([api.host]), only_operators_change(security), _explain_refusals, relay(api.loop, security.outgoing)]
     app = web.Application(middlewares=guards, client_max_size=BODY_BYTES_MAX)
     app.add_routes(_routes_of(api))

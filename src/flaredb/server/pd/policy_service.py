@@ -1,0 +1,100 @@
+"""Hands the policies to the stores, and changes them (wire/policies.py)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+from flaredb.model.cluster import StoreMeta, StoreState
+from flaredb.pd.cluster.messages import ChangePolicy, ExchangePolicies
+from flaredb.rpc.background import Background
+from flaredb.security.rights import Right
+from flaredb.server.grpc.call import Route, Status
+from flaredb.server.grpc.coroutines import CallFailed, UnaryHandler
+from flaredb.server.grpc.stream import Stream
+from flaredb.server.pd.loop import PdLoop
+from flaredb.wire.policies import EXCHANGE_POLICIES, HOLD_SECONDS, Exchange
+from flaredb.wire.records import StateCorrupted, dump_record, load_record
+
+HEARD_SECONDS = 2 * HOLD_SECONDS
+"""A store that can reach PD asks within this time."""
+
+LOOK_SECONDS = 0.02
+
+log = logging.getLogger(__name__)
+
+
+class PolicyService:
+    """Use it on the event loop's thread only. All methods but ``routes`` and ``stop`` raise LeadershipLost."""
+
+    def __init__(self, loop: PdLoop) -> None:
+        self._loop = loop
+        self._background = Background(log)
+        self._changed = asyncio.Event()
+        self._heard: dict[int, tuple[float, Exchange]] = {}
+
+    def routes(self) -> dict[str, Route]:
+        """The route by its path."""
+        return {EXCHANGE_POLICIES: Route("unary", self._serve, needed=Right.STORE | Right.PD)}
+
+    async def stop(self) -> None:
+        """End all calls."""
+        await self._background.stop()
+
+    async def change(self, name: str, change: Callable[[bytes], bytes]) -> list[int]:
+        """Change a policy, and wait for the stores. Returns the ids of those that have not confirmed it.
+
+        ``change`` makes the new data of the old, which is b"" at first. Errors: PdError, also those of ``change``.
+        """
+        version = (await self._loop.call(ChangePolicy(name, change))).version
+        self._wake()
+        return await self.stores_that_fail(lambda said: said.versions.get(name, 0) >= version)
+
+    async def stores_that_fail(self, holds: Callable[[Exchange], bool]) -> list[int]:
+        """Wait until the last request of each store is recent and ``holds``. Returns the ids of the other stores."""
+        until_s = time.monotonic() + HEARD_SECONDS
+        while True:
+            now_s = time.monotonic()
+            good = {each for each, (at_s, said) in self._heard.items() if now_s - at_s < HEARD_SECONDS and holds(said)}
+            failing: list[int] = [store.id for store in self.stores() if store.id not in good]
+            if not failing or now_s >= until_s:
+                return failing
+            await asyncio.sleep(LOOK_SECONDS)
+
+    def stores(self) -> list[StoreMeta]:
+        """The stores that can still serve."""
+        stores = (record.meta for record in self._loop.core.stores)
+        return [store for store in stores if store.state != StoreState.TOMBSTONE and not store.replaced_by]
+
+    def _wake(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    def _serve(self, data: bytes, stream: Stream) -> None:
+        stream.handler = UnaryHandler(self._background.run("exchanging policies", self._answer(data, stream)))
+
+    async def _answer(self, data: bytes, stream: Stream) -> None:
+        try:
+            stream.answer(dump_record(await self._exchange(load_record(data, Exchange), stream)))
+        except StateCorrupted as error:
+            stream.fail(Status.INVALID_ARGUMENT, str(error))
+        except CallFailed as error:
+            stream.fail(error.status, str(error))
+
+    async def _exchange(self, said: Exchange, stream: Stream) -> Exchange:
+        if said.cluster_id != self._loop.cluster_id:
+            raise CallFailed(Status.FAILED_PRECONDITION, "the store belongs to another cluster")
+        changed = self._changed
+        answer: Exchange = await self._loop.call(ExchangePolicies(said))
+        self._heard[said.store_id] = time.monotonic(), said
+        if said.newer:
+            self._wake()
+        elif answer.versions == said.versions and (stream.remaining_s or 0) > HOLD_SECONDS:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(HOLD_SECONDS):
+                    await changed.wait()
+            answer = await self._loop.call(ExchangePolicies(said))
+        return answer
