@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import random
+from types import SimpleNamespace
 
 import pytest
 
+from flaredb.client.core.txn.old_locks import walk_locks
 from flaredb.model.commands import DATA_CFS
 from flaredb.txn import spans as spans_module
 from flaredb.txn.answers import Locked, LockNotFound, WriteConflict
@@ -27,6 +29,7 @@ from flaredb.txn.commands import (
 from flaredb.txn.commits import ReadCommits, behind
 from flaredb.txn.doubts import doubted_locks
 from flaredb.txn.feed import Feed
+from flaredb.txn.rows import encode_key
 from flaredb.txn.span_changes import without_deletes
 from flaredb.txn.span_view import with_spans
 from flaredb.txn.spans import interval_of
@@ -162,6 +165,38 @@ def test_a_late_duplicate_deletes_nothing_that_was_written_since():
     rows.write(12, 13, {key_of(1): b"new"})
     assert isinstance(rows.lock_range(10, b"k", b"l", DELETE, PRIMARY)[0], WriteConflict)
     assert rows.scan_pairs(b"k", b"l") == [(key_of(1), b"new")]
+
+
+def test_a_range_delete_is_met_on_the_primary_of_another_one():
+    rows = filled()
+    assert not rows.lock_range(10, b"k", key_of(5) + b"\x00", DELETE, key_of(5))
+    assert not rows.lock_range(11, key_of(5), b"l", DELETE, PRIMARY)
+    assert rows.value(key_of(5), 20).lock.start_ts == 11
+    assert rows.prewrite(10, {key_of(5): b"v"}).errors[0].lock.start_ts == 11
+
+
+def test_a_walk_over_all_locks_finds_what_a_split_takes_from_a_range_lock():
+    """Garbage collection would otherwise remove the commit record that decides the rest of the range."""
+    left, right, middle = Rows(), Rows(), key_of(5)
+    assert not left.lock_range(10, b"k", b"l", DELETE, PRIMARY)
+    assert not left.prewrite(10, {b"k": b"v"}, PRIMARY).errors
+    regions = [(SimpleNamespace(end_key=b""), left)]
+
+    def call_with_retry(key, make, _deadline_ms):
+        region, rows = regions[-1 if key >= middle else 0]
+        yield from ()
+        return rows.read(make(region))
+
+    def finish(locks, _deadline_ms):
+        if len(regions) == 1:
+            left.spans, right.spans = left.spans.part(b"", encode_key(middle)), left.spans.part(encode_key(middle), b"")
+            regions[:] = [(SimpleNamespace(end_key=middle), left), (SimpleNamespace(end_key=b""), right)]
+        for lock in locks:
+            (right if lock.key >= middle else left).walk(ResolveLock({10: 11}))
+
+    list(walk_locks(SimpleNamespace(now_ms=int, call_with_retry=call_with_retry), 20, 1_000, finish))
+    assert not left.spans.deleting
+    assert not right.spans.deleting
 
 
 def test_garbage_collection_keeps_a_later_range_delete_whole():

@@ -394,6 +394,9 @@ def _range_locks(view: View, start: bytes, end: bytes | None) -> list[Span]:
 
 
 def _one_for_each_key(locks: list[LockInfo]) -> list[LockInfo]:
-    """Callers go on behind the last key. Prewritten locks of one key are of one transaction, and end together."""
-    locks.sort(key=lambda lock: (lock.key, lock.op == Op.PESSIMISTIC_LOCK))
+    """Callers go on behind the last key. Prewritten locks of one key are of one transaction, and end together.
+
+    Of those the range's lock is shown: it tells the caller that there is more than this key.
+    """
+    locks.sort(key=lambda lock: (lock.key, lock.op == Op.PESSIMISTIC_LOCK, lock.for_update_ts != MAX_TS))
     return [next(alike) for _, alike in groupby(locks, lambda lock: lock.key)]

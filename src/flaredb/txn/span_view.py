@@ -64,7 +64,7 @@ def deleting_lock(spans: Spans, encoded: bytes, lock_row: bytes | None) -> Span 
     covering = spans.deleting.covering(encoded)
     if not covering or (lock_row is not None and decode_lock(lock_row).op in (Op.PUT, Op.DELETE)):
         return None
-    return None if covering[0].primary == decode_key(encoded) else covering[0]
+    return next((span for span in covering if span.primary != decode_key(encoded)), None)
 
 
 def lock_for_readers(spans: Spans, encoded: bytes, lock_row: bytes | None, latest: bytes | None) -> bytes | None:

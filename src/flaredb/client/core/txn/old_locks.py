@@ -14,7 +14,7 @@ from flaredb.client.core.txn.locks import by_txn, finish, lock_timeout, status_o
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.region import Region
 from flaredb.txn.answers import LockInfo
-from flaredb.txn.commands import ScanLock
+from flaredb.txn.commands import MAX_TS, ScanLock
 from flaredb.txn.fate import deciding_keys
 
 PAGE_LOCKS = 1_024
@@ -62,7 +62,10 @@ def walk_locks(
             raise error_of(answer.error, low)
         yield from take(answer.locks, deadline_ms) or ()
         count += len(answer.locks)
-        if len(answer.locks) == PAGE_LOCKS:
+        of_range = next((lock for lock in answer.locks if lock.for_update_ts == MAX_TS), None)
+        if of_range is not None:  # it is named by its first key, and a split may have taken the rest elsewhere since
+            low = of_range.key + b"\x00"
+        elif len(answer.locks) == PAGE_LOCKS:
             low = answer.locks[-1].key + b"\x00"
         elif end:
             low = end
