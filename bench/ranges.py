@@ -7,10 +7,13 @@ calls per second, the median and the longest call, and a ratio to the row's firs
 from __future__ import annotations
 
 import argparse
+import os
 import statistics
 import tempfile
+import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -23,6 +26,8 @@ import flaredb
 from flaredb.testing import Cluster
 
 Call = Callable[[], object]
+
+rng = Random(1)
 
 
 class Timing(NamedTuple):
@@ -79,6 +84,28 @@ def compare_rates(row: str, sides: dict[str, tuple[Call, int]], arguments: argpa
 def alone_and_in_threads(calls: Mapping[str, Call]) -> dict[str, tuple[Call, int]]:
     """Two sides for each call."""
     return {f"{name}, {threads} at once": (call, threads) for name, call in calls.items() for threads in (1, 8)}
+
+
+@contextmanager
+def beside(row: str, side: str, call: Call) -> Iterator[None]:
+    """Let a thread repeat a call while the block runs, and show its line afterwards."""
+    stop, begun = threading.Event(), threading.Event()
+
+    def repeat() -> Timing:
+        took_ms = timed(call, 10).took_ms
+        begun.set()
+        while not stop.is_set():
+            took_ms += timed(call).took_ms
+        return Timing(1000 / statistics.mean(took_ms), took_ms)
+
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(repeat)
+        try:
+            begun.wait(60)
+            yield
+        finally:
+            stop.set()
+        show(row, side, running.result())
 
 
 # ---------------------------------------------------------------- rows
@@ -205,12 +232,83 @@ def counts(db: flaredb.Database, arguments: argparse.Namespace) -> None:
     compare_times("counts", {side: timed(call, arguments.rounds) for side, call in calls.items()})
 
 
+def delete(db: flaredb.Database, arguments: argparse.Namespace) -> None:
+    """One delete_range of 1 GiB (times --scale) in rows of 4 KiB, alone and beside writers in the range."""
+    rows, value = int(arguments.scale * 2**18), os.urandom(4096)
+
+    def key(number: int) -> bytes:
+        return b"row/%09d" % number
+
+    def put(first: int) -> None:
+        db.put_many(dict.fromkeys(map(key, range(first, min(first + 200, rows))), value))
+
+    def write(keys: int) -> Call:
+        return lambda: db.put_many({key(rng.randrange(rows)) + b"+": b"" for _ in range(keys)})
+
+    for side, writers in (("alone", ()), ("beside writers", (1, 2))):
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(put, range(0, rows, 200)))
+        with ExitStack() as writing:
+            for keys in writers:
+                writing.enter_context(beside("delete", f"a writer of {keys} at once", write(keys)))
+            show("delete", f"{rows // 256:,} MiB, {side}", timed(lambda: db.delete_range(prefix=b"row/")))
+            show("delete", "the first scan after it", timed(lambda: list(db.scan(prefix=b"row/", limit=1))))
+        assert not db.get_dict(map(key, range(0, rows, 1 + rows // 1000)))
+
+
+def scan(db: flaredb.Database, arguments: argparse.Namespace) -> None:
+    """A transaction reads 2,000 rows and writes one, while a writer changes these rows without a pause."""
+    keys = [b"score/%06d" % number for number in range(int(2_000 * arguments.scale))]
+    db.put_many(dict.fromkeys(keys, b"0"))
+
+    def rank(read: Callable[[flaredb.Transaction], Iterable[object]], pessimistic: bool = False) -> Call:
+        def work(txn: flaredb.Transaction) -> None:
+            txn.put(b"ranked", b"%d" % len(list(read(txn))))
+
+        return lambda: db.run_transaction(work, pessimistic=pessimistic)
+
+    sides = {
+        "scan": rank(lambda txn: txn.scan(prefix=b"score/")),
+        "pessimistic scan": rank(lambda txn: txn.scan(prefix=b"score/"), pessimistic=True),
+        "get_many": rank(lambda txn: txn.get_many(keys)),
+    }
+    alone = in_threads(sides["scan"], 1, arguments.seconds)
+    show("scan", "scan, alone", alone)
+    for side, call in sides.items():
+        with beside("scan", "  the writer", lambda: db.increment(rng.choice(keys))):
+            timing = in_threads(call, 1, arguments.seconds * arguments.rounds)
+            show("scan", f"{side}, beside a writer", timing, timing.rate / alone.rate)
+
+
+def queue(db: flaredb.Database, arguments: argparse.Namespace) -> None:
+    """Workers take the first job of the guide's queue. The ratio is of the largest share to the smallest."""
+    db.put_many({b"queue/%08d" % number: b"job" for number in range(int(20_000 * arguments.scale))})
+    takers: list[int] = []
+
+    def take(txn: flaredb.Transaction) -> None:
+        for key, _ in txn.scan(prefix=b"queue/", limit=1):
+            txn.delete(key)
+
+    def call() -> None:
+        db.run_transaction(take)
+        takers.append(threading.get_ident())
+
+    for workers in (1, 8, 32):
+        takers.clear()
+        timing = in_threads(call, workers, arguments.seconds * arguments.rounds)
+        shares = Counter(takers).values()
+        show("queue", f"{workers} at once, {min(shares)} to {max(shares)} jobs", timing, max(shares) / min(shares))
+
+
 ROWS: list[Callable[[flaredb.Database, argparse.Namespace], None]] = [
     ids,
     adds,
     own_writes,
     after_deletes,
     counts,
+    delete,
+    scan,
+    queue,
 ]
 
 

@@ -91,10 +91,12 @@ def test_a_turn_keeps_no_value_from_expiring(world, pessimistic, read):
     attempts = []
 
     def work(txn):
+        txn.get(b"seen")
+        if len(attempts) < 2:
+            world.other.put(b"hot", b"%d" % len(attempts), ttl=900)
         attempts.append(bool(read(txn)))
         txn.put(b"seen", b"%d" % attempts[-1])
         if len(attempts) < 3:
-            world.other.put(b"hot", b"%d" % len(attempts), ttl=900)
             txn.put(b"hot", b"lost")
         elif len(attempts) == 3:
             world.ahead_s += 1000

@@ -246,8 +246,8 @@ class SyncWrites(SyncReads):
         usually a variable that was not set. To remove all keys, pass only ``everything=True``.
 
         ``in_batches``: a database deletes the keys that the range has now in many transactions, each with ``timeout``.
-        That takes any number of keys, but is not atomic: after an error, call it again. A transaction raises
-        ValueError, and on raw data it changes nothing.
+        That takes any number of keys also on TiKV, but is not atomic: after an error, call it again. A transaction
+        raises ValueError, and on raw data it changes nothing.
         """
         operations, arguments = self._operations, (start, end, prefix, idempotent, cf, timeout, everything)
         for plan in operations.delete_in_batches(*arguments) if in_batches else [operations.delete_range(*arguments)]:

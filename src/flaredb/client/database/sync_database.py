@@ -138,7 +138,8 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         a key that it writes, or anything that it has read or scanned; run_transaction repeats it then. One that only
         reads, without locks, never conflicts. With ``isolation="snapshot"`` reads are not checked, which allows write
         skew. With ``pessimistic`` each write and get_for_update locks its key at once, and waits for others that hold
-        it. ``timeout``: seconds that each call and the commit may take.
+        it; a serializable one also locks the ranges that it scans. ``timeout``: seconds that each call and the commit
+        may take.
         """
         serializable = is_serializable(self.isolation if isolation is None else isolation)
         return Transaction(self._client, pessimistic, timeout, None, serializable)
@@ -154,7 +155,8 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         """Call ``work`` with a transaction, commit it, and return the result of ``work``.
 
         After a conflict or deadlock everything is repeated, until ``timeout`` seconds have passed; then the last error
-        is raised. So ``work`` must change nothing but its transaction.
+        is raised. So ``work`` must change nothing but its transaction. From the third attempt on it first queues for
+        the keys and ranges that it has lost on, so that it cannot starve.
         """
         serializable = is_serializable(self.isolation if isolation is None else isolation)
         return run(self._client, work, pessimistic, timeout, serializable)

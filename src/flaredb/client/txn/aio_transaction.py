@@ -52,6 +52,7 @@ class Snapshot(_Reads):
     def __init__(self, client: AsyncRunner, at: datetime | int | None, timeout: float | None) -> None:
         """See AsyncBegin.snapshot."""
         super().__init__(client, TxnOperations(txn_core(client._core), False, timeout, past_ts=timestamp_at(at)))
+        self._operations.txn.is_snapshot = True
 
     @property
     def ts(self) -> int:
@@ -244,7 +245,7 @@ async def run(
         try:
             async with txn:
                 if repeats.needs_turn:
-                    await client._run(repeats.take_turn(txn._operations.txn), txn._operations.seconds_for(None))
+                    await client._run(repeats.take_turn(txn._operations.txn), repeats.seconds_left)
                 return _finished(await work(txn))
         except TransactionError as error:
             if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's
@@ -261,7 +262,7 @@ async def run(
             raise repeats.explain(error) from error.__cause__
         finally:
             txn._operations.leave()  # an interruption can come before the first line of __exit__
-        await client._run(repeats.pause(failure))
+        await client._run(repeats.pause(failure, txn._operations.txn))
 
 
 def _leaves(error: Exception) -> list[Exception]:

@@ -8,7 +8,7 @@ from typing import Any
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
 from flaredb.client.core.txn.keeping import keep_all, stop_keeping
-from flaredb.client.core.txn.releasing import release
+from flaredb.client.core.txn.releasing import release_all
 from flaredb.client.core.txn.state import Phase
 from flaredb.client.lookups import Lookups
 from flaredb.client.plan_driver import PlanDriver, PlanRun
@@ -83,8 +83,8 @@ class TxnPerformer:
         """Free their locks and the barrier. They stay open, so that a ``with`` block ends with ClosedError."""
         core, begin = self._core, self._driver.begin_background
         for txn in list(core.kept.values()):
-            if txn.phase is Phase.OPEN and txn.locks:
-                begin(Background(release(core, txn, [*txn.locks, *txn.asked], is_final=True)))
+            for step in release_all(core, txn) if txn.phase is Phase.OPEN else ():
+                begin(step)
         begin(Background(stop_keeping(core, core.now_ms() + int(CLOSE_WAIT_S * 1000))))
 
     async def _keep_versions(self, step: KeepVersions, run: PlanRun) -> None:

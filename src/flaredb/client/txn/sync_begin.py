@@ -41,7 +41,7 @@ class SyncBegin(SyncRunner):
 
         After a conflict or deadlock everything is repeated until ``timeout`` seconds have passed; then the last error
         is raised. So ``work`` must change nothing but its transaction. From the third attempt on it first queues for
-        the keys that it has lost on, so that it cannot starve.
+        the keys and ranges that it has lost on, so that it cannot starve.
         """
         from flaredb.client.txn.sync_transaction import run
 

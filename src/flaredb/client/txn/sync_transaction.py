@@ -52,6 +52,7 @@ class Snapshot(_Reads):
     def __init__(self, client: SyncRunner, at: datetime | int | None, timeout: float | None) -> None:
         """See SyncBegin.snapshot."""
         super().__init__(client, TxnOperations(txn_core(client._core), False, timeout, past_ts=timestamp_at(at)))
+        self._operations.txn.is_snapshot = True
 
     @property
     def ts(self) -> int:
@@ -240,7 +241,7 @@ def run(
         try:
             with txn:
                 if repeats.needs_turn:
-                    client._run(repeats.take_turn(txn._operations.txn), txn._operations.seconds_for(None))
+                    client._run(repeats.take_turn(txn._operations.txn), repeats.seconds_left)
                 return _finished(work(txn))
         except TransactionError as error:
             if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's
@@ -257,7 +258,7 @@ def run(
             raise repeats.explain(error) from error.__cause__
         finally:
             txn._operations.leave()  # an interruption can come before the first line of __exit__
-        client._run(repeats.pause(failure))
+        client._run(repeats.pause(failure, txn._operations.txn))
 
 
 def _leaves(error: Exception) -> list[Exception]:

@@ -10,6 +10,8 @@ others, and the servers have chosen the commit timestamp.
 
 A serializable transaction that has read keys which it does not lock takes both phases, and validates its reads between.
 
+So does one that deletes whole ranges: it prewrites them in each of their regions (range_locks.py).
+
 A ttl counts from the commit, but the prewrite has to name a time. A commit that comes much later than that time assumed
 also takes both phases, and between them prewrites those keys again, with times that count from its timestamp.
 """
@@ -19,6 +21,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 from dataclasses import field
+from functools import partial
 
 from flaredb.client.core.batches import cut
 from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TimeoutError, UndeterminedError, shown
@@ -27,11 +30,14 @@ from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
-from flaredb.client.core.txn.keeping import keep_alive
+from flaredb.client.core.txn.keeping import keep_alive, prolong
 from flaredb.client.core.txn.key_errors import AGAIN, error_of, rolled_back
+from flaredb.client.core.txn.key_ranges import NO_RANGES
+from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
-from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
-from flaredb.client.core.txn.releasing import release
+from flaredb.client.core.txn.range_locks import finish_deletes, prewrite_deletes
+from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_together
+from flaredb.client.core.txn.releasing import release, release_all, release_ranges
 from flaredb.client.core.txn.repeats import Repeats, lock_rest
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.client.core.txn.sums import forget_sums, write_sums
@@ -190,7 +196,9 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]
         except (ConflictError, DeadlockError) as error:
             if repeats is None or (txn.reads is not None and txn.reads.is_outdated):  # a recipe's condition
                 raise
-            yield from repeats.pause(error)
+            if txn.deleted and core.now_ms() < core.ranges_refused_until_ms:  # only the call can find their keys
+                raise
+            yield from repeats.pause(error, txn)
         except ClientError as error:
             if repeats is None:
                 raise
@@ -198,6 +206,8 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]
         # Its writes depend on nothing that it has read, so they may as well come after those of the other transaction.
         txn.start_ts = txn.for_update_ts = 0
         txn.locks, txn.asked, txn.primary = {}, set(), None
+        txn.shared = txn.exclusive = txn.asked_ranges = NO_RANGES
+        txn.range_primary = None
         forget_sums(txn)
 
 
@@ -207,10 +217,14 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
     try:
         if repeats is not None and repeats.needs_turn:
             yield from repeats.take_turn(txn)
-        if (txn.locks or txn.adds) and not txn.is_pessimistic:
-            if not txn.locks:
+        if (txn.locks or txn.adds or txn.for_update_ts) and not txn.is_pessimistic:
+            if txn.shared:
+                yield prolong(core, txn, txn.lock_ttl_ms, lambda: txn.phase is Phase.COMMITTING)
+            elif not txn.locks:
                 txn.lock_ttl_ms = _ttl_ms(txn.commit_bytes)
             yield from lock_rest(core, txn, repeats is None, deadline_ms)
+        elif txn.deleted and txn.is_pessimistic:  # an add to a key in a deleted range is a write without a lock
+            yield from lock_keys(core, txn, list(txn.writes), False, deadline_ms)
         if txn.adds:
             yield from write_sums(core, txn, deadline_ms)
         job = yield from _prepare(core, txn, deadline_ms)
@@ -221,7 +235,7 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
         txn.primary = job.primary
         yield from keep_alive(core, txn)
     try:
-        yield from run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), deadline_ms)
+        yield from _first_phase(core, job)
         if not job.committed_ts and job.is_async and not job.is_declined:
             job.committed_ts = job.chosen_ts
             yield Background(_commit_rest(core, txn, job.committed_ts, job.items()))
@@ -231,13 +245,26 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
         if not job.committed_ts:
             if job.may_be_committed():
                 txn.phase = Phase.UNKNOWN
+                yield from _end_ranges(core, txn, None)
                 raise undetermined(txn.start_ts, job.primary, error) from error
             txn.phase = Phase.ROLLED_BACK
-            if job.prewritten or txn.locks:
+            if job.prewritten or txn.locks or txn.deleted:
                 # Also the primary if it was never locked: client-go waits until it tells the outcome.
                 yield Background(_roll_back(core, txn.start_ts, {job.primary, *job.prewritten, *txn.locks}))
+            yield from _end_ranges(core, txn, 0)
             raise
     txn.commit_ts, txn.phase = job.committed_ts, Phase.COMMITTED
+    if txn.asked_ranges or txn.deleted:
+        yield from _end_ranges(core, txn, txn.commit_ts)
+
+
+def _end_ranges(core: TxnCore, txn: TxnState, commit_ts: int | None) -> Plan[None]:
+    """Remove the range locks after a commit. ``commit_ts``: 0 if it has failed; None if that is not known."""
+    if txn.deleted and commit_ts is not None:
+        core.note_outcome(txn.start_ts, commit_ts)
+        yield Background(finish_deletes(core, txn, commit_ts))
+    if txn.asked_ranges:
+        yield Background(release_ranges(core, txn))
 
 
 def roll_back(core: TxnCore, txn: TxnState) -> Plan[None]:
@@ -249,8 +276,7 @@ def roll_back(core: TxnCore, txn: TxnState) -> Plan[None]:
 def _end(core: TxnCore, txn: TxnState, phase: Phase) -> Plan[None]:
     """End a transaction of which no key was prewritten."""
     txn.phase = phase
-    if txn.locks or txn.asked:
-        yield Background(release(core, txn, [*txn.locks, *txn.asked], is_final=True))
+    yield from release_all(core, txn)
 
 
 # ---------------------------------------------------------------- first phase
@@ -267,10 +293,11 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[_Job]:
         for key, value in txn.writes.items()
     }
     for key in (*txn.checked, *txn.locks):
-        mutations.setdefault(key, Mutation(Op.LOCK, key))
+        mutations.setdefault(key, Mutation(Op.DELETE if txn.deleted and key in txn.deleted else Op.LOCK, key))
     mutations = dict(sorted(mutations.items()))
     is_async = (
         core.options.async_commit
+        and not txn.deleted
         and len(mutations) <= ASYNC_KEYS_MAX
         and sum(map(len, mutations)) <= ASYNC_KEY_BYTES_MAX
     )
@@ -295,7 +322,7 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[_Job]:
     if needs_validation(txn, mutations):
         # Readers wait for its locks. If they could push its timestamp, each would undo the validation.
         job.validates, job.is_async, job.min_commit_ts = True, False, 0
-    elif is_async or core.options.one_phase_commit:
+    elif is_async or (core.options.one_phase_commit and not txn.deleted):
         if not is_fresh:
             # The servers may choose a timestamp just above the last read of these keys. It must not be below that of a
             # transaction that has ended before this commit began.
@@ -306,11 +333,25 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[_Job]:
     return job
 
 
+def _first_phase(core: TxnCore, job: _Job) -> Plan[None]:
+    txn = job.txn
+    keys = run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), job.deadline_ms)
+    if not txn.deleted:
+        yield from keys
+        return
+    txn.primary = job.primary
+    yield prolong(core, txn, TTL_MS_MIN, lambda: txn.phase is Phase.COMMITTING)
+    ranges = prewrite_deletes(core, txn, job.primary, TTL_MS_MIN, partial(_give_way, core, txn), job.deadline_ms)
+    yield from run_together(core, [keys, ranges])
+    # A store may have chosen PD's next timestamp for a one-phase commit in a range. The delete must come after that.
+    yield from core.timestamp(job.deadline_ms)
+
+
 def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
     """Lock the keys of one region, or commit them if they are all. Errors: ClientError; Moved."""
     txn = job.txn
     mutations = [job.mutations[item[0]] for item in items]
-    has_all = len(mutations) == len(job.mutations)
+    has_all = len(mutations) == len(job.mutations) and not txn.deleted
     has_primary = any(mutation.key == job.primary for mutation in mutations)
     is_one_phase = has_all and core.options.one_phase_commit and not job.validates and not job.is_declined
     # A lock that was lost can come back by a late request, which is forced past other commits: then its time differs.

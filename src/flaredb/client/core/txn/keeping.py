@@ -7,11 +7,12 @@ at the oldest of them. That plan sends no request itself, so no failed or slow o
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 
 from flaredb.client.core.errors import RequestRefusedError, SnapshotTooOldError, TimeoutError
 from flaredb.client.core.steps import Background, KeepVersions, Plan, Wait
 from flaredb.client.core.txn.regions import TxnCore, ask_region
-from flaredb.client.core.txn.releasing import release
+from flaredb.client.core.txn.releasing import release_all
 from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.txn.commands import TxnHeartBeat
 
@@ -91,18 +92,35 @@ def _tend_transactions(core: TxnCore) -> Plan[None]:
         is_left = txn.is_abandoned or (txn.kept_until_ms is not None and now_ms >= txn.kept_until_ms)
         if txn.phase not in (Phase.OPEN, Phase.COMMITTING) or is_left:
             core.kept.pop(txn.id, None)
-            if txn.phase is Phase.OPEN and (txn.locks or txn.asked):  # an interruption has prevented its rollback
+            if txn.phase is Phase.OPEN and (steps := release_all(core, txn)):  # an interruption prevented its rollback
                 txn.phase = Phase.ROLLED_BACK
-                yield Background(release(core, txn, [*txn.locks, *txn.asked], is_final=True))
-        elif txn.primary is not None and now_ms - txn.kept_ms >= RENEWAL_MS and now_ms - txn.began_ms <= LIFE_MS_MAX:
+                yield from steps
+        elif txn.primaries and now_ms - txn.kept_ms >= RENEWAL_MS and now_ms - txn.began_ms <= LIFE_MS_MAX:
             txn.kept_ms = now_ms
-            yield Background(_beat(core, txn.primary, txn, now_ms))
+            yield from beat(core, txn, LOCK_TTL_MS)
 
 
-def _beat(core: TxnCore, primary: bytes, txn: TxnState, now_ms: int) -> Plan[None]:
-    """If this heartbeat fails, the next one still comes long before the lock expires."""
-    beat = TxnHeartBeat(primary, txn.start_ts, now_ms - txn.began_ms + LOCK_TTL_MS)
-    yield from ask_region(core, [(primary,)], lambda: beat, now_ms + RENEWAL_MS)
+def beat(core: TxnCore, txn: TxnState, ttl_ms: int) -> Plan[None]:
+    """Let the transaction's locks last for ``ttl_ms`` from now. If that fails, the next heartbeat is still in time."""
+    now_ms = core.now_ms()
+    for primary in txn.primaries:
+        yield Background(_send_beat(core, TxnHeartBeat(primary, txn.start_ts, now_ms - txn.began_ms + ttl_ms)))
+
+
+def _send_beat(core: TxnCore, command: TxnHeartBeat) -> Plan[None]:
+    yield from ask_region(core, [(command.primary_key,)], lambda: command, core.now_ms() + RENEWAL_MS)
+
+
+def prolong(core: TxnCore, txn: TxnState, ttl_ms: int, is_needed: Callable[[], bool]) -> Background:
+    """The step that keeps short-lived locks alive while the client itself works for their transaction."""
+
+    def beat_often(start_ts: int) -> Plan[None]:
+        yield Wait(ttl_ms // 3)
+        while txn.start_ts == start_ts and is_needed():
+            yield from beat(core, txn, ttl_ms)
+            yield Wait(ttl_ms // 3)
+
+    return Background(beat_often(txn.start_ts), is_finished=False)
 
 
 # ---------------------------------------------------------------- the barrier

@@ -31,7 +31,7 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
     ts = yield from core.timestamp(deadline_ms)
     if not txn.start_ts:  # only now: a scan may have begun the transaction meanwhile
         txn.start_ts, txn.began_ms = ts, core.now_ms()
-    txn.for_update_ts = max(txn.start_ts, ts)
+    txn.for_update_ts = max(txn.start_ts, txn.for_update_ts, ts)
 
     waits = LockWait()
     txn.asked.update(wanted)
@@ -71,6 +71,11 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
         txn.check_open()
 
 
+def wait_timeout(core: TxnCore, deadline_ms: int) -> int:
+    """How long the store may let a request for a lock wait; negative: not at all."""
+    return min(SERVER_WAIT_MS, (deadline_ms - core.now_ms()) * 2 // 3) or -1
+
+
 def _lock_part(
     core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: bool, waits: LockWait, deadline_ms: int
 ) -> Plan[None]:
@@ -100,8 +105,8 @@ def _lock_part(
                 min_commit_ts=0,  # the prewrite says whether readers may push the commit
                 return_values=True,
                 force_lock=len(keys) == 1 and not read,
-                is_first_lock=not txn.locks,
-                wait_timeout=min(SERVER_WAIT_MS, (deadline_ms - core.now_ms()) * 2 // 3) or -1,
+                is_first_lock=not txn.locks and not txn.asked_ranges,
+                wait_timeout=wait_timeout(core, deadline_ms),
             )
 
         answer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)

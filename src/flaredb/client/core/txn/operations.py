@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
 from copy import copy
 from typing import Any, Self, cast
 
-from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import (
     check_deleted_range,
     check_exact_ttl,
@@ -24,17 +22,18 @@ from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Immediate, Plan
-from flaredb.client.core.txn import commit, reads, tallies
+from flaredb.client.core.txn import commit, range_deletes, reads, tallies
 from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
 from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.past import Moment, past_timestamp
+from flaredb.client.core.txn.range_locks import protect_reading, protect_scan
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, Phase, TxnState
+from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.unchecked import UncheckedState
 from flaredb.client.core.txn.view import Expiry, ReadView
 from flaredb.model.features import Feature
@@ -110,6 +109,8 @@ class TxnOperations:
         txn.check_open()
         if key in txn.writes:
             return txn.writes[key]
+        if txn.deleted and key in txn.deleted:
+            return None
         held = txn.locks.get(key)
         if held is not None and held.has_value:
             self._note_locked([key])
@@ -118,7 +119,7 @@ class TxnOperations:
         view = txn.view
         if view is None or self._past_ts is not None:  # else _view does nothing
             view = yield from self._view(deadline_ms)
-        if txn.is_pessimistic:
+        if txn.is_pessimistic or txn.reads is None:
             txn.note_read([key])
         value = yield from reads.get(self.core, view, key, deadline_ms)
         if txn.reads is not None:
@@ -202,9 +203,9 @@ class TxnOperations:
         if limit is not None and (isinstance(limit, bool) or not isinstance(limit, int) or limit < 0):
             raise ValueError(f"limit must be a number of rows from 0 on, or None for all, not {limit!r}")
         self.txn.check_open()
-        if self.txn.is_pessimistic:
-            self.txn.read_ranges.append((low, high))
+        self.txn.note_scan(low, high)
         cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())
+        cursor.deleted = self.txn.deleted
         if self.txn.adds and (adds := self.txn.adds_between(low, high)):
             cursor.adds = ScannedAdds(adds, reverse, keys_only, limit)
         return cursor
@@ -220,11 +221,14 @@ class TxnOperations:
         """The cursor's next page. Result: [] at the end."""
         self.txn.check_open()
         deadline_ms = self._deadline_ms()
+        if self.txn.protects_scans and cursor.passed is None and not cursor.is_over:
+            yield from protect_scan(self.core, self.txn, cursor, deadline_ms)
         cursor.view = yield from self._view(deadline_ms)
         if cursor.is_over:
             return []
         if self.txn.reads is not None and cursor.passed is None:
             cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.left_out)
+            cursor.passed.deleted = cursor.deleted
         rows = yield from reads.next_page(self.core, cursor, deadline_ms)
         if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
             self.txn.note_scanned_locks(cursor.locks_met)
@@ -252,21 +256,10 @@ class TxnOperations:
 
     def _count(self, low: bytes, high: bytes) -> Plan[int]:
         self.txn.check_open()
+        if self.txn.protects_scans:
+            yield from protect_reading(self.core, self.txn, (low, high), self._deadline_ms())
         view = yield from self._view(self._deadline_ms())
         return (yield from tallies.count(self.core, self.txn, view, low, high, self._deadline_ms))
-
-    @contextmanager
-    def _keys_of(self, low: bytes, high: bytes) -> Iterator[TxnCursor]:
-        """A scan inside one call. If that fails, the caller has seen no row, and the commit depends on none."""
-        txn, cursor = self.txn, self.cursor(low, high, None, False, True, None)
-        try:
-            yield cursor
-        except ClientError:
-            if txn.reads is not None and cursor.passed is not None:
-                txn.reads.ranges.pop(cursor.passed, None)
-            if (low, high) in txn.read_ranges:
-                txn.read_ranges.remove((low, high))
-            raise
 
     def _view(self, deadline_ms: int) -> Plan[ReadView]:
         """What plain reads see: everything committed when the first of them began."""
@@ -367,23 +360,11 @@ class TxnOperations:
     ) -> Plan[None]:
         """Remove the keys of a range."""
         low, high = check_deleted_range(start, end, prefix, everything, self._options)
-        return self.for_call(cf, timeout)._delete_range(low, high)
+        return range_deletes.delete_range(self.core, self.txn, (low, high), self.for_call(cf, timeout)._deadline_ms)
 
     def delete_in_batches(self, *_arguments: Any) -> Iterator[Plan[None]]:
         """Errors: ValueError."""
         raise ValueError("in_batches=True takes many transactions, so it cannot be used in one: call the database")
-
-    def _delete_range(self, low: bytes, high: bytes) -> Plan[None]:
-        keys: list[bytes] = []
-        size_bytes = 0
-        with self._keys_of(low, high) as cursor:
-            while rows := (yield from self.page(cursor)):
-                keys += [key for key, _ in rows]
-                size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
-                self.txn.check_size(size_bytes, keys[-1], "use the database's delete_range with in_batches=True")
-            yield from self._write(dict.fromkeys(keys))
-        if keys and cursor.view is not None:
-            reads.note_replaced(cursor.view, low, high, self.txn.own_rows().keys)
 
     def insert(self, key: Any, value: Any, ttl: Any = None) -> Plan[None]:
         """Errors: KeyExistsError."""
@@ -395,7 +376,7 @@ class TxnOperations:
         txn.size_with({key: value})
         if not txn.is_pessimistic or key in txn.locks or key in txn.adds:
             found = yield from self._get(key)  # the commit fails if another transaction has written the key since
-        elif txn.reads is not None:
+        elif txn.reads is not None or key in txn.deleted:
             found = yield from self._get_for_update(key)  # it may go on after the error, and rely on the value
         else:
             found = None

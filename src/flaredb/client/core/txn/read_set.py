@@ -7,6 +7,7 @@ from dataclasses import field
 from hashlib import blake2b
 
 from flaredb.client.core.results import Row
+from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.own_rows import OwnKeys, OwnRows
 from flaredb.lazy_dataclasses import dataclass
 
@@ -62,6 +63,9 @@ class ReadRange:
 
     counted_beside: OwnRows | None = None
     """Of a count: the transaction's own rows then. Of the others only the number is known, ``digest.rows``."""
+
+    deleted: KeyRanges = NO_RANGES
+    """Ranges that the scan left out, because the transaction had deleted them."""
 
     def passed(self) -> tuple[bytes, bytes]:
         """The part of the range on which its rows depend."""

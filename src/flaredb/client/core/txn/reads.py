@@ -16,6 +16,7 @@ from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAG
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.adds import ScannedAdds
 from flaredb.client.core.txn.key_errors import error_of
+from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
 from flaredb.client.core.txn.read_set import ReadRange
@@ -124,6 +125,9 @@ class TxnCursor(Cursor):
     left_out: OwnKeys = NO_ROWS.keys
     """Keys whose rows in the snapshot do not count."""
 
+    deleted: KeyRanges = NO_RANGES
+    """Ranges whose rows in the snapshot do not count."""
+
     adds: ScannedAdds | None = None
     """The transaction's adds in the range when the scan began."""
 
@@ -205,7 +209,7 @@ def _next_part(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[
     rows = [] if pass_replaced(cursor, view) else (yield from _next_rows(core, cursor, deadline_ms))
     cursor.is_fetched = cursor.finished
     if not left_out:
-        return rows
+        return _not_deleted(cursor, rows)
     if not cursor.finished:
         low, high = (cursor.high, high) if cursor.reverse else (low, cursor.low)
     kept = [row for row in rows if row[0] not in left_out]
@@ -213,11 +217,16 @@ def _next_part(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[
         note_replaced(view, low, high, left_out)
     elif rows and kept[0] is not rows[0]:
         note_replaced(view, *((kept[0][0] + b"\x00", high) if cursor.reverse else (low, kept[0][0])), left_out)
+    kept = _not_deleted(cursor, kept)
     if cursor.own:
         own = cursor.own.between(low, high, cursor.reverse)
         entries = merge(kept, own, key=itemgetter(0), reverse=cursor.reverse)
         cursor.merged = _values(entries, cursor.keys_only, cursor.locks_met)
     return kept
+
+
+def _not_deleted(cursor: TxnCursor, rows: list[Row]) -> list[Row]:
+    return [row for row in rows if row[0] not in cursor.deleted] if cursor.deleted else rows
 
 
 def note_replaced(view: ReadView, low: bytes, high: bytes, own: OwnKeys) -> None:
@@ -229,7 +238,9 @@ def note_replaced(view: ReadView, low: bytes, high: bytes, own: OwnKeys) -> None
 def pass_replaced(cursor: TxnCursor, view: ReadView) -> bool:
     """Advance the cursor over rows of which none counts, if it is known to stand before such."""
     at = cursor.high if cursor.reverse else cursor.low
-    known = view.replaced and view.replaced.around(at, cursor.reverse, cursor.left_out)
+    known = cursor.deleted.around(at, cursor.reverse) or (
+        view.replaced and view.replaced.around(at, cursor.reverse, cursor.left_out)
+    )
     if not known:
         return False
     if cursor.reverse:

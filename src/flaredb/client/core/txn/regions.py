@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from flaredb.client.core.backoff import RULES
-from flaredb.client.core.batches import cut, run_each
+from flaredb.client.core.batches import REGIONS_ASKED_FOR, cut, run_each
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
-from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T
+from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T, Together
+from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.state import Barrier, TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
 from flaredb.model.keys import plain_key_from
 from flaredb.model.outcomes import Cause, Rejected
+from flaredb.model.region import Region
 from flaredb.model.timestamps import NO_OFFSET, Offset
 
 FINISHED_MAX = 2_048
@@ -49,6 +51,8 @@ class TxnCore(Core):
         """What all stores can do. They are asked again whenever a call lacks a feature."""
         self.features_until_ms = 0
         """Until when has_feature takes a missing feature for missing."""
+        self.ranges_refused_until_ms = 0
+        """A store has refused a range lock, although the ``features`` allowed it: when to try again."""
 
         self.is_keeping = False
         self.barrier = Barrier()
@@ -153,3 +157,61 @@ def ask_region(
         fits=lambda region: region.contains(last),
         history=history,
     )
+
+
+# ---------------------------------------------------------------- ranges
+
+
+def cut_range(core: TxnCore, low: bytes, high: bytes, deadline_ms: int) -> Plan[list[Range]]:
+    """Split a range at the bounds of the regions."""
+    parts = []
+    while not high or low < high:
+        route = core.cache.find(low, core.now_ms()) or (
+            yield from core.locate(low, deadline_ms, History(core.now_ms()), count=REGIONS_ASKED_FOR)
+        )
+        end = route.region.end_key
+        parts.append((low, min(end, high) if end and high else end or high))
+        if not end:
+            break
+        low = end
+    return parts
+
+
+def ask_first_region(
+    core: TxnCore, part: Range, make: Callable[[bytes, bytes], Query[T]], deadline_ms: int
+) -> Plan[tuple[T, bytes]]:
+    """Send a command for a range as far as its first region goes. Result: the answer, and the end of that part."""
+    low, end = part
+
+    def make_for(region: Region) -> Query[T]:
+        nonlocal end
+        end = min(region.end_key, part[1]) if region.end_key and part[1] else region.end_key or part[1]
+        return make(low, end)
+
+    answer = yield from core.call_with_retry(low, make_for, deadline_ms)
+    return answer, end
+
+
+def run_by_range(
+    core: TxnCore, ranges: Iterable[Range], run: Callable[[Range], Plan[bytes]], deadline_ms: int
+) -> Plan[None]:
+    """Run a plan for each region's part of the ranges, in parallel. Errors: the first one of the plans.
+
+    ``run`` results in the end of what it has dealt with. If the region has split, it is called again for the rest.
+    """
+
+    def run_all(low: bytes, high: bytes) -> Plan[None]:
+        while (low := (yield from run((low, high)))) != high:
+            pass
+
+    plans = []
+    for low, high in ranges:
+        plans += [run_all(*part) for part in (yield from cut_range(core, low, high, deadline_ms))]
+    yield from run_together(core, plans)
+
+
+def run_together(core: TxnCore, plans: Sequence[Plan[object]]) -> Plan[None]:
+    """Run plans in parallel, each to its end. Errors: the first one of the plans."""
+    for outcome in (yield Together(plans, core.options.batches_at_once)) if plans else ():
+        if isinstance(outcome, Exception):
+            raise outcome

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Background, Plan
+from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.locks import CLEANUP_MS
-from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
+from flaredb.client.core.txn.regions import Items, TxnCore, ask_first_region, ask_region, run_by_range, run_by_region
 from flaredb.client.core.txn.state import TxnState
 from flaredb.txn.answers import PessimisticRollbackAnswer
 from flaredb.txn.commands import MAX_TS, PessimisticRollback
@@ -29,3 +30,22 @@ def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]
 
     if keys:
         yield from run_by_region(core, [(key,) for key in sorted(set(keys))], ask, deadline_ms)
+
+
+def release_ranges(core: TxnCore, txn: TxnState) -> Plan[None]:
+    """Remove the locks by which a transaction that has ended protected ranges. For the background."""
+    start_ts, deadline_ms = txn.start_ts, core.now_ms() + CLEANUP_MS
+
+    def make(low: bytes, _high: bytes) -> PessimisticRollback:
+        return PessimisticRollback(start_ts, MAX_TS, [low[: core.options.key_size_bytes_max] or b"\x00"])
+
+    def ask(part: Range) -> Plan[bytes]:
+        return (yield from ask_first_region(core, part, make, deadline_ms))[1]
+
+    return run_by_range(core, txn.asked_ranges, ask, deadline_ms)
+
+
+def release_all(core: TxnCore, txn: TxnState) -> list[Background]:
+    """The steps that remove all locks of a transaction that has prewritten no key."""
+    plans = [release(core, txn, [*txn.locks, *txn.asked], is_final=True)] if txn.locks or txn.asked else []
+    return [Background(plan) for plan in plans + ([release_ranges(core, txn)] if txn.asked_ranges else [])]

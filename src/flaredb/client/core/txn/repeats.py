@@ -1,24 +1,39 @@
 """The attempts of a transaction that is repeated after conflicts.
 
 The first ones follow each other at once. After that it *takes its turn*: before it reads anything it queues for the
-locks of the keys that it has lost on, so that it cannot lose on them again. In an optimistic transaction these locks
-last only about as long as an attempt needs. So one that hangs, or waits for another one that it has started, does not
-hold up the others.
+locks of the keys and ranges that it has lost on, so that it cannot lose on them again. If it then loses on something
+else, it locks all that it has used. In an optimistic transaction these locks last only about as long as an attempt
+needs. So one that hangs, or waits for another one that it has started, does not hold up the others.
 """
 
 from __future__ import annotations
 
+from itertools import pairwise
+from os.path import commonprefix
+
 from flaredb.client.core.deadlines import conflicts
 from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError
 from flaredb.client.core.steps import Plan, Wait
+from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_errors import AGAIN
+from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
 from flaredb.client.core.txn.locking import lock_keys
+from flaredb.client.core.txn.range_locks import can_lock_ranges, protect
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import LOCK_TTL_MS, TxnState
 from flaredb.client.core.txn.view import ReadView
+from flaredb.txn.commands import RangeMode
 
 CONFLICTS_BEFORE_TURN = 2
+"""One is enough for a transaction that deletes a whole range, or has time for only a few attempts."""
+
+SLOW_ATTEMPTS = 4
+"""With time for fewer attempts than this, the next one locks all that the last one has used."""
+
+TURN_LOCKS_MAX = 16
 TURN_KEYS_MAX = 8
+"""Without range locks a turn is on so many keys at most."""
+
 TURN_MS_MIN = 250
 
 RETRY_MS_MIN = 2
@@ -38,16 +53,24 @@ class Repeats:
         self._conflicts = 0
         self._pauses = 0
         self._lost_on: list[bytes] = []
+        """The keys of the last conflicts."""
+        self._wanted = NO_RANGES
+        """What a turn locks. A range that holds one key only stands for the lock of that key."""
 
     @property
     def needs_turn(self) -> bool:
         """True if the next attempt is to begin with ``take_turn``."""
         return self._conflicts >= CONFLICTS_BEFORE_TURN
 
-    def pause(self, error: Exception) -> Plan[None]:
+    @property
+    def seconds_left(self) -> float:
+        """How long ``take_turn`` may wait: a waiter that gave up earlier would lose its place."""
+        return (self.until_ms - self._core.now_ms()) / 1000
+
+    def pause(self, error: Exception, txn: TxnState | None = None) -> Plan[None]:
         """Prepare the next attempt. It waits only if there is no reason to expect a better outcome at once.
 
-        Errors: ``error`` if the deadline has passed or a repetition cannot help.
+        ``txn``: the attempt that has failed. Errors: ``error`` if the deadline has passed or a repetition cannot help.
         """
         now_ms = self._core.now_ms()
         left_ms = self.until_ms - now_ms
@@ -59,8 +82,9 @@ class Repeats:
                 last = str(error).replace(AGAIN, "nothing was applied")
                 error.args = (f"the deadline passed after conflicts (attempts lost: {self._lost:,}); last: {last}",)
             raise error
-        self._turn_ms = min(TURN_MS_MIN + 2 * (now_ms - self._began_ms), LOCK_TTL_MS)
-        if not self._learn(error):
+        took_ms = now_ms - self._began_ms
+        self._turn_ms = min(max(self._turn_ms, TURN_MS_MIN + 2 * took_ms), LOCK_TTL_MS)
+        if not self._learn(error, txn, is_slow=left_ms < SLOW_ATTEMPTS * took_ms):
             full_ms = min(RETRY_MS_MIN << min(self._pauses, 10), RETRY_MS_MAX)
             self._pauses += 1
             yield Wait(max(1, min(left_ms, int(full_ms * self._core.rng.random()))))
@@ -70,27 +94,85 @@ class Repeats:
         """The error to raise for one that ends all attempts. The earlier ones may have used up the time."""
         return conflicts(error, self._lost, self._began_ms - self._first_ms)
 
-    def _learn(self, error: TransactionError) -> bool:
-        """Note the key of a conflict. True if the next attempt avoids that conflict."""
-        if not isinstance(error, ConflictError | DeadlockError) or not error.key:
+    def _learn(self, error: TransactionError, txn: TxnState | None, is_slow: bool) -> bool:
+        """Note what an attempt has lost on. True if the next one avoids that conflict."""
+        if not isinstance(error, ConflictError | DeadlockError) or (key := error.key) is None:
             return False
-        self._conflicts += 1
-        if error.key in self._lost_on:
-            return self._conflicts <= CONFLICTS_BEFORE_TURN
-        self._lost_on = [*self._lost_on, error.key][-TURN_KEYS_MAX:]
-        return self._conflicts <= TURN_KEYS_MAX
+        had_turn, is_new = self.needs_turn, key not in self._wanted
+        self._conflicts += CONFLICTS_BEFORE_TURN if is_slow or (txn is not None and txn.deleted) else 1
+        if key and key not in self._lost_on:
+            self._lost_on = [*self._lost_on, key][-TURN_KEYS_MAX:]
+        used = [_alone(key)] if key else []
+        if txn is not None:
+            wants_all = is_slow or (had_turn and is_new)
+            used += [each for each in _ranges_of(self._core, txn) if wants_all or holds(each, key)]
+            used += map(_alone, _keys_of(txn) if wants_all else ())
+        self._wanted = _fewer(self._wanted.plus(sorted(used)))
+        return not had_turn or (is_new and self._conflicts <= TURN_KEYS_MAX)
 
     def take_turn(self, txn: TxnState) -> Plan[None]:
-        """Lock the keys that earlier attempts have lost on. Pre: ``txn`` has not begun. Errors: those of lock_keys."""
+        """Lock what earlier attempts have lost on. Pre: ``txn`` has not begun. Errors: those of lock_keys."""
+        core, wanted = self._core, list(self._wanted)
         if not txn.is_pessimistic:  # else the work's own locks would lapse with the first of these
             txn.lock_ttl_ms = self._turn_ms
-        for key in sorted(self._lost_on):  # one after the other, so that turns cannot deadlock
-            deadline_ms = min(self.until_ms, txn.deadline_ms(self._core.now_ms()))
-            yield from lock_keys(self._core, txn, [key], False, deadline_ms)
+        has_ranges = not all(map(_is_key, wanted))
+        if has_ranges and not (yield from can_lock_ranges(core, wanted[0][0], self.until_ms)):
+            wanted, has_ranges = [_alone(key) for key in sorted(self._lost_on)], False
+        is_waiting = has_ranges
+        try:
+            if has_ranges and not txn.is_pessimistic:
+                txn.start_ts, txn.began_ms = (yield from core.timestamp(self.until_ms)), core.now_ms()
+                yield prolong(core, txn, self._turn_ms, lambda: is_waiting)
+            for each in wanted:  # one after the other and in key order, so that turns cannot deadlock
+                if _is_key(each):
+                    yield from lock_keys(core, txn, [each[0]], False, self.until_ms)
+                else:
+                    yield from protect(core, txn, each, RangeMode.EXCLUSIVE, self.until_ms)
+        finally:
+            is_waiting = False
         if not txn.is_pessimistic:
             for lock in txn.locks.values():
                 lock.has_value = False  # it reads its snapshot, which holds even if the turn ends too early
             txn.ordered = None
+
+
+def _alone(key: bytes) -> Range:
+    return key, key + b"\x00"
+
+
+def _is_key(key_range: Range) -> bool:
+    return bool(key_range[0]) and key_range == _alone(key_range[0])
+
+
+def _keys_of(txn: TxnState) -> set[bytes]:
+    """The keys on which the transaction can conflict."""
+    return {*txn.writes, *txn.adds, *txn.checked, *txn.locks, *(txn.reads.keys if txn.reads is not None else ())}
+
+
+def _ranges_of(core: TxnCore, txn: TxnState) -> list[Range]:
+    """The same for ranges.
+
+    The first rows of a range may be others next time. So a scan that has stopped early counts with all that it was
+    asked for, up to the end of the region in which it has stopped.
+    """
+    ranges = [*txn.deleted, *txn.scanned]
+    for scan in list(txn.reads.ranges) if txn.reads is not None else ():
+        low, high = scan.low, scan.high
+        if scan.last is not None and (route := core.cache.find(scan.last, core.now_ms())) is not None:
+            start, end = route.region.start_key, route.region.end_key
+            low, high = (max(low, start), high) if scan.reverse else (low, min(high or end, end or high))
+        ranges.append((low, high))
+    return ranges
+
+
+def _fewer(ranges: KeyRanges) -> KeyRanges:
+    """At most TURN_LOCKS_MAX ranges that cover these. Neighbours with the longest common prefix are joined."""
+    if len(ranges) <= TURN_LOCKS_MAX:
+        return ranges
+    gaps = [(high, low) for (_, high), (low, _) in pairwise(ranges)]
+    gaps.sort(key=lambda gap: len(commonprefix(gap)))  # noqa: RUF071
+    first, *_, last = ranges
+    return NO_RANGES.plus(NO_RANGES.plus(gaps[: TURN_LOCKS_MAX - 1]).outside(first[0], last[1]))
 
 
 def lock_rest(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Plan[None]:

@@ -25,7 +25,7 @@ from flaredb.client.core.txn.features import PROBE_AGAIN_MS, ask_features
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.repeats import Repeats
-from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES
+from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, TxnState
 from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
 from flaredb.model.modify import Action
@@ -249,17 +249,25 @@ def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bo
     """
     repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
 
+    last: TxnState | None = None
+
     def attempt(is_pessimistic: bool) -> Plan[T]:
+        nonlocal last
         operations = TxnOperations(core, is_pessimistic, timeout, repeats.until_ms, is_serializable=True)
-        operations.txn.lock_ttl_ms = commit.TTL_MS_MIN  # if the caller dies, others wait for less than their timeout
-        return _attempt(operations, call(operations))
+        last, plan = operations.txn, call(operations)
+        last.lock_ttl_ms = commit.TTL_MS_MIN  # if the caller dies, others wait for less than their timeout
+        return _attempt(operations, in_turn(last, plan) if repeats.needs_turn and not then_locks else plan)
+
+    def in_turn(txn: TxnState, plan: Plan[T]) -> Plan[T]:
+        yield from repeats.take_turn(txn)
+        return (yield from plan)
 
     def attempts(plan: Plan[T]) -> Plan[T]:
         while True:
             try:
                 return (yield from plan)
             except TransactionError as error:
-                yield from repeats.pause(error)
+                yield from repeats.pause(error, last)
             except ClientError as error:
                 raise repeats.explain(error) from error.__cause__
             plan = _to_its_end(attempt(True)) if then_locks else attempt(False)

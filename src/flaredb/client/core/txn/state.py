@@ -10,6 +10,7 @@ from flaredb.client.core.errors import ClosedError, ConflictError, TransactionTo
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.adds import Add, Summing, decimal_sum
 from flaredb.client.core.txn.key_errors import AGAIN
+from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
 from flaredb.client.core.txn.read_set import ReadSet
 from flaredb.client.core.txn.view import Changes, Expiry, ReadView
@@ -102,6 +103,9 @@ class TxnState:
     adds: dict[bytes, Add] = field(default_factory=dict)
     """What it adds to counters. Those of keys in ``writes`` are void until the commit writes the sums there."""
 
+    deleted: KeyRanges = NO_RANGES
+    """Ranges that its commit empties, but for ``writes``. Then it has at least one of these."""
+
     relies_on: dict[bytes, int] = field(default_factory=dict)
     """Key -> Unix time in milliseconds, of values that it has read and that must not expire before its commit."""
 
@@ -124,6 +128,18 @@ class TxnState:
     asked: set[bytes] = field(default_factory=set)
     """Pessimistic: keys whose lock was asked for without an answer yet. If the caller gave up, they may be locked."""
 
+    shared: KeyRanges = NO_RANGES
+    """The ranges that it protects from other writers (range_locks.py)."""
+
+    exclusive: KeyRanges = NO_RANGES
+    """Those of them that no other transaction may protect too."""
+
+    asked_ranges: KeyRanges = NO_RANGES
+    """All ranges that it may have locked in order to protect them."""
+
+    range_primary: bytes | None = None
+    """Like ``primary``, for these locks. It is a key in the first range."""
+
     unprotected: bytes | None = None
     """A key that a scan has read under a lock which a failed call then gave up. Nothing checks that read."""
 
@@ -134,10 +150,16 @@ class TxnState:
     """Pessimistic: the newest timestamp of its locks."""
 
     read_keys: set[bytes] = field(default_factory=set)
-    """Pessimistic: keys read without a lock. Their locks must not pass over a change made since."""
+    """Keys read without a lock, unless it is optimistic and has ``reads``. No write may pass over a change since."""
 
     read_ranges: list[tuple[bytes, bytes]] = field(default_factory=list)
-    """The same for scans."""
+    """Pessimistic: the same for scans."""
+
+    scanned: list[Range] = field(default_factory=list)
+    """With snapshot isolation: the ranges that its scans and counts were asked for."""
+
+    is_snapshot: bool = False
+    """It cannot write, so it need not remember its reads."""
 
     reads: ReadSet | None = None
     """Serializable: what it has read. None: snapshot isolation."""
@@ -168,6 +190,16 @@ class TxnState:
         """The size of what its commit writes, and of what it reads again."""
         return self.size_bytes if self.reads is None else self.size_bytes + self.reads.size_bytes
 
+    @property
+    def primaries(self) -> list[bytes]:
+        """The keys whose locks need heartbeats."""
+        return [key for key in (self.primary, self.range_primary) if key is not None]
+
+    @property
+    def protects_scans(self) -> bool:
+        """Whether it locks the ranges that it reads. With snapshot isolation a change there is no conflict."""
+        return self.is_pessimistic and self.reads is not None
+
     def check_open(self) -> None:
         """Errors: ClosedError if the transaction has ended."""
         if self.phase is not Phase.OPEN:
@@ -196,8 +228,8 @@ class TxnState:
     def add(self, key: bytes, amount: int, expiry: Expiry | None, summing: Summing) -> None:
         """Buffer an add. Errors: TransactionTooLargeError, and those of ``summing``; nothing is buffered then."""
         self.check_open()
-        if key in self.writes:
-            value = self.writes[key]
+        if key in self.writes or key in self.deleted:
+            value = self.writes.get(key)
             self.write(key, summing(key, value, amount), expiry if value is None else self.expiries.get(key))
         elif (earlier := self.adds.get(key)) is not None:
             self.adds[key] = Add(int(decimal_sum(key, b"%d" % earlier.amount, amount)), earlier.expiry, summing)
@@ -245,6 +277,8 @@ class TxnState:
 
     def hold(self, locks: Mapping[bytes, HeldLock]) -> None:
         """Take new locks."""
+        for key, lock in locks.items() if self.deleted else ():
+            lock.has_value &= key not in self.deleted
         self.locks.update(locks)
         self._note_own({key: lock for key, lock in locks.items() if lock.has_value and key not in self.writes})
 
@@ -280,8 +314,8 @@ class TxnState:
         """The same for some keys."""
         found: Changes = {}
         for key in keys if self.writes or self.locks else ():
-            if key in self.writes:
-                found[key] = self.writes[key]
+            if key in self.writes or (self.deleted and key in self.deleted):
+                found[key] = self.writes.get(key)
             elif (held := self.locks.get(key)) is not None and held.has_value:
                 found[key] = held.value
         return found
@@ -297,11 +331,25 @@ class TxnState:
 
     def note_read(self, keys: list[bytes]) -> None:
         """Remember keys that were read without a lock."""
-        if self.is_pessimistic:
+        if self.is_pessimistic or (self.reads is None and not self.is_snapshot):
             self.read_keys.update(keys)
             if len(self.read_keys) > READ_KEYS_MAX:
                 self.read_keys.clear()
                 self.read_ranges = [(b"", b"")]
+
+    def note_scan(self, low: bytes, high: bytes) -> None:
+        """Remember a range that is being read."""
+        if self.is_pessimistic:
+            self.read_ranges.append((low, high))
+        if self.reads is None and not self.is_snapshot:
+            self.scanned.append((low, high))
+
+    def has_read_in(self, wanted: Range) -> bool:
+        """With snapshot isolation: whether it may have read a key of the range that it has not deleted since."""
+        ranges = NO_RANGES.plus([*self.scanned, *self.read_ranges])
+        if any(ranges.outside(*part) != [part] for part in self.deleted.outside(*wanted)):
+            return True
+        return any(holds(wanted, key) for key in self.read_keys.copy())
 
     def was_read(self, key: bytes) -> bool:
         """Whether a plain read has seen the key."""

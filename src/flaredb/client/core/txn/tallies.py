@@ -6,10 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from flaredb.client.core.batches import REGIONS_ASKED_FOR
 from flaredb.client.core.deadlines import range_too_large
 from flaredb.client.core.errors import ClientError, NotSupportedError
-from flaredb.client.core.history import History
 from flaredb.client.core.results import RangeSize
 from flaredb.client.core.scans import PageRequest, advance
 from flaredb.client.core.steps import Plan, Together
@@ -18,7 +16,7 @@ from flaredb.client.core.txn.features import ask_features, has_feature
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import OwnRows
 from flaredb.client.core.txn.read_set import ReadRange
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.regions import TxnCore, cut_range
 from flaredb.client.core.txn.state import HeldLock, TxnState
 from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
@@ -43,17 +41,19 @@ def count(
     own = txn.own_rows()
     if txn.adds and (adds := txn.adds_between(low, high)):  # these keys exist, whatever the snapshot has
         own = OwnRows.of(dict(own.between(low, high, with_deleted=True)) | dict.fromkeys(adds, b""), 0)
-    others = yield from count_others(core, view, low, high, own, deadline_ms)
+    others = {}
+    for part in txn.deleted.outside(low, high):
+        others[part] = yield from count_others(core, view, *part, own, deadline_ms)
     entries = list(own.between(low, high))
     locks = [(key, entry) for key, entry in entries if isinstance(entry, HeldLock)]
     txn.note_scanned_locks(locks)
-    if txn.is_pessimistic:
-        txn.read_ranges.append((low, high))
+    txn.note_scan(low, high)
     if txn.reads is not None:
-        counted = ReadRange(low, high, False, True, own.keys, counted_beside=own)
-        counted.digest.rows, counted.digest.size_bytes = others, others * CHECK_BYTES_PER_KEY
-        txn.reads.ranges[counted] = None
-    return others + len(entries) - sum(lock.value is None for _, lock in locks)
+        for part, keys in others.items():
+            counted = ReadRange(*part, False, True, own.keys, counted_beside=own)
+            counted.digest.rows, counted.digest.size_bytes = keys, keys * CHECK_BYTES_PER_KEY
+            txn.reads.ranges[counted] = None
+    return sum(others.values()) + len(entries) - sum(lock.value is None for _, lock in locks)
 
 
 def count_others(
@@ -142,7 +142,7 @@ def estimate(core: TxnCore, low: bytes, high: bytes, deadline_ms: int) -> Plan[R
     if not (yield from has_feature(core, Feature.COUNTS, low, deadline_ms)):
         raise _cannot_estimate()
     view = ReadView((yield from core.timestamp(deadline_ms)))
-    parts = yield from _by_region(core, low, high, deadline_ms)
+    parts = yield from cut_range(core, low, high, deadline_ms)
     scans = max(ESTIMATE_SCANS // max(len(parts), 1), ESTIMATE_SCANS_MIN)
     plans = [_estimate_part(core, view, *part, scans, deadline_ms) for part in parts]
     outcomes = (yield Together(plans, core.options.batches_at_once)) if plans else []
@@ -151,20 +151,6 @@ def estimate(core: TxnCore, low: bytes, high: bytes, deadline_ms: int) -> Plan[R
         if isinstance(outcome, Exception):
             raise range_too_large(outcome) if sizes and isinstance(outcome, ClientError) else outcome
     return RangeSize(sum(each.rows for each in sizes), sum(each.size_bytes for each in sizes))
-
-
-def _by_region(core: TxnCore, low: bytes, high: bytes, deadline_ms: int) -> Plan[list[tuple[bytes, bytes]]]:
-    parts = []
-    while not high or low < high:
-        route = core.cache.find(low, core.now_ms()) or (
-            yield from core.locate(low, deadline_ms, History(core.now_ms()), count=REGIONS_ASKED_FOR)
-        )
-        end = route.region.end_key
-        parts.append((low, min(end, high) if end and high else end or high))
-        if not end:
-            break
-        low = end
-    return parts
 
 
 def _estimate_part(

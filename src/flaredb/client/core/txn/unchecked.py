@@ -11,7 +11,7 @@ class UncheckedState:
     """Stands for a TxnState in such reads. They share all else with the others: the snapshot, the writes, the end."""
 
     reads = None
-    is_pessimistic = False
+    is_pessimistic = protects_scans = False
 
     def __init__(self, txn: TxnState) -> None:
         vars(self)["_txn"] = txn
@@ -23,6 +23,9 @@ class UncheckedState:
         setattr(self._txn, name, value)
 
     def note_read(self, _keys: object) -> None:
+        """Remember nothing."""
+
+    def note_scan(self, _low: bytes, _high: bytes) -> None:
         """Remember nothing."""
 
     def note_scanned_locks(self, _locks: object) -> None:

@@ -10,11 +10,11 @@ from collections.abc import Container
 
 from flaredb.client.core.errors import ConflictError, shown
 from flaredb.client.core.scans import BEYOND_ALL_KEYS
-from flaredb.client.core.steps import Plan, Together
+from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet, RowsDigest, mark_of
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.regions import TxnCore, run_together
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.tallies import count_others
 from flaredb.client.core.txn.view import ReadView, SeenTxns
@@ -35,10 +35,8 @@ def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, de
         plans.append(_check_keys(core, view, txn.reads, keys, deadline_ms))
     if len(plans) == 1:
         yield from plans[0]
-        return
-    for outcome in (yield Together(plans, core.options.batches_at_once)):
-        if isinstance(outcome, Exception):
-            raise outcome
+    else:
+        yield from run_together(core, plans)
 
 
 def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
@@ -85,7 +83,7 @@ def _check_range(core: TxnCore, view: ReadView, all_reads: ReadSet, before: Read
         has_changed = keys != before.digest.rows
     else:
         cursor = reads.open_cursor(low, high, before.digest.rows + 1, before.reverse, before.keys_only)
-        cursor.view, cursor.left_out = view, before.own_keys
+        cursor.view, cursor.left_out, cursor.deleted = view, before.own_keys, before.deleted
         now = RowsDigest()
         while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
             now.add(rows, before.own_keys)

@@ -1,0 +1,63 @@
+"""Sets of key ranges. As everywhere in the client, a range is [low, high), and an empty ``high`` means no bound."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator
+
+from flaredb.client.core.scans import BEYOND_ALL_KEYS
+
+Range = tuple[bytes, bytes]
+
+
+class KeyRanges:
+    """Ranges in ascending order, of which none touches another. They never change, so a scan can keep them."""
+
+    __slots__ = ("_bounds",)
+
+    def __init__(self, bounds: list[bytes]) -> None:
+        """``bounds``: the low and the high one of each range."""
+        self._bounds = bounds
+
+    def __len__(self) -> int:
+        return len(self._bounds) // 2
+
+    def __iter__(self) -> Iterator[Range]:
+        return _pairs(self._bounds)
+
+    def __contains__(self, key: bytes) -> bool:
+        return bisect_right(self._bounds, key) % 2 == 1
+
+    def plus(self, ranges: Iterable[Range]) -> KeyRanges:
+        """These ranges joined with others."""
+        bounds = self._bounds.copy()
+        for low, high in ranges:
+            if low < (high := high or BEYOND_ALL_KEYS):
+                first, last = bisect_left(bounds, low), bisect_right(bounds, high)
+                bounds[first:last] = [low] * (first % 2 == 0) + [high] * (last % 2 == 0)
+        return KeyRanges(bounds)
+
+    def outside(self, low: bytes, high: bytes) -> list[Range]:
+        """The parts of [low, high) that are in none of the ranges."""
+        if low >= (high := high or BEYOND_ALL_KEYS):
+            return []
+        first, last = bisect_right(self._bounds, low), bisect_left(self._bounds, high)
+        return list(_pairs([low] * (first % 2 == 0) + self._bounds[first:last] + [high] * (last % 2 == 0)))
+
+    def around(self, key: bytes, below: bool) -> Range | None:
+        """The range that holds ``key``, or what is just below it. Its ``high`` is never empty."""
+        at = (bisect_left if below else bisect_right)(self._bounds, key)
+        return (self._bounds[at - 1], self._bounds[at]) if at % 2 else None
+
+
+NO_RANGES = KeyRanges([])
+
+
+def _pairs(bounds: list[bytes]) -> Iterator[Range]:
+    for low, high in zip(bounds[::2], bounds[1::2], strict=True):
+        yield low, b"" if high == BEYOND_ALL_KEYS else high
+
+
+def holds(key_range: Range, key: bytes) -> bool:
+    """Whether the key is in the range."""
+    return key_range[0] <= key and (not key_range[1] or key < key_range[1])

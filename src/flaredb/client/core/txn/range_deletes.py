@@ -1,0 +1,126 @@
+"""The call delete_range of a transaction.
+
+A small range is read, and its keys are deleted one by one. A large one is only noted: the commit deletes whatever it
+holds then, with a request to each region (ADR 68).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from flaredb.client.core.results import Row
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.features import ask_features
+from flaredb.client.core.txn.keeping import keep_alive
+from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
+from flaredb.client.core.txn.locking import lock_keys
+from flaredb.client.core.txn.range_locks import can_lock_ranges, protect
+from flaredb.client.core.txn.read_set import ReadRange
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, TxnState
+from flaredb.client.core.txn.view import ReadView
+from flaredb.model.features import Feature
+from flaredb.txn.commands import RangeMode
+
+SMALL_KEYS_MAX = 256
+"""A range with more keys is large. Each range delete leaves its stores a tombstone to keep in memory."""
+
+Deadline = Callable[[], int]
+"""Returns the deadline of a request that begins now."""
+
+
+def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadline) -> Plan[None]:
+    """Errors: TransactionTooLargeError; those of lock_keys. The transaction has then neither read nor deleted a key."""
+    txn.check_open()
+    if not NO_RANGES.outside(*wanted):
+        return
+    # Until the range proves small this is no read of the transaction: one that has read nothing never conflicts.
+    view = txn.view or ReadView(max(txn.start_ts, txn.for_update_ts) or (yield from core.timestamp(deadline_ms())))
+    began_ms = core.now_ms()
+    cursor = _keys_of(txn, wanted, view)
+    rows: list[Row] = []
+    while not cursor.is_over and len(rows) <= SMALL_KEYS_MAX:
+        cursor.page_rows = SMALL_KEYS_MAX + 1
+        rows += yield from reads.next_page(core, cursor, deadline_ms())
+    is_large = len(rows) > SMALL_KEYS_MAX and (yield from _may_skip_keys(core, txn, wanted, deadline_ms()))
+    txn.check_open()
+    if is_large:
+        yield from _delete_whole(core, txn, wanted, deadline_ms)
+        return
+    if txn.protects_scans and cursor.is_over:
+        txn.size_with(dict.fromkeys(key for key, _ in rows))  # what is too large takes no lock
+        before = txn.exclusive
+        yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline_ms())
+        if txn.exclusive is not before and txn.view is None:  # its snapshot is to be taken under the lock
+            yield from delete_range(core, txn, wanted, deadline_ms)
+            return
+    if txn.view is None and txn.start_ts <= view.ts:
+        if not txn.start_ts:
+            txn.start_ts, txn.began_ms = view.ts, began_ms
+        txn.view = view
+        yield from keep_alive(core, txn)
+    if txn.view is view:
+        yield from _delete_keys(core, txn, wanted, cursor, rows, deadline_ms)
+    else:  # a scan has begun the transaction meanwhile
+        yield from delete_range(core, txn, wanted, deadline_ms)
+
+
+def _keys_of(txn: TxnState, wanted: Range, view: ReadView) -> reads.TxnCursor:
+    cursor = reads.open_cursor(*wanted, None, False, True, txn.own_rows())
+    cursor.view, cursor.deleted = view, txn.deleted
+    return cursor
+
+
+def _may_skip_keys(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: int) -> Plan[bool]:
+    """Whether the range may be deleted without knowing its keys."""
+    if txn.reads is None and txn.has_read_in(wanted):
+        return False  # with snapshot isolation only the delete of each key finds out that it has changed since
+    if core.features.has(Feature.RANGE_LOCKS):
+        yield from ask_features(core, wanted[0], deadline_ms)  # a store may have gone back, and the commit would fail
+    return (yield from can_lock_ranges(core, wanted[0], deadline_ms))
+
+
+def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadline) -> Plan[None]:
+    own = dict.fromkeys(key for key, _ in txn.own_rows().between(*wanted))
+    own.update(dict.fromkeys(key for key in txn.checked if holds(wanted, key)))
+    if not txn.writes and not own:
+        own[wanted[0] or b"\x00"] = None  # a commit needs a key, as its primary
+    txn.size_with(own)
+    if txn.is_pessimistic:
+        yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline_ms())
+        yield from lock_keys(core, txn, list(own), False, deadline_ms())
+    txn.write_all(own)
+    txn.adds = {key: add for key, add in txn.adds.items() if not holds(wanted, key)}
+    txn.deleted = txn.deleted.plus([wanted])
+
+
+def _delete_keys(
+    core: TxnCore, txn: TxnState, wanted: Range, cursor: reads.TxnCursor, rows: list[Row], deadline_ms: Deadline
+) -> Plan[None]:
+    """``rows``: those that the cursor has returned."""
+    assert cursor.view is not None
+    passed = ReadRange(*wanted, False, True, cursor.left_out, deleted=cursor.deleted)
+    keys = dict.fromkeys(txn.adds_between(*wanted))
+    size_bytes = 0
+    while rows:
+        passed.digest.add(rows, passed.own_keys)
+        keys.update(dict.fromkeys(key for key, _ in rows))
+        size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
+        txn.check_size(size_bytes, rows[-1][0], "use the database's delete_range with in_batches=True")
+        rows = yield from reads.next_page(core, cursor, deadline_ms())
+        txn.check_open()
+    if txn.is_pessimistic:
+        txn.size_with(keys)  # what is too large takes no lock
+        txn.read_ranges.append(wanted)
+        try:
+            yield from lock_keys(core, txn, list(keys), False, deadline_ms())
+        except Exception:
+            txn.read_ranges.remove(wanted)
+            raise
+    txn.write_all(keys)
+    txn.note_scanned_locks(cursor.locks_met)
+    if txn.reads is not None:
+        txn.reads.ranges[passed] = None
+    if keys and not cursor.deleted:
+        reads.note_replaced(cursor.view, *wanted, txn.own_rows().keys)

@@ -1,0 +1,214 @@
+"""Locks on ranges (ADR 68): those that protect a range from other writers, and the prewrite of a range delete.
+
+Protection only helps a transaction to commit. It can lapse unnoticed, so the commit checks the reads as always.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from flaredb.client.core.errors import ClientError, ConflictError, NotSupportedError, RequestRefusedError
+from flaredb.client.core.steps import Background, GivenUp, Plan
+from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.features import PROBE_AGAIN_MS, has_feature
+from flaredb.client.core.txn.keeping import keep_alive
+from flaredb.client.core.txn.key_errors import AGAIN, error_of
+from flaredb.client.core.txn.key_ranges import Range, holds
+from flaredb.client.core.txn.locking import wait_timeout
+from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
+from flaredb.client.core.txn.regions import TxnCore, ask_first_region, run_by_range
+from flaredb.client.core.txn.releasing import release_ranges
+from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.view import ReadView
+from flaredb.model.features import Feature
+from flaredb.txn.answers import Locked, LockInfo, PessimisticLockAnswer
+from flaredb.txn.commands import LockRange, Mutation, Op, RangeMode, ResolveLock
+
+PROTECTED_MAX = 256
+"""A transaction with so many separate range locks protects no more scans: each lock costs its store more."""
+
+EXTENSIONS_MAX = 2
+"""A scan with a limit extends its lock so often to rows that have moved. Then it locks all that it was asked for."""
+
+
+def can_lock_ranges(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bool]:
+    """Whether all stores have range locks. Errors: ClientError."""
+    if core.now_ms() < core.ranges_refused_until_ms:
+        return False
+    return (yield from has_feature(core, Feature.RANGE_LOCKS, key, deadline_ms))
+
+
+def _lock_part(
+    core: TxnCore,
+    part: Range,
+    make: Callable[[bytes, bytes], LockRange],
+    on_locks: Callable[[list[LockInfo]], None],
+    deadline_ms: int,
+) -> Plan[bytes]:
+    """Lock a range as far as its first region goes. Result: the end of that. Errors: NotSupportedError and others."""
+    waits = LockWait()
+    while True:
+        answer: PessimisticLockAnswer
+        try:
+            answer, end = yield from waits.blaming(ask_first_region(core, part, make, deadline_ms))
+            if not answer.errors:
+                return end
+            if not isinstance(answer.errors[0], Locked):
+                raise error_of(answer.errors[0], part[0])
+        except RequestRefusedError as error:
+            core.ranges_refused_until_ms = core.now_ms() + PROBE_AGAIN_MS
+            raise NotSupportedError(f"a store has refused to lock a range ({error})") from error
+        locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
+        on_locks(locks)
+        yield from clear_way(core, locks, waits, deadline_ms)
+
+
+# ---------------------------------------------------------------- protection
+
+
+def protect(core: TxnCore, txn: TxnState, wanted: Range, mode: RangeMode, deadline_ms: int) -> Plan[None]:
+    """Keep other writers out of a range until the transaction ends. Without range locks it does nothing.
+
+    The regions are locked in key order, so that two who want the same range do not wait for each other. A snapshot that
+    the transaction takes afterwards has all earlier writes. Errors: DeadlockError, LockTimeoutError and others.
+    """
+    parts = (txn.shared if mode is RangeMode.SHARED else txn.exclusive).outside(*wanted)
+    if not parts or wanted[1] == b"\x00" or not (yield from can_lock_ranges(core, parts[0][0], deadline_ms)):
+        return
+    phase = txn.phase
+    if not txn.start_ts:
+        ts = yield from core.timestamp(deadline_ms)
+        if not txn.start_ts:  # another call of this transaction may have been quicker
+            txn.start_ts, txn.began_ms = ts, core.now_ms()
+    if phase is not Phase.COMMITTING or txn.phase is not phase:
+        txn.check_open()
+    yield from keep_alive(core, txn)
+    try:
+        for low, high in parts:
+            # No key is as long as the bound behind the longest one.
+            yield from _protect_part(core, txn, (low[: core.options.key_size_bytes_max], high), mode, deadline_ms)
+    except NotSupportedError:
+        pass
+    except (ClientError, GivenUp):
+        yield from _release_if_late(core, txn)
+        raise
+    if txn.phase is not phase:
+        yield from _release_if_late(core, txn)
+        txn.check_open()
+    if txn.view is None:
+        ts = yield from core.timestamp(deadline_ms)
+        txn.for_update_ts = max(txn.for_update_ts, ts)
+
+
+def _protect_part(core: TxnCore, txn: TxnState, part: Range, mode: RangeMode, deadline_ms: int) -> Plan[None]:
+    def make(low: bytes, high: bytes) -> LockRange:
+        txn.asked_ranges = txn.asked_ranges.plus([(low, high)])
+        if txn.range_primary is None or txn.range_primary not in txn.shared:
+            # Hardly a key in use: the transaction's own lock on that would name another primary.
+            fits = len(low) < core.options.key_size_bytes_max and holds((low, high), low + b"\x00")
+            txn.range_primary = low + b"\x00" if fits else low
+        return LockRange(
+            [Mutation(Op.PESSIMISTIC_LOCK, low)],
+            txn.range_primary,
+            txn.start_ts,
+            txn.lock_ttl_ms + core.now_ms() - txn.began_ms,
+            max(txn.start_ts, txn.for_update_ts),
+            is_first_lock=False,  # it is placed before it waits for the holders of keys, so others may wait for it
+            wait_timeout=wait_timeout(core, deadline_ms),
+            end_key=high,
+            mode=mode,
+        )
+
+    low, high = part
+    phase = txn.phase
+    while txn.phase is phase:
+        end = yield from _lock_part(core, (low, high), make, lambda _locks: None, deadline_ms)
+        txn.shared = txn.shared.plus([(low, end)])
+        if mode is RangeMode.EXCLUSIVE:
+            txn.exclusive = txn.exclusive.plus([(low, end)])
+        if end == high:
+            return
+        low = end
+
+
+def _release_if_late(core: TxnCore, txn: TxnState) -> Plan[None]:
+    """A request that waited in the store may have got its lock after the transaction has released the others."""
+    if txn.phase not in (Phase.OPEN, Phase.COMMITTING):
+        yield Background(release_ranges(core, txn))
+
+
+def protect_reading(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: int) -> Plan[None]:
+    """Protect a range that a pessimistic, serializable transaction is about to read. Errors: those of protect."""
+    if len(txn.shared) < PROTECTED_MAX:
+        yield from protect(core, txn, wanted, RangeMode.SHARED, deadline_ms)
+
+
+def protect_scan(core: TxnCore, txn: TxnState, cursor: reads.TxnCursor, deadline_ms: int) -> Plan[None]:
+    """The same for a scan that has not begun. One with a limit first finds out how far it will get."""
+    whole = cursor.low, cursor.high
+    if len(txn.shared) >= PROTECTED_MAX or not txn.shared.outside(*whole):
+        return
+    if cursor.limit is not None and (yield from can_lock_ranges(core, cursor.low, deadline_ms)):
+        view = txn.view or ReadView((yield from core.timestamp(deadline_ms)))
+        for _ in range(EXTENSIONS_MAX):
+            needed = yield from _extent(core, cursor, view, deadline_ms)
+            yield from protect_reading(core, txn, needed, deadline_ms)
+            if txn.view is not None or needed == whole:
+                return
+            view = ReadView(max(txn.start_ts, txn.for_update_ts))  # the snapshot that the scan will get
+            if not txn.shared.outside(*(yield from _extent(core, cursor, view, deadline_ms))):
+                return
+    yield from protect_reading(core, txn, whole, deadline_ms)
+
+
+def _extent(core: TxnCore, scan: reads.TxnCursor, view: ReadView, deadline_ms: int) -> Plan[Range]:
+    """The part of its range that a scan with a limit would pass."""
+    cursor = reads.open_cursor(scan.low, scan.high, scan.limit, scan.reverse, True, scan.own)
+    cursor.view, cursor.deleted = view, scan.deleted
+    while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
+        if cursor.limit == 0:
+            return (rows[-1][0], scan.high) if scan.reverse else (scan.low, rows[-1][0] + b"\x00")
+    return scan.low, scan.high
+
+
+# ---------------------------------------------------------------- range deletes
+
+
+def prewrite_deletes(
+    core: TxnCore,
+    txn: TxnState,
+    primary: bytes,
+    ttl_ms: int,
+    give_way: Callable[[list[LockInfo]], None],
+    deadline_ms: int,
+) -> Plan[None]:
+    """Prewrite the transaction's range deletes in all regions at once. Errors: ConflictError; other ClientErrors."""
+
+    def make(low: bytes, high: bytes) -> LockRange:
+        return LockRange(
+            [Mutation(Op.PESSIMISTIC_LOCK, low)],
+            primary,
+            txn.start_ts,
+            ttl_ms + core.now_ms() - txn.began_ms,
+            max(txn.start_ts, txn.for_update_ts),
+            wait_timeout=-1,
+            end_key=high,
+            mode=RangeMode.DELETE,
+        )
+
+    lock = partial(_lock_part, core, make=make, on_locks=give_way, deadline_ms=deadline_ms)
+    try:
+        yield from run_by_range(core, txn.deleted, lock, deadline_ms)
+    except NotSupportedError as error:  # the next attempt deletes key by key
+        raise ConflictError(f"{error}: {AGAIN}") from error
+
+
+def finish_deletes(core: TxnCore, txn: TxnState, commit_ts: int) -> Plan[None]:
+    """Commit the range deletes of a transaction that has ended, or with 0 roll them back. For the background."""
+    deadline_ms, command = core.now_ms() + CLEANUP_MS, ResolveLock({txn.start_ts: commit_ts}, [])
+
+    def finish(part: Range) -> Plan[bytes]:
+        return (yield from ask_first_region(core, part, lambda _low, _high: command, deadline_ms))[1]
+
+    return run_by_range(core, txn.deleted, finish, deadline_ms)
