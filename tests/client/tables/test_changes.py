@@ -233,6 +233,19 @@ def test_two_programs_share_a_rewrite(db, old):
     assert [found.votes for found in old.scan()] == [1] * 6
 
 
+def test_a_program_leaves_a_job_to_another_for_as_long_as_that_advances_it(db, old, monkeypatch):
+    monkeypatch.setattr("flaredb.client.tables.sync_jobs.FOLLOW_MS", 1)
+    own = []
+
+    def other_goes_on(report):
+        if report.rows < 4:
+            one_batch(declare(db).rewrite, "vote", vote, batch=1)
+
+    old.rewrite("vote", lambda found: own.append(found.number) or vote(found), batch=1, progress=other_goes_on)
+    assert own == [0, 4, 5]
+    assert [found.votes for found in old.scan()] == [1] * 6
+
+
 def test_a_rewrite_changes_a_row_once_although_it_moves_it_ahead(db):
     issues = declare(db)
     issues.put_many(issue(number) for number in range(0, 100, 10))

@@ -1,7 +1,7 @@
 """Work on all rows, in batches. ``sync_jobs.py`` is generated from this file: scripts/gen_sync_calls.py.
 
-A batch is one transaction that also stores how far the job is. So it takes effect once, whoever is killed, and two
-programs that run the same job conflict instead of repeating each other's work.
+A batch is one transaction that also stores how far the job is. So it takes effect once, whoever is killed. A program
+that finds the job advanced by another one waits while that goes on, since their batches would only conflict.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import CodecError, KeyTooLargeError, TableError, TransactionTooLargeError, UniqueError
+from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.declaration import Declaration
@@ -21,11 +22,15 @@ from flaredb.client.tables.records import RecordType
 from flaredb.client.tables.results import Progress
 from flaredb.client.tables.stored import Definition, Job, StoredIndex, span
 from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.client.views.joining import client_of
 from flaredb.tuples import unpack
 
 R = TypeVar("R")
 
 BATCH_ROWS = 200
+
+FOLLOW_MS = 500
+"""After so long without another program's progress, this one goes on with a job."""
 
 LONG_CALL_S = 600
 """The timeout of a count or delete that covers a whole table."""
@@ -187,14 +192,18 @@ class Jobs(Generic[R]):
         """Call ``step`` for batch after batch, until the job is done."""
         layout, size, attempts, total = self._layout, self._batch, 0, None
         job_key = layout.below(kind, name)
+        seen: Job | None = None
 
-        async def one_batch(txn: Transaction) -> Job:
-            nonlocal size, attempts
-            if attempts:  # fewer rows meet fewer writers
-                size = max(1, size // 2)
-            attempts += 1
+        async def one_batch(txn: Transaction) -> tuple[Job, bool]:
+            """Returns the job, and whether another program has advanced it."""
+            nonlocal size, attempts, seen
             data = await txn.get(job_key)
             job = Job() if data is None else msgspec.json.decode(data, type=Job)
+            if data is not None and seen not in (None, job):
+                return job, True
+            if attempts:  # fewer rows meet fewer writers
+                size = max(1, size // 2)
+            attempts, seen = attempts + 1, replace(job)
             if job.end == Job().end:  # so that it ends, however fast rows are added
                 last = await self._keys(txn, job, 1, reverse=True)
                 job.end = last[0] + b"\x00" if last else b""
@@ -208,19 +217,19 @@ class Jobs(Generic[R]):
                 await txn.delete(job_key)
             else:
                 await txn.put(job_key, msgspec.json.encode(job))
-            return job
+            return job, False
 
         while True:
             try:
                 # Rows are locked, and those that are inserted meanwhile do not count. Pessimistic locks would stop
                 # writers for much longer after a kill.
-                job = await self._db.run_transaction(one_batch, isolation="snapshot")
+                job, is_followed = await self._db.run_transaction(one_batch, isolation="snapshot")
             except TransactionTooLargeError:
                 if size == 1:
                     raise
                 continue
             size, attempts = min(self._batch, size * 2 if attempts == 1 else size), 0
-            self._rows_done = job.rows
+            self._rows_done, seen = job.rows, job
             if self._progress is not None:
                 if total is None and not job.is_done:
                     left = await self._db.count(layout.rows + job.start, layout.rows + job.end, timeout=LONG_CALL_S)
@@ -228,8 +237,14 @@ class Jobs(Generic[R]):
                 self._progress(Progress(name, job.rows, job.rows if job.is_done else max(total or 0, job.rows)))
             if job.is_done:
                 return job
+            if is_followed:
+                await client_of(self._db)._run(_wait(FOLLOW_MS), LONG_CALL_S)
 
     async def _keys(self, txn: Transaction, job: Job, limit: int, reverse: bool = False) -> list[bytes]:
         rows = self._layout.rows
         names = txn.scan(rows + job.start, rows + job.end, keys_only=True, reverse=reverse, limit=limit)
         return [name[len(rows) :] async for name in names]
+
+
+def _wait(ms: int) -> Plan[None]:
+    yield Wait(ms)

@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import CodecError, KeyTooLargeError, TableError, TransactionTooLargeError, UniqueError
+from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import RecordType
 from flaredb.client.tables.results import Progress
@@ -17,11 +18,15 @@ from flaredb.client.tables.stored import Definition, Job, StoredIndex, span
 from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.client.views.joining import client_of
 from flaredb.tuples import unpack
 
 R = TypeVar("R")
 
 BATCH_ROWS = 200
+
+FOLLOW_MS = 500
+"""After so long without another program's progress, this one goes on with a job."""
 
 LONG_CALL_S = 600
 """The timeout of a count or delete that covers a whole table."""
@@ -183,14 +188,18 @@ class Jobs(Generic[R]):
         """Call ``step`` for batch after batch, until the job is done."""
         layout, size, attempts, total = self._layout, self._batch, 0, None
         job_key = layout.below(kind, name)
+        seen: Job | None = None
 
-        def one_batch(txn: Transaction) -> Job:
-            nonlocal size, attempts
-            if attempts:  # fewer rows meet fewer writers
-                size = max(1, size // 2)
-            attempts += 1
+        def one_batch(txn: Transaction) -> tuple[Job, bool]:
+            """Returns the job, and whether another program has advanced it."""
+            nonlocal size, attempts, seen
             data = txn.get(job_key)
             job = Job() if data is None else msgspec.json.decode(data, type=Job)
+            if data is not None and seen not in (None, job):
+                return job, True
+            if attempts:  # fewer rows meet fewer writers
+                size = max(1, size // 2)
+            attempts, seen = attempts + 1, replace(job)
             if job.end == Job().end:  # so that it ends, however fast rows are added
                 last = self._keys(txn, job, 1, reverse=True)
                 job.end = last[0] + b"\x00" if last else b""
@@ -204,19 +213,19 @@ class Jobs(Generic[R]):
                 txn.delete(job_key)
             else:
                 txn.put(job_key, msgspec.json.encode(job))
-            return job
+            return job, False
 
         while True:
             try:
                 # Rows are locked, and those that are inserted meanwhile do not count. Pessimistic locks would stop
                 # writers for much longer after a kill.
-                job = self._db.run_transaction(one_batch, isolation="snapshot")
+                job, is_followed = self._db.run_transaction(one_batch, isolation="snapshot")
             except TransactionTooLargeError:
                 if size == 1:
                     raise
                 continue
             size, attempts = min(self._batch, size * 2 if attempts == 1 else size), 0
-            self._rows_done = job.rows
+            self._rows_done, seen = job.rows, job
             if self._progress is not None:
                 if total is None and not job.is_done:
                     left = self._db.count(layout.rows + job.start, layout.rows + job.end, timeout=LONG_CALL_S)
@@ -224,8 +233,14 @@ class Jobs(Generic[R]):
                 self._progress(Progress(name, job.rows, job.rows if job.is_done else max(total or 0, job.rows)))
             if job.is_done:
                 return job
+            if is_followed:
+                client_of(self._db)._run(_wait(FOLLOW_MS), LONG_CALL_S)
 
     def _keys(self, txn: Transaction, job: Job, limit: int, reverse: bool = False) -> list[bytes]:
         rows = self._layout.rows
         names = txn.scan(rows + job.start, rows + job.end, keys_only=True, reverse=reverse, limit=limit)
         return [name[len(rows) :] for name in names]
+
+
+def _wait(ms: int) -> Plan[None]:
+    yield Wait(ms)
