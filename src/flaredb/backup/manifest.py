@@ -3,6 +3,7 @@
 backups/ID.json         manifest: a line with the SHA-256 of the rest, then JSON
 chunks/AB/ABCDEF...     rows (wire/snapshots.py) compressed by zlib, named by the SHA-256 of the uncompressed bytes
 running/...             markers of backups and of pruning under way (markers.py)
+log/...                 continuous backups (segments.py)
 """
 
 from __future__ import annotations
@@ -34,6 +35,10 @@ CHUNKS = "chunks/"
 RUNNING = "running/"
 NEWEST_AMONG = 50
 """Ids show the clocks of several machines, so PD's timestamps decide which of the last so many backups is newest."""
+
+_START_OF_BASE = " "
+"""Another spelling of the empty key. FlareDB 0.3 restores such a backup, but its pruning takes it for one of another
+range, and so leaves the bases of a log alone."""
 
 SAMPLE_BYTES = 32 * 1024
 INCOMPRESSIBLE = 0.95
@@ -145,6 +150,12 @@ class Manifest(msgspec.Struct, frozen=True):
     timestamp_offset: Offset = NO_OFFSET
     """How far PD's timestamps were ahead of the clock."""
 
+    log: str = ""
+    """The continuous backup that it is a base of (windows.py); "": none."""
+
+    is_extra: bool = False
+    """It was made only because that log needed a base, so it does not count among the backups to keep."""
+
     @property
     def rows(self) -> int:
         """Number of keys in all column families."""
@@ -172,6 +183,8 @@ def new_id(now_s: float | None = None) -> str:
 
 def write_manifest(storage: Storage, manifest: Manifest) -> None:
     """Write the manifest. From then on the backup exists. Errors: StorageError."""
+    if manifest.log:
+        manifest = msgspec.structs.replace(manifest, start_key=_START_OF_BASE)
     body = json.dumps(msgspec.to_builtins(manifest), indent=1).encode()
     storage.put(f"{MANIFESTS}{manifest.id}.json", hashlib.sha256(body).hexdigest().encode() + b"\n" + body)
 
@@ -188,7 +201,7 @@ def read_manifest(storage: Storage, backup_id: str) -> Manifest:
         raise BackupDamaged(f"{name} cannot be read by this version: {error}") from error
     if manifest.format not in (FORMAT, FORMAT_EXPIRING):
         raise BackupDamaged(f"{name} has format {manifest.format}, this version reads formats up to {FORMAT_EXPIRING}")
-    return manifest
+    return msgspec.structs.replace(manifest, start_key="") if manifest.start_key == _START_OF_BASE else manifest
 
 
 def backup_ids(storage: Storage) -> list[str]:

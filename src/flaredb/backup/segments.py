@@ -1,0 +1,137 @@
+"""The files of a continuous backup (specs/004-multi-raft/contracts/backup-log.md).
+
+log/LOG/SINCE-UNTIL-COUNT       a segment: all changes of the database that were committed in (SINCE, UNTIL]
+log/LOG/pieces/SINCE-SHA256     the first changes of a segment that is too large for one file
+
+A segment states a fact about the cluster. So segments may overlap, and it does not matter who wrote them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple, TypeVar
+
+import msgspec
+
+from flaredb.backup.manifest import BackupDamaged, pack_chunk
+from flaredb.backup.storage import Storage
+from flaredb.model.timestamps import NO_OFFSET, Offset
+
+LOGS = "log/"
+LOG_FORMAT = 1
+
+Change = tuple[int, int, bytes, bytes | None, int]
+"""(commit_ts, start_ts, key, value or None for a delete, the timestamps' millisecond at which it expires or 0)."""
+
+T = TypeVar("T")
+
+_SEGMENT = re.compile(r"log/([^/]+)/(\d{20})-(\d{20})-(\d+)")
+_DIGEST_BYTES = 32
+
+
+class Segment(NamedTuple):
+    """What the name of a segment says."""
+
+    log: str
+    since: int
+    until: int
+    changes: int
+
+    @property
+    def name(self) -> str:
+        """Its file."""
+        return f"{LOGS}{self.log}/{self.since:020d}-{self.until:020d}-{self.changes}"
+
+
+class Content(msgspec.Struct, frozen=True):
+    """What is in the file of a segment."""
+
+    segment: Segment
+    offset: Offset
+    """How far timestamps were ahead of the clock when it was written."""
+
+    pieces: list[str]
+    changes: list[Change]
+    """Those that follow the pieces' changes."""
+
+
+def new_log_id(cluster_id: int, ts: int) -> str:
+    """The name of a log that begins behind a timestamp."""
+    return f"{cluster_id}-{ts:020d}"
+
+
+def segments_among(names: Iterable[str]) -> list[Segment]:
+    """The segments among files, by log and time."""
+    found = (match for name in names if (match := _SEGMENT.fullmatch(name)))
+    return sorted(Segment(match[1], int(match[2]), int(match[3]), int(match[4])) for match in found)
+
+
+def list_segments(storage: Storage, log: str = "") -> list[Segment]:
+    """The segments of a log, or of all. Errors: StorageError."""
+    return segments_among(storage.names(f"{LOGS}{log}/" if log else LOGS))
+
+
+def write_piece(storage: Storage, log: str, since: int, changes: Sequence[Change]) -> str:
+    """Write changes of the segment that will begin behind ``since``. Returns the piece. Errors: StorageError."""
+    data = _pack(changes)
+    piece = f"{since:020d}-{data[1 : 1 + _DIGEST_BYTES].hex()}"
+    storage.put(piece_name(log, piece), data)
+    return piece
+
+
+def piece_name(log: str, piece: str) -> str:
+    """The file of a piece."""
+    return f"{LOGS}{log}/pieces/{piece}"
+
+
+def write_segment(
+    storage: Storage,
+    segment: Segment,
+    changes: Sequence[Change],
+    offset: Offset = NO_OFFSET,
+    pieces: Sequence[str] = (),
+) -> None:
+    """From now on the segment exists. Pre: its pieces are written. Errors: StorageError."""
+    storage.put(segment.name, _pack(Content(segment, offset, [*pieces], [*changes])))
+
+
+def read_content(storage: Storage, segment: Segment) -> Content:
+    """The file of a segment. Errors: StorageError, BackupDamaged."""
+    content = _unpack(segment.name, storage.get(segment.name), Content)
+    if content.segment != segment:
+        raise BackupDamaged(f"{segment.name} is damaged: it has the content of {content.segment.name}")
+    return content
+
+
+def read_segment(storage: Storage, segment: Segment) -> Iterator[list[Change]]:
+    """The changes of a segment in commit order, one file at a time. Errors: StorageError, BackupDamaged."""
+    if not segment.changes:
+        return
+    content = read_content(storage, segment)
+    for piece in content.pieces:
+        name = piece_name(segment.log, piece)
+        data = storage.get(name)
+        if not piece.endswith(data[1 : 1 + _DIGEST_BYTES].hex()):
+            raise BackupDamaged(f"{name} is damaged: its checksum does not match")
+        yield _unpack(name, data, list[Change])
+    yield content.changes
+
+
+def _pack(content: object) -> bytes:
+    data = msgspec.msgpack.encode(content)
+    return bytes([LOG_FORMAT]) + hashlib.sha256(data).digest() + pack_chunk(data)
+
+
+def _unpack(name: str, packed: bytes, kind: type[T]) -> T:
+    if packed[:1] != bytes([LOG_FORMAT]):
+        raise BackupDamaged(f"{name} is damaged, or a later version wrote it: its format is not {LOG_FORMAT}")
+    try:
+        data = zlib.decompress(packed[1 + _DIGEST_BYTES :])
+        if hashlib.sha256(data).digest() != packed[1 : 1 + _DIGEST_BYTES]:
+            raise BackupDamaged(f"{name} is damaged: its checksum does not match")
+        return msgspec.msgpack.decode(data, type=kind)
+    except (zlib.error, msgspec.MsgspecError) as error:
+        raise BackupDamaged(f"{name} is damaged: {error}") from error
