@@ -16,6 +16,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import rows_range
 from flaredb.model.limits import MIB
 from flaredb.store.messages import AdminReceived, Input, RequestsReceived
+from flaredb.store.txn.copied_rows import open_rows
 from flaredb.store.writes.hold import HoldCommand, HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
 from flaredb.wire.backup_stream import (
     Answer,
@@ -114,8 +115,7 @@ class BackupSession:
             state = await self._ask(LookAtHold())
         self._close_readers()
         for led in state.led:
-            start, end = led.region.start_key, led.region.end_key
-            self._readers[start] = self._engine.range_reader(start, end or None)
+            self._readers[led.region.start_key] = open_rows(self._engine, led.region)
         self._led = {led.region.id: led for led in state.led}
         return Held([Led(encode_region(led.region), led.term, led.index) for led in state.led])
 
