@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from flaredb.engine.base import Engine, RangeReader
+from flaredb.engine.base import CF_RAFT, Engine, RangeReader
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
+from flaredb.model.keys import spans_key
 from flaredb.model.region import Region
 
 
@@ -15,6 +16,8 @@ class RegionView:
     region: Region
     index: int
     reader: RangeReader
+    spans: bytes = b""
+    """The record of its range locks and range tombstones, if it has any."""
 
 
 class RegionViews:
@@ -33,8 +36,9 @@ class RegionViews:
         self.forget(region.id)
         while len(self._waiting) >= self.KEPT_MAX:
             self.forget(next(iter(self._waiting)))
+        spans = self._engine.get(CF_RAFT, spans_key(region.id)) or b""
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
-        self._waiting[region.id] = RegionView(region, index, reader)
+        self._waiting[region.id] = RegionView(region, index, reader, spans)
 
     def of(self, region_id: RegionId) -> RegionView | None:
         """The view of a region, if it waits."""

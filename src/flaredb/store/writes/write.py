@@ -91,13 +91,15 @@ def propose_writes(
         return [] if _propose(peer, outbox, requests, size_bytes, now_ms, wall_ms, doubt_ms) else requests
     batch: list[Request] = []
     size_bytes = 0
-    is_long = False
+    is_alone = False
     share_bytes = min(config.batch_entry_size_bytes, config.raftstore.raft_entry_max_size_bytes)
     for at, request in enumerate(requests):
-        assert isinstance(request.command, (Write, LongWrite))
-        more_bytes = entry_size_bytes(request.command)
-        was_long, is_long = is_long, type(request.command) is LongWrite
-        if batch and (is_long or was_long or size_bytes + more_bytes > share_bytes):
+        command = request.command
+        assert isinstance(command, (Write, LongWrite))
+        more_bytes = entry_size_bytes(command)
+        # A restore's entry cuts all between its keys out of the range tombstones, so two restores must not share one.
+        was_alone, is_alone = is_alone, not isinstance(command, Write) or command.operations[-1][1] in TXN_CFS
+        if batch and (is_alone or was_alone or size_bytes + more_bytes > share_bytes):
             if not _propose(peer, outbox, batch, size_bytes, now_ms, wall_ms, doubt_ms):
                 return batch + requests[at:]
             batch, size_bytes = [], 0
