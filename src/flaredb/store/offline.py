@@ -19,6 +19,8 @@ from flaredb.model.keys import (
 from flaredb.model.region import Region
 from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replicas.lifecycle import empty_region, stage_removal
+from flaredb.store.txn.spans import load_spans
+from flaredb.txn.spans import Spans
 from flaredb.wire.records import StateCorrupted, load_record
 from flaredb.wire.states import ApplyState, decode_hard_state, decode_region
 
@@ -45,6 +47,8 @@ class DiskReplica:
 
     commit_index: int = 0
     """Entries up to here are committed; later ones may be."""
+
+    spans: Spans | None = None
 
 
 def read_replicas(engine: Engine) -> list[DiskReplica]:
@@ -74,6 +78,10 @@ def _read_replica(engine: Engine, store_id: StoreId, region_id: RegionId, data: 
         replica.applied_index = replica.last_index = load_record(apply_data, ApplyState).applied_index
     except StateCorrupted as error:
         replica.damage = str(error)
+    try:
+        replica.spans = load_spans(engine, region_id)
+    except StateCorrupted as error:
+        replica.damage = replica.damage or f"its range locks and range tombstones cannot be read: {error}"
     replica.is_installing = engine.get(CF_META, install_key(region_id)) is not None
     start, end = log_key(region_id, 0), log_key(region_id, 2**64 - 1)
     for key, _ in engine.scan(CF_RAFT, start, end, reverse=True, limit=1, keys_only=True):

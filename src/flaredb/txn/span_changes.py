@@ -78,6 +78,14 @@ def ends_locks(operation: Operation) -> bool:
     return operation[0] == CHANGE_SPANS and isinstance(_decode(operation[3]), Release | Finish)
 
 
+def deletes_range(operation: Operation) -> bool:
+    """Whether this operation prewrites or commits a range delete."""
+    change = _decode(operation[3]) if operation[0] == CHANGE_SPANS else None
+    if isinstance(change, Place):
+        return change.lock.kind == RangeMode.DELETE
+    return isinstance(change, Finish) and change.commit_ts > 0
+
+
 def after_operations(spans: Spans | None, operations: Sequence[Operation]) -> Spans | None:
     """The spans after a log entry; the same object if it leaves them as they are."""
     written: set[bytes] = set()

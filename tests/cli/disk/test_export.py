@@ -10,14 +10,18 @@ import pytest
 
 from flaredb.engine.rocks import open_rocks
 from flaredb.model import commands
-from flaredb.model.keys import install_key, log_key
+from flaredb.model.keys import install_key, log_key, spans_key
 from flaredb.raft import Entry
 from flaredb.store.replicas.bootstrap import create_regions, write_store_ident
+from flaredb.store.watches.gaps import restore_mark
 from flaredb.testing import Cluster
 from flaredb.txn import rows
-from flaredb.txn.commands import Op
+from flaredb.txn.commands import Op, RangeMode
 from flaredb.txn.rows import encode_key
+from flaredb.txn.span_changes import Finish, Place, as_operation
+from flaredb.txn.spans import TOMBSTONE, Span
 from flaredb.wire.entries import SPLIT, encode_write
+from flaredb.wire.records import dump_record
 from flaredb.wire.states import encode_log_entry
 from tests.cli.rig import run
 from tests.patience import HANG_S
@@ -128,6 +132,39 @@ def test_the_end_of_the_log_is_applied_in_memory_and_named(export):
     assert "the deletion of a range, b'a', b'c', b'd', b'p'" in said
     assert "left out from entry 11 on" in said
     assert export([], "--certain-only")[0] == {"a": "1", "b": "1"}
+
+
+def spans(*found):
+    return "raft", spans_key(1), dump_record(list(found))
+
+
+DELETING = Span(encode_key(b"k"), encode_key(b"l"), RangeMode.DELETE, 10, primary=b"p")
+DELETED = Span(encode_key(b"k"), encode_key(b"l"), TOMBSTONE, 10, 11)
+RESTORED = [(commands.PUT, commands.TXN_LATEST, *version(b"k")[1:])]
+RANGES = {
+    "a tombstone": ([spans(DELETED)], None, ""),
+    "written again": ([spans(DELETED), version(b"k", b"new", 20)], "new", ""),
+    "committed": ([spans(DELETING), COMMITTED], None, ""),
+    "its own put": ([spans(DELETING), lock(b"k", b"p"), COMMITTED], "new", ""),
+    "undecided": ([spans(DELETING), lock(b"p", b"p")], "old", "which would delete it, had not committed"),
+    "protected": ([spans(msgspec.structs.replace(DELETING, kind=RangeMode.EXCLUSIVE)), COMMITTED], "old", ""),
+    "in the log": (log(*(write(as_operation(each)) for each in (Place(DELETING), Finish(10, 11)))), None, "of a range"),
+    "restored": ([spans(DELETED), *log(write(*RESTORED, restore_mark(RESTORED)))], "old", "b'k'"),
+    "damaged": ([("raft", spans_key(1), b"damaged")], "old", "range tombstones cannot be read"),
+}
+
+
+@pytest.mark.parametrize(("stored", "value", "doubt"), RANGES.values(), ids=RANGES)
+def test_range_deletes_are_judged(stored, value, doubt, export):
+    pairs, said = export([version(b"k"), *stored], "--prefix", "k")
+    assert pairs == ({"k": value} if value else {})
+    assert doubt in said if doubt else not said
+
+
+def test_the_spans_of_a_replica_are_counted(export, tmp_path):
+    export([spans(DELETING, DELETED, DELETED)])
+    (shown,) = json.loads(run("disk", "regions", str(tmp_path / "store"), "-o", "json").out)["regions"]
+    assert (shown["range_locks"], shown["range_tombstones"]) == (1, 2)
 
 
 def test_writes_after_an_unapplied_split_are_named(export):

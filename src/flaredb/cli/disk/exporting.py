@@ -28,6 +28,7 @@ from flaredb.store.salvage.committed import Found, committed_values
 from flaredb.store.salvage.log_tail import Touched, replay
 from flaredb.store.salvage.overlay import Overlay
 from flaredb.txn.rows import encode_key
+from flaredb.txn.spans import Spans
 
 NAMED_MAX = 10
 """A line names this many keys or ranges, and counts the others."""
@@ -106,7 +107,8 @@ class _Data:
         self._start, self._end = key_range(bounds)
         self._whole: list[Region] = []
         # All replicas, because a transaction's primary key can be outside of the range.
-        for replica in read_replicas(engine):
+        replicas = read_replicas(engine)
+        for replica in replicas:
             region, place = replica.region, f"region {replica.region_id}"
             is_wanted = region is None or self._overlaps(region.start_key, region.end_key)
             if region is None or replica.damage or replica.is_installing:
@@ -126,6 +128,7 @@ class _Data:
                 )
             if changes := _changes(tail.blocked):
                 self._doubt(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
+        self._spans = Spans([span for replica in replicas if replica.spans for span in replica.spans.all()])
         if gaps := [format_range(*gap) for gap in self._gaps() if self._overlaps(*gap)]:
             self._doubt(f"this directory has no whole replica of {_listed(gaps)}: export those keys from another store")
 
@@ -135,7 +138,7 @@ class _Data:
 
     def transactional(self) -> Iterator[Found]:
         """The transactional keys of the range."""
-        return committed_values(self._rows, self._whole, self._start, self._end)
+        return committed_values(self._rows, self._spans, self._whole, self._start, self._end)
 
     def write_plain(self, writer: PairWriter, cf: str, has_expiry: bool) -> int:
         """Returns the number of pairs. Expired ones are among them, with their times: the import judges those."""

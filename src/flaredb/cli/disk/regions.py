@@ -68,6 +68,8 @@ def _raw(replica: DiskReplica) -> dict[str, object]:
         "applied_index": replica.applied_index,
         "is_installing": replica.is_installing,
         "damage": replica.damage,
+        "range_locks": len(replica.spans.locks()) if replica.spans else 0,
+        "range_tombstones": len(replica.spans.tombstones.spans) if replica.spans else 0,
     }
 
 

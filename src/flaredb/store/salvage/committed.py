@@ -13,11 +13,14 @@ from collections.abc import Iterable, Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
+from flaredb.model.commands import DATA_CFS, TXN_LATEST, TXN_LOCK
 from flaredb.model.keys import format_key
 from flaredb.model.region import Region
 from flaredb.txn.commands import Op
 from flaredb.txn.fate import Fate, State, fate_of
 from flaredb.txn.rows import LONG_KINDS, Lock, decode_key, decode_lock, decode_version, encode_key, expiry_of, value_key
+from flaredb.txn.span_rows import changed_families, rows_without_spans
+from flaredb.txn.spans import Spans
 from flaredb.txn.versions import value_of
 from flaredb.txn.view import View
 
@@ -43,8 +46,10 @@ class Found(NamedTuple):
 _LOST = "its value is missing from this directory"
 
 
-def committed_values(rows: View, whole: Iterable[Region], start: bytes, end: bytes | None) -> Iterator[Found]:
-    """The keys of [start, end) in order. ``whole``: the regions of which ``rows`` has all rows."""
+def committed_values(
+    rows: View, spans: Spans, whole: Iterable[Region], start: bytes, end: bytes | None
+) -> Iterator[Found]:
+    """The keys of [start, end) in order. ``whole``: the regions of which ``rows`` and ``spans`` have everything."""
     regions = sorted(whole, key=lambda region: region.start_key)
     starts = [region.start_key for region in regions]
 
@@ -53,13 +58,18 @@ def committed_values(rows: View, whole: Iterable[Region], start: bytes, end: byt
         at = bisect_right(starts, encoded)
         return rows if at and regions[at - 1].contains(encoded) else None
 
-    def family(cf: str) -> Iterator[tuple[bytes, str, bytes]]:
-        return ((key, cf, row) for key, row in rows.scan(cf, encode_key(start), encode_key(end) if end else None))
+    def scan(cf: int) -> Iterator[tuple[bytes, bytes]]:
+        return rows.scan(DATA_CFS[cf], encode_key(start), encode_key(end) if end else None)
 
-    for encoded, group in itertools.groupby(heapq.merge(family("txn-latest"), family("txn-lock")), itemgetter(0)):
+    def family(cf: int) -> Iterator[tuple[bytes, int, bytes]]:
+        is_changed = cf in changed_families(spans)
+        found = rows_without_spans(spans, cf, scan(cf), scan(TXN_LATEST)) if is_changed else scan(cf)
+        return ((key, cf, row) for key, row in found)
+
+    for encoded, group in itertools.groupby(heapq.merge(family(TXN_LATEST), family(TXN_LOCK)), itemgetter(0)):
         stored = {cf: row for _, cf, row in group}
-        found = _latest(rows, encoded, stored.get("txn-latest"))
-        if "txn-lock" in stored and (lock := decode_lock(stored["txn-lock"])).op != Op.LOCK:
+        found = _latest(rows, encoded, stored.get(TXN_LATEST))
+        if TXN_LOCK in stored and (lock := decode_lock(stored[TXN_LOCK])).op != Op.LOCK:
             found = _with_lock(rows, found, lock, fate_of(lock, rows_of))
         yield found
 

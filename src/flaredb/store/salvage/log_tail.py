@@ -10,15 +10,18 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 from flaredb.engine.base import CF_RAFT, Engine, WriteBatch
-from flaredb.model.commands import DELETE_RANGE, TXN_CFS, TXN_HISTORY, Operation
+from flaredb.model.commands import CHANGE_SPANS, DELETE_RANGE, TXN_CFS, TXN_HISTORY, Operation
 from flaredb.model.keys import log_key
 from flaredb.model.region import Region, has_majority
 from flaredb.raft import EntryType
 from flaredb.store.offline import DiskReplica
 from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.salvage.overlay import Overlay
+from flaredb.store.watches.applying import spans_after
+from flaredb.store.watches.gaps import gap_in
 from flaredb.store.writes.rows import RowWriter
 from flaredb.txn.rows import decode_key
+from flaredb.txn.span_changes import deletes_range
 from flaredb.wire.entries import MERGE, SPLIT, SPLIT_BEHIND_ENCODED, TIMED_WRITE, WRITE, EntryCorrupted, decode_entry
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_log_entry
@@ -37,9 +40,9 @@ class Touched:
     def add(self, operations: list[Operation]) -> None:
         """Add the operations of one entry."""
         for operation in operations:
-            if operation[0] == DELETE_RANGE:
+            if operation[0] == DELETE_RANGE or deletes_range(operation):
                 self.ranges += 1
-            elif operation[1] != TXN_HISTORY:
+            elif operation[0] != CHANGE_SPANS and operation[1] != TXN_HISTORY:
                 self.keys.add(decode_key(operation[2]) if operation[1] in TXN_CFS else operation[2])
 
 
@@ -63,7 +66,7 @@ class _Target:
 
 
 def replay(engine: Engine, replica: DiskReplica, rows: Overlay, is_certain_only: bool) -> Tail:
-    """Apply the rest of a whole replica's log to ``rows``; with ``is_certain_only``, not the unsure writes."""
+    """Apply the rest of a whole replica's log to ``rows`` and its spans; with ``is_certain_only``, no unsure write."""
     region, tail = replica.region, Tail()
     assert region is not None, "the replica is whole"
     writer = RowWriter(cast(Engine, rows), cast(WriteBatch, rows))
@@ -92,6 +95,7 @@ def replay(engine: Engine, replica: DiskReplica, rows: Overlay, is_certain_only:
             is_certain = is_alone or index <= replica.commit_index
             if not is_certain:
                 tail.unsure.add(operations)
-            if is_certain or not is_certain_only:
+            if operations and (is_certain or not is_certain_only):
+                replica.spans = spans_after(replica.spans, operations, gap_in(operations))
                 writer.apply(target, operations, payload[2] if payload[0] == TIMED_WRITE else 0)
     return tail

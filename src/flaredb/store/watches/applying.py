@@ -33,15 +33,18 @@ def note_write(peer: Peer, operations: Sequence[Operation], batch: WriteBatch) -
 def _change_spans(
     peer: Peer, operations: Sequence[Operation], gap: tuple[bytes, bytes] | None, batch: WriteBatch
 ) -> None:
-    """No range delete hides the rows of a restore, which may be older than it."""
-    before = after = peer.spans
-    if gap is not None and (gap[1] or operations[-1][0] != DELETE):  # else the gap's range is not known
-        after = without_deletes(before, rounded(*gap))
-    after = after_operations(after, operations)
+    before, after = peer.spans, spans_after(peer.spans, operations, gap)
     if after is not before:
         peer.spans = stage_spans(peer.region.id, after, batch)
         if peer.feeds is not None:
             peer.feeds.note_spans(before, after)
+
+
+def spans_after(spans: Spans | None, operations: Sequence[Operation], gap: tuple[bytes, bytes] | None) -> Spans | None:
+    """The spans after a log entry with this gap. No range delete hides the rows of a restore, which may be older."""
+    if gap is not None and (gap[1] or operations[-1][0] != DELETE):  # else the gap's range is not known
+        spans = without_deletes(spans, rounded(*gap))
+    return after_operations(spans, operations)
 
 
 def note_split(parent: Peer, created: Sequence[Region], unwritten: Changed, batch: WriteBatch) -> None:
