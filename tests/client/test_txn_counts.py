@@ -109,6 +109,15 @@ def test_expired_values_do_not_count():
         assert (db.count(), db.estimate_size()) == (1, flaredb.RangeSize(1, 3))
 
 
+def test_the_rows_under_a_range_delete_do_not_count():
+    with MemoryDatabase() as db:
+        db.put_many({key(number): b"" for number in range(5_000)})
+        with db.snapshot() as before:
+            db.delete_range(key(10), key(4_990))
+            db.put(key(2_000), b"")
+            assert (before.count(), db.count(), db.estimate_size()) == (5_000, 21, flaredb.RangeSize(21, 105))
+
+
 def test_a_store_may_go_back_and_return(db, store):
     assert db.count() == 100
     store.is_old = True
