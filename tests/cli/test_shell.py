@@ -176,7 +176,7 @@ def test_completion(rig: Rig) -> None:
     with ShellCaller("h:1") as caller:
         lines = Lines(Session("h:1"), caller)
         completer = ShellCompleter(lines)
-        assert completions(completer, "c") == ["cas", "count", "commit"]
+        assert completions(completer, "c") == ["cas", "count", "check-table", "commit"]
         assert completions(completer, "scan --ke") == ["--keys-only"]
         assert completions(completer, "help re") == ["regions"]
         assert completions(completer, "get ") == []
