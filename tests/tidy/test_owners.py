@@ -30,7 +30,6 @@ WRITERS = {
     "replication/incoming.py": "heard_conf_ver",
     "replication/leadership.py": "eager leader_id transfer_was_running",
     "replication/steady.py": "small_writes_until",
-    "salvage/log_tail.py": "spans",
     "snapshots/install.py": "install received_snapshot replaced",
     "store.py": "by_store is_closing is_leaving is_started now_ms snapshots wall_ms",
     "txn/admission.py": "txns",

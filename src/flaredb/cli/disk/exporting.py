@@ -106,9 +106,9 @@ class _Data:
         self._rows = Overlay(engine)
         self._start, self._end = key_range(bounds)
         self._whole: list[Region] = []
+        spans: list[Spans | None] = []
         # All replicas, because a transaction's primary key can be outside of the range.
-        replicas = read_replicas(engine)
-        for replica in replicas:
+        for replica in read_replicas(engine):
             region, place = replica.region, f"region {replica.region_id}"
             is_wanted = region is None or self._overlaps(region.start_key, region.end_key)
             if region is None or replica.damage or replica.is_installing:
@@ -116,9 +116,11 @@ class _Data:
                     self._doubt(
                         f"{place}: rows may be missing or old: {replica.damage or 'a snapshot was being installed'}"
                     )
+                spans.append(replica.spans)
                 continue
             self._whole.append(region)
             tail = replay(engine, replica, self._rows, is_certain_only)
+            spans.append(tail.spans)
             if tail.damage:
                 self._doubt(f"{place}: {tail.damage}")
             if changes := _changes(tail.unsure):
@@ -128,7 +130,7 @@ class _Data:
                 )
             if changes := _changes(tail.blocked):
                 self._doubt(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
-        self._spans = Spans([span for replica in replicas if replica.spans for span in replica.spans.all()])
+        self._spans = Spans([span for some in spans if some is not None for span in some.all()])
         if gaps := [format_range(*gap) for gap in self._gaps() if self._overlaps(*gap)]:
             self._doubt(f"this directory has no whole replica of {_listed(gaps)}: export those keys from another store")
 

@@ -22,6 +22,7 @@ from flaredb.store.watches.gaps import gap_in
 from flaredb.store.writes.rows import RowWriter
 from flaredb.txn.rows import decode_key
 from flaredb.txn.span_changes import deletes_range
+from flaredb.txn.spans import Spans
 from flaredb.wire.entries import MERGE, SPLIT, SPLIT_BEHIND_ENCODED, TIMED_WRITE, WRITE, EntryCorrupted, decode_entry
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_log_entry
@@ -58,6 +59,9 @@ class Tail:
 
     damage: str = ""
 
+    spans: Spans | None = None
+    """The replica's, after the writes that were applied."""
+
 
 @dataclass(slots=True)
 class _Target:
@@ -66,8 +70,8 @@ class _Target:
 
 
 def replay(engine: Engine, replica: DiskReplica, rows: Overlay, is_certain_only: bool) -> Tail:
-    """Apply the rest of a whole replica's log to ``rows`` and its spans; with ``is_certain_only``, no unsure write."""
-    region, tail = replica.region, Tail()
+    """Apply the rest of a whole replica's log to ``rows``; with ``is_certain_only``, not the unsure writes."""
+    region, tail = replica.region, Tail(spans=replica.spans)
     assert region is not None, "the replica is whole"
     writer = RowWriter(cast(Engine, rows), cast(WriteBatch, rows))
     target = _Target(region, RegionStats(has_expiring=True))
@@ -96,6 +100,6 @@ def replay(engine: Engine, replica: DiskReplica, rows: Overlay, is_certain_only:
             if not is_certain:
                 tail.unsure.add(operations)
             if operations and (is_certain or not is_certain_only):
-                replica.spans = spans_after(replica.spans, operations, gap_in(operations))
+                tail.spans = spans_after(tail.spans, operations, gap_in(operations))
                 writer.apply(target, operations, payload[2] if payload[0] == TIMED_WRITE else 0)
     return tail
