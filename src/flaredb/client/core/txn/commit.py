@@ -213,7 +213,7 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]
 
 def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeats | None) -> Plan[None]:
     """``repeats``: the earlier attempts of a transaction that has read nothing."""
-    txn.phase = Phase.COMMITTING
+    txn.phase, held = Phase.COMMITTING, len(txn.locks)
     try:
         if repeats is not None and repeats.needs_turn:
             yield from repeats.take_turn(txn)
@@ -227,7 +227,7 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
             yield from lock_keys(core, txn, list(txn.writes), False, deadline_ms)
         if txn.adds:
             yield from write_sums(core, txn, deadline_ms)
-        job = yield from _prepare(core, txn, deadline_ms)
+        job = yield from _prepare(core, txn, len(txn.locks) > held, deadline_ms)
     except ClientError:
         yield from _end(core, txn, Phase.ROLLED_BACK)
         raise
@@ -282,8 +282,8 @@ def _end(core: TxnCore, txn: TxnState, phase: Phase) -> Plan[None]:
 # ---------------------------------------------------------------- first phase
 
 
-def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[_Job]:
-    """Choose the kind of commit."""
+def _prepare(core: TxnCore, txn: TxnState, has_locked: bool, deadline_ms: int) -> Plan[_Job]:
+    """Choose the kind of commit. ``has_locked``: it has taken locks, and a timestamp for them, since it began."""
     is_fresh = not txn.start_ts
     if is_fresh:
         txn.start_ts = txn.tried_ts or (yield from core.timestamp(deadline_ms))
@@ -323,7 +323,7 @@ def _prepare(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[_Job]:
         # Readers wait for its locks. If they could push its timestamp, each would undo the validation.
         job.validates, job.is_async, job.min_commit_ts = True, False, 0
     elif is_async or (core.options.one_phase_commit and not txn.deleted):
-        if not is_fresh:
+        if not is_fresh and not has_locked:
             # The servers may choose a timestamp just above the last read of these keys. It must not be below that of a
             # transaction that has ended before this commit began.
             job.min_commit_ts = (now_ts or (yield from core.timestamp(deadline_ms))) + 1
