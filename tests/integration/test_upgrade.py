@@ -108,6 +108,43 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
         assert not upgraded(tmp_path)
 
 
+def test_ranges_are_deleted_throughout_an_upgrade_and_then_end_the_way_back(tmp_path: Path) -> None:
+    former = environment_of(RELEASES["0.3.0"], tmp_path)
+    cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)
+    for child in (cluster.pd, *(store.child for store in cluster.stores)):
+        child.environment = former
+    rows = {b"%b/%04d" % (name, at): b"v" for name in (b"log", b"mail") for at in range(1_000)}
+
+    def restart(number: int, environment: dict[str, str], *, by_snapshot: bool = False) -> None:
+        restart_store(cluster, number, environment, by_snapshot=by_snapshot)
+        delete_rows()
+        load.await_progress()
+
+    def delete_rows() -> None:
+        load.db.put_many(rows)
+        load.db.delete_range(b"log/", b"n")
+        assert not list(load.db.scan(b"log/", b"n"))
+
+    with cluster, Load(cluster.pd_address, former, "0.3.0") as load:
+        delete_rows()
+        cluster.kill_pd()
+        cluster.pd.environment = {}
+        cluster.restart_pd()
+        restart(1, {}, by_snapshot=True)
+        restart(2, {})
+        assert max(formats(tmp_path)) < 4
+        restart_store(cluster, 3, {}, by_snapshot=False)
+        cluster.stop_store(3)
+        cluster.wait_for(lambda: delete_rows() or formats(tmp_path)[:3] == [2, 4, 4])
+        outrun(cluster, 3)
+        assert formats(tmp_path)[3] < 4
+        assert "start FlareDB 0.4 or newer" in refusal(cluster, 3, former), "PD refuses what the directory allows"
+        restart(3, {}, by_snapshot=True)
+        assert formats(tmp_path) == [2, 4, 4, 4]
+        assert "has format 4" in refusal(cluster, 1, former)
+        restart(1, {})
+
+
 def test_processes_of_the_second_release_are_upgraded_one_by_one_under_load(tmp_path: Path) -> None:
     former = environment_of(SECOND, tmp_path)
     cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)

@@ -17,6 +17,7 @@ from flaredb.security import certificates
 from flaredb.server.data_format import check_format
 from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
+from tests.cli.rig import run as run_here
 from tests.integration.test_demo import demo
 from tests.patience import HANG_S
 from tests.releases import database
@@ -113,3 +114,20 @@ def test_a_store_of_format_3_goes_on(tmp_path):
         assert all(0 < db.ttl(key) < 50 * 365 * 86_400 for key in (b"lasting", b"long"))
         assert db.ttl(b"plain") == math.inf
     assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [2, 3]
+
+
+def test_a_store_of_format_4_goes_on(tmp_path):
+    """PD and one store. Each of the prefixes had the keys 1 to 3. ``gone/`` has a tombstone with a later write, and
+    ``shut/`` a lock that protects. The deletes of ``open/`` and ``told/`` are undecided there; the latter committed."""
+    unpack("format-4", tmp_path)
+    shown = json.loads(run_here("disk", "regions", str(tmp_path / "store-1"), "-o", "json").out)["regions"]
+    assert [sum(region[name] for region in shown) for name in ("range_locks", "range_tombstones")] == [3, 1]
+    with (
+        Cluster(1, split_keys=["c"], directory=tmp_path) as cluster,
+        flaredb.open(cluster.url, timeout=HANG_S) as db,
+    ):
+        kept = {b"%b/%d" % (prefix, number): b"old" for prefix in (b"open", b"shut") for number in (1, 2, 3)}
+        assert dict(db.scan()) == {b"a/gone": b"1", b"a/told": b"1", b"gone/2": b"new", **kept}
+        db.put_many({b"shut/1": b"new", b"told/1": b"new"})
+        assert db.get_many([b"shut/1", b"told/1", b"told/2"]) == [b"new", b"new", None]
+    assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [2, 4]

@@ -11,7 +11,7 @@ from flaredb.cli.main import main
 from flaredb.engine.base import EngineError
 from flaredb.engine.rocks import open_rocks
 from flaredb.model.errors import ConfigError
-from flaredb.server.data_format import EXPIRING_FORMAT, FORMAT, VERSION_FILE, check_format, claim_format
+from flaredb.server.data_format import FORMAT, VERSION_FILE, check_format, claim_format
 from flaredb.server.pd.node import open_engine
 from flaredb.wire.records import StateCorrupted
 
@@ -58,5 +58,5 @@ def test_a_directory_that_cannot_be_written_is_named(tmp_path: Path) -> None:
 
 
 def test_a_format_is_never_lowered(tmp_path: Path) -> None:
-    assert [claim_format(tmp_path), claim_format(tmp_path, EXPIRING_FORMAT), claim_format(tmp_path)] == [2, 3, 3]
+    assert [claim_format(tmp_path), claim_format(tmp_path, 3), claim_format(tmp_path)] == [2, 3, 3]
     assert check_format(tmp_path) == 3

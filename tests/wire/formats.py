@@ -30,8 +30,9 @@ from flaredb.pd_member import members as member_keys
 from flaredb.raft import Entry, EntryType, HardState, Message, MessageType
 from flaredb.raft.types import ConfState, Snapshot, SnapshotMetadata
 from flaredb.server.peers import snapshot_files
-from flaredb.txn import effects, rows
-from flaredb.txn.commands import Op
+from flaredb.txn import effects, rows, span_changes
+from flaredb.txn.commands import Op, RangeMode
+from flaredb.txn.spans import TOMBSTONE, Span
 from flaredb.wire import (
     entries,
     frames,
@@ -94,6 +95,16 @@ PROCESS = StoreProcess(21, 22, "1.2.3")
 TOTALS = snapshot_stream.SnapshotTotals(3, 400, 5)
 
 
+SPAN = full(Span(b"a", b"m", TOMBSTONE, 5, 7, b"primary", 3000, (4,), ((b"b", b"c"),)))
+SPAN_CHANGES = (
+    span_changes.Place(Span(b"a", b"", RangeMode.DELETE, 5)),
+    span_changes.Prolong(5, 3000),
+    span_changes.Release(5),
+    span_changes.Finish(5, 7),
+    span_changes.Collect(b"a", b"m", 9),
+)
+
+
 def envelopes() -> dict[str, Sample]:
     entry = full(Entry(EntryType.EntryConfChangeV2, 4, 9, b"data", b"context"))
     conf_state = full(ConfState([1], [2], [3], [4], True))
@@ -125,6 +136,7 @@ def peer_stream_frames() -> dict[str, Sample]:
 def snapshot_file() -> dict[str, Sample]:
     return {
         "file": (snapshot_files.MAGIC + snapshot_files._RECORD.pack(1, 2) + TOTALS.encode(), None),
+        "spans": (snapshots.encode_chunk(snapshots.SPANS_ROWS, [(b"k", b"v")]), snapshots.decode_chunk),
         "rows": (snapshots.encode_chunk(1, [(b"k", b"v")]), snapshots.decode_chunk),
     }
 
@@ -148,6 +160,7 @@ def log_entries() -> dict[str, Sample]:
         "write": (entries.encode_write(5, operations), entries.decode_entry),
         "timed write": (entries.encode_write(5, timed, 1_700_000_000_000), entries.decode_entry),
         "modify": (entries.encode_write(5, [(c.MODIFY, 0, b"k", 0, b"1", 9)], 7), entries.decode_entry),
+        "spans": (entries.encode_write(5, [*map(span_changes.as_operation, SPAN_CHANGES)]), entries.decode_entry),
         "compact": (entries.encode_compact_log(9), entries.decode_entry),
         "watched merge": (
             entries.encode_merge(entries.MergeEntry(entries.MergeStep.CLOSE, REGION.epoch, RegionId(8), 0, b"", True)),
@@ -180,6 +193,7 @@ def data_directory() -> dict[str, Sample]:
         "apply state": keys.apply_state_key(region_id),
         "log entry": keys.log_key(region_id, 9),
         "gaps": keys.gaps_key(region_id),
+        "spans": keys.spans_key(region_id),
     }
     return {
         "store": (states.encode_store_ident(ClusterId(9), store_id), states.decode_store_ident),
@@ -189,6 +203,7 @@ def data_directory() -> dict[str, Sample]:
         "apply state": (dump_record(full(states.ApplyState(8, 6, 3))), partial(load_record, kind=states.ApplyState)),
         "region": (states.encode_region(REGION), states.decode_region),
         "tombstone": (states.encode_tombstone(PeerId(11), REGION, 8, 4), states.decode_tombstone),
+        "spans": (dump_record([SPAN]), partial(load_record, kind=list[Span])),
         "gaps": (dump_record([history.Gap(b"a", b"m", 9)]), partial(load_record, kind=list[history.Gap])),
         "history": (
             dump_record(full(history.HistoryState((5, 9, 0), None, [(b"", (5, 8, 0))], [(b"", (5, 7, 0))]))),

@@ -6,6 +6,7 @@ from dataclasses import field
 from enum import IntEnum, StrEnum
 
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.features import Feature
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region
 
@@ -52,8 +53,8 @@ class StoreProcess:
     release: str = field(default="", compare=False)
     """Version of FlareDB that it runs; "" for versions that did not report it."""
 
-    has_expiring: bool = field(default=False, compare=False)
-    """True if its data directory has ever held a transactional value that expires. Only PD is told."""
+    used: frozenset[Feature] = field(default=frozenset(), compare=False)
+    """Features of which its data directory has held something that older releases misread. Only PD is told."""
 
 
 NO_STORE = StoreId(0)

@@ -14,16 +14,17 @@ from flaredb import __version__
 from flaredb.engine.ballast import make_room_to_start
 from flaredb.engine.rocks_errors import make_private, raise_open_error
 from flaredb.model.errors import ConfigError
+from flaredb.model.features import Feature
 from flaredb.wire.records import StateCorrupted
 
-FORMAT = 3
+FORMAT = 4
 """The newest format. Increase it with any change after which the previous version could misread a directory."""
 
 PLAIN_FORMAT = 2
 """What a directory gets at a start. FlareDB 0.2 reads it."""
 
-EXPIRING_FORMAT = 3
-"""What a store's directory gets before its first transactional value that expires."""
+FEATURE_FORMATS = {Feature.EXPIRING_VERSIONS: 3, Feature.RANGE_LOCKS: 4}
+"""What a store's directory gets before it first holds something of a feature (store/writes/first_uses.py)."""
 
 VERSION_FILE = "VERSION"
 _CONTENT = re.compile(r"format (\d+)\nFlareDB (\S+)\n")

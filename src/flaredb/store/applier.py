@@ -172,7 +172,7 @@ class Applier:
         """
         operations = write.take(self._operations_max)
         self._operations_left -= len(operations)
-        peer.parts.first_expiry.check_operations(operations)
+        peer.parts.first_uses.check_operations(operations)
         note_write(peer, operations, self._batch)
         write.results += self.rows.apply(peer, operations, write.wall_ms)
         if not write.is_over:
@@ -236,7 +236,7 @@ class Applier:
         self._operations_left -= len(operations)
         if proposal is not None and proposal.txns and peer.parts.check_txns is not None:
             peer.parts.check_txns(proposal.txns)
-        peer.parts.first_expiry.check_operations(operations)
+        peer.parts.first_uses.check_operations(operations)
         note_write(peer, operations, self._batch)
         if peer.history is None:
             outcomes = self.rows.apply(peer, operations, wall_ms)

@@ -52,7 +52,7 @@ from flaredb.store.txn.wait_graph import WaitGraph
 from flaredb.store.watches.followed import Followed
 from flaredb.store.watches.queue import Watches
 from flaredb.store.writes.delays import WriteDelays
-from flaredb.store.writes.first_expiry import FirstExpiry
+from flaredb.store.writes.first_uses import FirstUses
 from flaredb.store.writes.flow import FlowControl
 
 LEAVING_PRIORITY = -1
@@ -123,8 +123,8 @@ class StoreState:
         self.routes = RouteCache()
         self.early = EarlyMessages()
         self.outgoing_snapshots = OutgoingSnapshots(config, engine)
-        self.first_expiry = FirstExpiry()
-        self.installer = SnapshotInstaller(config, engine, self.first_expiry)
+        self.first_uses = FirstUses()
+        self.installer = SnapshotInstaller(config, engine, self.first_uses)
         self.split_checks = SplitChecks(config, engine, self.features)
         self.region_views = RegionViews(engine)
         self.outbox = Outbox(self.outgoing_snapshots)
@@ -176,7 +176,7 @@ class StoreState:
             RoundNames(rng.getrandbits(64)),
             self.lease_clock,
             self.read_counts,
-            self.first_expiry,
+            self.first_uses,
         )
         self._answers: list[tuple[Any, Any]] = []
         self._effects: list[Effect] = []

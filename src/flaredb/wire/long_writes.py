@@ -4,7 +4,17 @@ from __future__ import annotations
 
 import msgspec
 
-from flaredb.model.commands import DELETE, PUT, PUT_EXPIRING, TIMED_FROM, LongWrite, Operation, Write
+from flaredb.model.commands import (
+    CHANGE_SPANS,
+    DELETE,
+    PUT,
+    PUT_EXPIRING,
+    TIMED_FROM,
+    TXN_LOCK,
+    LongWrite,
+    Operation,
+    Write,
+)
 from flaredb.wire.entries import TIMED_WRITE, WRITE, EntryCorrupted, check_payload, decode_entry
 
 _decode_operations = msgspec.msgpack.Decoder(list[tuple]).decode  # type: ignore[type-arg]
@@ -14,6 +24,9 @@ _encode = msgspec.msgpack.Encoder().encode
 _PUT = _encode((PUT, 0, b"", b""))[:3]
 _DELETE = _encode((DELETE, 0, b""))[:3]
 _PUT_EXPIRING = _encode((PUT_EXPIRING, 0, b"", b"", 0))[:3]
+_CHANGE_SPANS = _encode((CHANGE_SPANS, TXN_LOCK, b"", b""))[:5]
+_HEAD_BYTES_MAX = 21
+"""A write has no more up to the end of these bytes of its first operation."""
 
 _LONG_ARRAY = b"\xdd"
 _SHORT_BYTES = 0xC4
@@ -62,6 +75,11 @@ def check_received(data: bytes) -> None:
         raise EntryCorrupted(f"log entry of {len(data)} bytes does not decode: {error}") from error
 
 
+def begins_with_spans(data: bytes) -> bool:
+    """Whether a payload is a write that first changes spans, as each does that gives a region its first."""
+    return _CHANGE_SPANS in data[:_HEAD_BYTES_MAX] and data[1] == WRITE and WriteReader(data).changes_spans
+
+
 class WriteReader:
     """Reads the operations of a payload."""
 
@@ -94,6 +112,11 @@ class WriteReader:
     def is_divisible(self) -> bool:
         """The next operation may be applied before others: it puts or deletes a row of the first column family."""
         return self._data[self._at : self._at + 3] in (_PUT, _DELETE, _PUT_EXPIRING)
+
+    @property
+    def changes_spans(self) -> bool:
+        """The next operation is CHANGE_SPANS."""
+        return self._data.startswith(_CHANGE_SPANS, self._at)
 
     def take(self, count: int) -> list[Operation]:
         """The next ``count`` operations. All that are left if there are fewer, or if one of them is not divisible.

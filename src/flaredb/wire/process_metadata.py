@@ -6,10 +6,11 @@ from collections.abc import Iterable
 from typing import Any
 
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
+from flaredb.model.features import Feature
 
 PROCESS_KEY = "flaredb-store-process"
 RELEASE_KEY = "flaredb-release"
-EXPIRING_KEY = "flaredb-has-expiring"
+USED_KEYS = {"flaredb-has-expiring": Feature.EXPIRING_VERSIONS, "flaredb-has-spans": Feature.RANGE_LOCKS}
 RELEASE_CHARACTERS_MAX = 64
 _NUMBER_MAX = 2**63 - 1
 
@@ -18,18 +19,19 @@ def process_metadata(process: StoreProcess) -> tuple[tuple[str, str], ...]:
     """The metadata for a call; empty for ``NO_PROCESS``."""
     if process == NO_PROCESS:
         return ()
-    expiring = ((EXPIRING_KEY, "1"),) if process.has_expiring else ()
-    return (PROCESS_KEY, f"{process.generation}/{process.token}"), (RELEASE_KEY, process.release), *expiring
+    used = ((key, "1") for key, feature in USED_KEYS.items() if feature in process.used)
+    return (PROCESS_KEY, f"{process.generation}/{process.token}"), (RELEASE_KEY, process.release), *used
 
 
 def process_of(metadata: Iterable[tuple[str, Any]] | None) -> StoreProcess:
     """The process in a call's metadata, or ``NO_PROCESS``. Errors: ValueError for an invalid one."""
-    given = {key: str(value) for key, value in metadata or () if key in (PROCESS_KEY, RELEASE_KEY, EXPIRING_KEY)}
+    given = {key: str(value) for key, value in metadata or () if key in (PROCESS_KEY, RELEASE_KEY, *USED_KEYS)}
     if PROCESS_KEY not in given:
         return NO_PROCESS
     generation, _, token = given[PROCESS_KEY].partition("/")
     release = given.get(RELEASE_KEY, "")[:RELEASE_CHARACTERS_MAX]
-    return StoreProcess(_number(generation), _number(token), release, EXPIRING_KEY in given)
+    used = frozenset(feature for key, feature in USED_KEYS.items() if key in given)
+    return StoreProcess(_number(generation), _number(token), release, used)
 
 
 def _number(text: str) -> int:

@@ -1,8 +1,8 @@
 """Chunks of a snapshot: rows of one column family in key order, as MessagePack.
 
 A snapshot is a sequence of chunks that holds every row of a region, one column family after the other. If the region is
-watched, its history follows (store/watches/history.py), as rows of the store's own family ``raft``. The stream and the
-snapshot files add the length and checksum of each chunk.
+watched or has spans, these records follow (store/watches/history.py, store/txn/spans.py), as rows of the store's own
+family ``raft``. The stream and the snapshot files add the length and checksum of each chunk.
 """
 
 from __future__ import annotations
@@ -27,6 +27,11 @@ CHUNK_BYTES_MAX = 16 * MIB
 HISTORY_ROWS = 255
 """Stands in a chunk in place of a column family: the region's history."""
 
+SPANS_ROWS = 254
+"""The same if the region's spans are among these rows. Older stores refuse it; they would show the deleted rows."""
+
+RECORD_ROWS = (SPANS_ROWS, HISTORY_ROWS)
+
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(tuple[Annotated[int, msgspec.Meta(ge=0, le=255)], list[tuple[bytes, bytes]]])
 
@@ -34,7 +39,7 @@ Rows = list[tuple[bytes, bytes]]
 
 
 def encode_chunk(cf: int, rows: Rows) -> bytes:
-    """Rows of the column family ``DATA_CFS[cf]``, or HISTORY_ROWS."""
+    """Rows of the column family ``DATA_CFS[cf]``, or one of RECORD_ROWS."""
     return _encode((cf, rows))
 
 
@@ -44,14 +49,14 @@ def decode_chunk(data: bytes | memoryview) -> tuple[int, Rows]:
         cf, rows = _decoder.decode(data)
     except msgspec.MsgspecError as error:
         raise StateCorrupted(f"a snapshot chunk of {len(data)} bytes does not decode: {error}") from error
-    if cf >= len(DATA_CFS) and cf != HISTORY_ROWS:
+    if cf >= len(DATA_CFS) and cf not in RECORD_ROWS:
         raise StateCorrupted(f"a snapshot chunk has rows of column family {cf}, which does not exist")
     return cf, rows
 
 
 def is_row_of(region: Region, cf: int, key: bytes) -> bool:
     """True if a chunk with ``cf`` may have this key in a snapshot of the region."""
-    if cf != HISTORY_ROWS:
+    if cf not in RECORD_ROWS:
         return region.contains(key)
     start, end = history_range(region.id)
     return start <= key < end

@@ -11,10 +11,16 @@ from flaredb.model.features import Feature, Features
 from flaredb.model.ids import INVALID_ID, StoreId
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import AddressTaken, Note, PdError, PdErrorKind, PutStore
-from flaredb.pd.cluster.state import EXPIRING_KEY, PdState
+from flaredb.pd.cluster.state import EXPIRING_KEY, SPANS_KEY, PdState
 from flaredb.pd.cluster.store_processes import ProcessWatch, copy_refusal
 from flaredb.pd.cluster.store_texts import check_addresses, check_labels
 from flaredb.pd.cluster.version import NO_VERSION, Version, parse_version
+
+_USES = {
+    Feature.RANGE_LOCKS: (SPANS_KEY, "had range locks or range tombstones", "0.4"),
+    Feature.EXPIRING_VERSIONS: (EXPIRING_KEY, "transactional values that expire", "0.3"),
+}
+"""What keeps older stores out once a store has reported it, newest first: its record, its name and its release."""
 
 _ENGINES = ("tikv", "tiflash", "tiflash_compute")
 _NODE_STATES = {
@@ -66,8 +72,7 @@ class Stores:
         """Core time of PD's first step, from which it expects heartbeats."""
 
         self._version = version
-        self._has_expiring = bool(state.read(EXPIRING_KEY, bool))
-        """True once a store has held a transactional value that expires."""
+        self._used = {feature for feature, (key, _, _) in _USES.items() if state.read(key, bool)}
         self._records = {store.id: StoreRecord(store, silence_before_ms=store.silence_ms) for store in state.stores()}
         self.notes: list[Note] = []
         """Log lines that the core has not taken yet."""
@@ -122,7 +127,7 @@ class Stores:
             self._check_process(known, request, now_ms)
             known.meta = replace(_merged(known.meta, store), process=_newer(known.meta.process, request.process))
         self._state.put_store(known.meta)
-        self._note_expiring(request.process)
+        self._note_uses(request.process)
         return self._refresh_version()
 
     def report(self, stats: StoreStats, now_ms: int, wall_ms: int, process: StoreProcess = NO_PROCESS) -> StoreRecord:
@@ -131,7 +136,7 @@ class Stores:
         if record.meta.state == StoreState.TOMBSTONE:
             raise PdError(PdErrorKind.STORE_TOMBSTONE, f"store {stats.store_id} was removed from the cluster")
         self._judge_process(record, process, now_ms)
-        self._note_expiring(process)
+        self._note_uses(process)
         if record.is_replaced:
             # It did not register again, so it has been running all the time.
             self._note("two stores give the same address", record.meta, replaced_by=record.meta.replaced_by)
@@ -248,18 +253,19 @@ class Stores:
                 f"version should compatible with version {self._version}, got {version}: "
                 f"store {store.id} is too old for this cluster",
             )
-        if self._has_expiring and not Features(store.version).has(Feature.EXPIRING_VERSIONS):
-            # Of this kind, because it also ends a store of 0.2 that began to serve while PD was away.
-            raise PdError(
-                PdErrorKind.STORE_TOMBSTONE,
-                f"store {store.id} is too old for this cluster, which has transactional values that expire: "
-                "start FlareDB 0.3 or newer on its data directory",
-            )
+        for feature, (_, data, release) in _USES.items():
+            if feature in self._used and not Features(store.version).has(feature):
+                # Of this kind, because it also ends an older store that began to serve while PD was away.
+                raise PdError(
+                    PdErrorKind.STORE_TOMBSTONE,
+                    f"store {store.id} is too old for this cluster, which has {data}: "
+                    f"start FlareDB {release} or newer on its data directory",
+                )
 
-    def _note_expiring(self, process: StoreProcess) -> None:
-        if process.has_expiring and not self._has_expiring:
-            self._has_expiring = True
-            self._state.put(EXPIRING_KEY, True)
+    def _note_uses(self, process: StoreProcess) -> None:
+        for feature in sorted(process.used - self._used):
+            self._used.add(feature)
+            self._state.put(_USES[feature][0], True)
 
     def _stores_that_left(self, request: PutStore, now_ms: int) -> list[StoreRecord]:
         """The former stores at the registering store's address. Errors: AddressTaken if one may still be running."""

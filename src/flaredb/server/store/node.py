@@ -25,14 +25,14 @@ from flaredb.model.address import Address
 from flaredb.model.cluster import StoreMeta, StoreStats
 from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
-from flaredb.model.features import STORE_VERSION
+from flaredb.model.features import STORE_VERSION, Feature
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import MessageType
 from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.pd import PdClient, PdStoreDuplicate
 from flaredb.security.rights import Right
 from flaredb.server.admin.service import AdminService
-from flaredb.server.data_format import EXPIRING_FORMAT, claim_format
+from flaredb.server.data_format import FEATURE_FORMATS, claim_format
 from flaredb.server.descriptors import Descriptors, share_descriptors
 from flaredb.server.exit_advice import REPLACED_ADVICE, store_advice
 from flaredb.server.grpc.limits import Limits
@@ -158,7 +158,7 @@ class StoreNode:
             __version__,
             is_accepted=settings.storage.accept_older_copy,
         )
-        generation.has_expiring = data_format >= EXPIRING_FORMAT
+        generation.used = frozenset(feature for feature, number in FEATURE_FORMATS.items() if number == data_format)
         client.process = lambda: generation.process
         self._addresses = StoreAddresses(client.get_store, engine=engine)
 
@@ -166,8 +166,7 @@ class StoreNode:
         now_ms = monotonic_ms()
         store = Store(settings.core, self.store_id, engine, random.Random(), now_ms, snapshots.files)
         store.time.clock.machine = machine_id()
-        if not generation.has_expiring:
-            store.first_expiry.announce_to(self._raise_format)
+        store.first_uses.announce_to(self._raise_format, frozenset(FEATURE_FORMATS) - generation.used)
         self._closers.append(store.close)
         self._syncer = Syncer(engine, measure_sync_seconds(engine) <= INLINE_SYNC_SECONDS_MAX, self.counters.append_log)
         self._closers.append(self._syncer.close)
@@ -420,12 +419,14 @@ class StoreNode:
         await self.hand_over()
         self.fatal(reason, EXIT_STATE_CORRUPT)
 
-    def _raise_format(self) -> None:
-        """Keep FlareDB 0.2 out of the data directory, and let PD keep it out of the cluster."""
-        claim_format(self.settings.storage.data_dir, EXPIRING_FORMAT)
-        self._generation.has_expiring = True
+    def _raise_format(self, feature: Feature) -> None:
+        """Keep releases without the feature out of the data directory, and let PD keep them out of the cluster."""
+        number = claim_format(self.settings.storage.data_dir, FEATURE_FORMATS[feature])
+        self._generation.used |= {feature}
         self.pd_link.beat_soon()
-        log_event(log, logging.INFO, "the data directory has format 3 now, which FlareDB 0.2 refuses")
+        log_event(
+            log, logging.INFO, "the data directory has a format that older releases refuse", reason=f"format {number}"
+        )
 
     def _on_expelled(self, reason: str) -> None:
         self._generation.take_back()

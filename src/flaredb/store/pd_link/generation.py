@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from flaredb.engine.base import CF_META, Engine
 from flaredb.model.cluster import StoreProcess
+from flaredb.model.features import Feature
 from flaredb.model.keys import GENERATION_KEY
 from flaredb.wire.records import dump_record, load_record
 
@@ -29,7 +30,7 @@ class Generation:
         self._engine = engine
         self._token = token
         self._release = release
-        self.has_expiring = False
+        self.used: frozenset[Feature] = frozenset()
         data = engine.get(CF_META, GENERATION_KEY)
         self._found = load_record(data, int) if data is not None else 0
         self._durable = self._written = self._found + 1
@@ -42,7 +43,7 @@ class Generation:
     @property
     def process(self) -> StoreProcess:
         """How this process identifies itself to PD and other stores."""
-        return StoreProcess(self._durable, self._token, self._release, self.has_expiring)
+        return StoreProcess(self._durable, self._token, self._release, self.used)
 
     def advance(self, syncs: int) -> None:
         """Begin the next generation if the last one is durable. ``syncs`` is how many this process has completed.

@@ -36,7 +36,7 @@ from flaredb.store.txn.spans import load_spans
 from flaredb.store.watches.feeds import RegionFeeds
 from flaredb.store.watches.gaps import RegionGaps, load_gaps
 from flaredb.store.watches.history import History, load_history
-from flaredb.store.writes.first_expiry import FirstExpiry
+from flaredb.store.writes.first_uses import FirstUses
 from flaredb.store.writes.long_write import BegunWrite
 from flaredb.store.writes.queue import WriteQueue
 from flaredb.txn.spans import Spans
@@ -92,7 +92,7 @@ class PeerParts:
     round_names: RoundNames
     clock: LeaseClock
     counts: ReadCounts
-    first_expiry: FirstExpiry
+    first_uses: FirstUses
     check_txns: Callable[[list[Pending]], None] | None = None
     """Called for the commands of transactions in an entry that this store decided, just before they are applied. The
     simulator decides them again."""

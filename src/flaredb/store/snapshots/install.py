@@ -33,9 +33,9 @@ from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.rows import wipe_range
-from flaredb.store.writes.first_expiry import FirstExpiry
+from flaredb.store.writes.first_uses import FirstUses
 from flaredb.wire.records import StateCorrupted
-from flaredb.wire.snapshots import HISTORY_ROWS, decode_chunk, is_row_of
+from flaredb.wire.snapshots import RECORD_ROWS, decode_chunk, is_row_of
 from flaredb.wire.states import decode_install, decode_region, encode_install
 
 _BUFFERED_BYTES_MAX = 16 << 20
@@ -141,7 +141,7 @@ class SnapshotInstaller:
         "_chunks",
         "_config",
         "_engine",
-        "_first_expiry",
+        "_first_uses",
         "_lacks_room",
         "_load",
         "_queue",
@@ -150,9 +150,9 @@ class SnapshotInstaller:
         "finished",
     )
 
-    def __init__(self, config: StoreConfig, engine: Engine, first_expiry: FirstExpiry) -> None:
+    def __init__(self, config: StoreConfig, engine: Engine, first_uses: FirstUses) -> None:
         self._config = config
-        self._first_expiry = first_expiry
+        self._first_uses = first_uses
         self._engine = engine
         self._queue: deque[Peer] = deque()
         self._chunks: Iterator[bytes] | None = None
@@ -257,11 +257,11 @@ class SnapshotInstaller:
                 raise StateCorrupted(f"the snapshot of region {region.id} holds rows outside of its range")
             size_bytes = sum(len(key) + len(value) for key, value in rows)
             left_bytes -= size_bytes
-            if cf == HISTORY_ROWS:
+            self._first_uses.check_rows(cf, rows)
+            if cf in RECORD_ROWS:
                 for key, value in rows:
                     batch.put(CF_RAFT, key, value)
                 continue
-            self._first_expiry.check_rows(cf, rows)
             install.has_expiring |= cf == EXPIRY
             if self._load is not None:
                 self._load.add(DATA_CFS[cf], rows)

@@ -29,7 +29,7 @@ from flaredb.raft import ConfState, Snapshot, SnapshotMetadata
 from flaredb.store.config import StoreConfig
 from flaredb.store.replication.roles import conf_state_of
 from flaredb.wire.records import load_record
-from flaredb.wire.snapshots import CHUNK_ROWS_BYTES, HISTORY_ROWS, encode_chunk
+from flaredb.wire.snapshots import CHUNK_ROWS_BYTES, HISTORY_ROWS, SPANS_ROWS, encode_chunk
 from flaredb.wire.states import ApplyState, decode_log_entry, decode_region, encode_region
 
 PAGE_ROWS_MAX = 128
@@ -44,10 +44,13 @@ _Key = tuple[RegionId, int]
 class RegionSnapshot:
     """Implements messages.SnapshotSource."""
 
-    __slots__ = ("_history", "_reader", "size_bytes")
+    __slots__ = ("_has_spans", "_history", "_reader", "size_bytes")
 
-    def __init__(self, reader: RangeReader, history: RangeReader | None, size_bytes: int) -> None:
-        """``history``: reads what is recorded for watches, if the region is watched."""
+    def __init__(
+        self, reader: RangeReader, history: RangeReader | None, size_bytes: int, has_spans: bool = False
+    ) -> None:
+        """``history``: reads what is recorded for watches and the spans, if the region has either."""
+        self._has_spans = has_spans
         self._reader = reader
         self._history = history
         self.size_bytes = size_bytes
@@ -57,7 +60,7 @@ class RegionSnapshot:
         for cf, name in enumerate(DATA_CFS):
             yield from _chunks_of(self._reader, name, cf)
         if self._history is not None:
-            yield from _chunks_of(self._history, CF_RAFT, HISTORY_ROWS)
+            yield from _chunks_of(self._history, CF_RAFT, SPANS_ROWS if self._has_spans else HISTORY_ROWS)
 
     def close(self) -> None:
         """Release the engine's snapshot."""
@@ -139,7 +142,7 @@ class OutgoingSnapshots:
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
         records = self._engine.multi_get(CF_RAFT, [key(region_id) for key in (history_state_key, gaps_key, spans_key)])
         history = self._engine.range_reader(*history_range(region_id)) if any(records) else None
-        self._prepared[key] = RegionSnapshot(reader, history, self.sizes.get(region_id, 0))
+        self._prepared[key] = RegionSnapshot(reader, history, self.sizes.get(region_id, 0), records[-1] is not None)
         return Snapshot(encode_region(region), metadata)
 
     def start_sending(self, region_id: RegionId, to: int) -> RegionSnapshot | None:

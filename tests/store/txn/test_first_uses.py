@@ -1,30 +1,37 @@
-"""A store tells its process before it writes the first transactional value that expires, however that arrives."""
+"""A store tells its process before it writes the first value that expires or the first span, however that arrives."""
 
 import pytest
 from msgspec.structs import replace
 
 from flaredb.model.commands import PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Write
+from flaredb.model.features import Feature
 from flaredb.model.orders import ChangeKind
 from flaredb.model.region import Peer
+from flaredb.store.txn.spans import load_spans
 from flaredb.txn import rows
+from flaredb.txn.span_changes import Release, as_operation
+from flaredb.wire.entries import encode_write
+from flaredb.wire.long_writes import begins_with_spans
 from tests.store.harness import CONFIG, Cluster, region
 
 from .rig import KEY, Rig, prewrite
 from .test_expiring import hear
+from .test_ranges import delete_range, filled, lock_range
 
 ENCODED = rows.encode_key(KEY)
 EXPIRING = rows.encode_version(rows.PUT_EXPIRING, 2, 1, 2, (2**42).to_bytes(8, "big") + b"v")
 
 
-def listen(cluster):
+def listen(cluster, feature=Feature.EXPIRING_VERSIONS):
     """Store id -> for each announcement, the transactional rows that the store had then."""
     heard = {}
     for node in cluster.live():
 
-        def announce(at=node.id):
+        def announce(found, at=node.id):
+            assert found is feature
             heard.setdefault(at, []).append(cluster.rows(at, "txn-lock") + cluster.rows(at, "txn-latest"))
 
-        node.store.first_expiry.announce_to(announce)
+        node.store.first_uses.announce_to(announce, frozenset(Feature))
     return heard
 
 
@@ -63,3 +70,39 @@ def test_restored_rows_and_snapshots_are_announced(cf, key, bulk_bytes):
     cluster.change(1, (ChangeKind.ADD_LEARNER_NODE, Peer(99, 4)))
     cluster.await_caught_up(1, Peer(99, 4))
     assert heard[4] == [[]]
+
+
+def test_a_span_is_announced_before_its_entry_is_in_the_log():
+    rig = filled()
+    rig.run_for(200)
+    leader, heard = rig.leader, []
+    stored = leader.store.peers[1].storage.last
+    leader.store.first_uses.announce_to(lambda _: heard.append(leader.store.peers[1].storage.last), frozenset(Feature))
+    rig.drop = lambda _envelope: True
+    rig.ask(lock_range(rig.take_ts()))
+    rig.run_for(50)
+    assert (heard, leader.store.peers[1].spans) == ([stored], None)
+
+
+def test_spans_are_announced_once_by_followers_and_from_snapshots():
+    rig = filled()
+    heard = listen(rig, Feature.RANGE_LOCKS)
+    delete_range(rig)
+    rig.run_for(200)
+    assert {store: len(times) for store, times in heard.items()} == {1: 1, 2: 1, 3: 1}
+    node = next(node for node in rig.live() if node is not rig.leader)
+    rig.change(1, (ChangeKind.REMOVE_NODE, rig.region.peer_on(node.id)))
+    rig.run_until(lambda: 1 not in node.store.peers)
+    had = []
+    node.store.first_uses.announce_to(lambda _: had.append(load_spans(node.engine, 1)), frozenset(Feature))
+    rig.change(1, (ChangeKind.ADD_LEARNER_NODE, Peer(900, node.id)))
+    rig.await_caught_up(1, Peer(900, node.id))
+    assert had == [None]
+
+
+@pytest.mark.parametrize("version", [1, 2**63])
+@pytest.mark.parametrize("count", [1, 70_000])
+def test_only_a_change_of_spans_counts_as_one(version, count):
+    change = as_operation(Release(1))
+    assert begins_with_spans(encode_write(version, [change] * count))
+    assert not begins_with_spans(encode_write(version, [(PUT, 0, encode_write(1, [change])[4:], b"")] * count))

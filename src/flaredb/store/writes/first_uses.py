@@ -1,0 +1,59 @@
+"""Tells the process before a store first writes something that an older release would misread (ADR 56, ADR 68)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from flaredb.model.commands import PUT, TXN_CFS, Operation
+from flaredb.model.features import Feature
+from flaredb.raft import Entry, EntryType
+from flaredb.txn.rows import is_expiring_row
+from flaredb.wire.long_writes import begins_with_spans
+from flaredb.wire.snapshots import SPANS_ROWS
+
+
+class FirstUses:
+    """What is written is looked at only while somebody waits for the first use of a feature."""
+
+    __slots__ = ("_announce", "_awaits_expiry", "_awaits_spans")
+
+    def __init__(self) -> None:
+        self.announce_to(lambda _feature: None, frozenset())
+
+    def announce_to(self, listener: Callable[[Feature], None], features: frozenset[Feature]) -> None:
+        """Call ``listener`` once for each feature, before its first use is staged. It may raise EngineError."""
+        self._announce = listener
+        self._awaits_expiry = Feature.EXPIRING_VERSIONS in features
+        self._awaits_spans = Feature.RANGE_LOCKS in features
+
+    def check_entries(self, entries: Iterable[Entry]) -> None:
+        """Take entries that are about to be appended to a log: an older store could not even decode one with spans."""
+        if self._awaits_spans:
+            for entry in entries:
+                if begins_with_spans(entry.data) and entry.entry_type is EntryType.EntryNormal:
+                    self._note_spans()
+
+    def check_operations(self, operations: Iterable[Operation]) -> None:
+        """Take the operations of a log entry that is about to be applied."""
+        if self._awaits_expiry:
+            for operation in operations:
+                if operation[1] in TXN_CFS and operation[0] == PUT:
+                    self._check_row(operation[1], operation[2], operation[3])
+
+    def check_rows(self, cf: int, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        """Take a chunk of a snapshot that is being installed."""
+        if cf == SPANS_ROWS:
+            self._note_spans()
+        elif self._awaits_expiry and cf in TXN_CFS:
+            for key, value in rows:
+                self._check_row(cf, key, value)
+
+    def _check_row(self, cf: int, key: bytes, value: bytes) -> None:
+        if self._awaits_expiry and is_expiring_row(cf, key, value):
+            self._announce(Feature.EXPIRING_VERSIONS)
+            self._awaits_expiry = False
+
+    def _note_spans(self) -> None:
+        if self._awaits_spans:
+            self._announce(Feature.RANGE_LOCKS)
+            self._awaits_spans = False
