@@ -77,7 +77,8 @@ def test_too_much_work(store, kind, call, why, monkeypatch):
     assert isinstance(error, TimeoutError) != error.undetermined
 
 
-def test_ranges_that_are_deleted_or_summed(store):
+def test_ranges_that_are_deleted_key_by_key_or_summed(store, monkeypatch):
+    monkeypatch.setattr("flaredb.client.core.txn.range_deletes.can_lock_ranges", lambda *_: iter(()))
     with store.open(MemoryDatabase) as db, store.open(MemoryClient) as raw:
         db.put_many(ROWS)
         store.answer_ms = 280

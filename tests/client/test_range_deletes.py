@@ -151,6 +151,12 @@ def test_with_snapshot_isolation_reads_elsewhere_do_not_make_it_read_the_range()
     assert db.count() == 2
 
 
+def test_recipes_and_tables_are_told_that_its_keys_are_written():
+    with filled().transaction() as txn:
+        txn.delete_range(prefix=b"r/")
+        assert [txn.join().has_written(key) for key in (b"a", b"r/05")] == [False, True]
+
+
 def test_it_gives_way_to_a_younger_writer_and_then_takes_its_turn():
     db = filled()
     modes, younger = [], []

@@ -122,3 +122,20 @@ def test_no_worker_of_a_queue_starves(db, pessimistic):
         list(pool.map(work, range(8)))
     assert len(taken) < 900
     assert sorted(key for _, key in taken) == KEYS[: len(taken)]
+
+
+@pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
+def test_a_turn_on_the_head_of_a_range_leaves_later_regions_alone(db, isolation):
+    attempts = []
+
+    def take(txn):
+        ((key, _),) = txn.scan(limit=1)
+        attempts.append(key)
+        if len(attempts) < 3:
+            db.delete(key)
+        else:
+            assert [high for _, high in txn._operations.txn.exclusive] == [b"2"]
+        txn.delete(key)
+
+    db.run_transaction(take, isolation=isolation, timeout=HANG_S)
+    assert attempts == KEYS[:3]

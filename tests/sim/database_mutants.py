@@ -25,13 +25,13 @@ def LONG_LIVED(options):
 
 
 def _only_first_looked_after():
-    true = keeping._beat
+    true = keeping.beat
 
-    def beat(core, primary, txn, now_ms):
-        is_first = txn is next(iter(core.kept.values()))
-        return true(core, primary, txn, now_ms) if is_first else (step for step in ())
+    def beat(core, txn, ttl_ms):
+        is_first = txn is next(iter(core.kept.values()), txn)
+        return true(core, txn, ttl_ms) if is_first else (step for step in ())
 
-    return [(keeping, "_beat", beat)]
+    return [(keeping, "beat", beat)]
 
 
 def _barrier_at_the_newest():

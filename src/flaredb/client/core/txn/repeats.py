@@ -13,6 +13,7 @@ from os.path import commonprefix
 
 from flaredb.client.core.deadlines import conflicts
 from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError
+from flaredb.client.core.limits import overlap
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_errors import AGAIN
@@ -105,7 +106,7 @@ class Repeats:
         used = [_alone(key)] if key else []
         if txn is not None:
             wants_all = is_slow or (had_turn and is_new)
-            used += [each for each in _ranges_of(self._core, txn) if wants_all or holds(each, key)]
+            used += [each for each in _ranges_of(self._core, txn, key) if wants_all or holds(each, key)]
             used += map(_alone, _keys_of(txn) if wants_all else ())
         self._wanted = _fewer(self._wanted.plus(sorted(used)))
         return not had_turn or (is_new and self._conflicts <= TURN_KEYS_MAX)
@@ -149,20 +150,24 @@ def _keys_of(txn: TxnState) -> set[bytes]:
     return {*txn.writes, *txn.adds, *txn.checked, *txn.locks, *(txn.reads.keys if txn.reads is not None else ())}
 
 
-def _ranges_of(core: TxnCore, txn: TxnState) -> list[Range]:
+def _ranges_of(core: TxnCore, txn: TxnState, lost_on: bytes) -> list[Range]:
     """The same for ranges.
 
     The first rows of a range may be others next time. So a scan that has stopped early counts with all that it was
-    asked for, up to the end of the region in which it has stopped.
+    asked for, up to the end of the region in which it has stopped. With snapshot isolation a scan matters only because
+    it chooses the keys to write, so it counts within the region of the conflict.
     """
-    ranges = [*txn.deleted, *txn.scanned]
+    near = _region_of(core, lost_on)
+    ranges = [*txn.deleted, *(overlap(each, near) for each in txn.scanned if holds(each, lost_on))]
     for scan in list(txn.reads.ranges) if txn.reads is not None else ():
-        low, high = scan.low, scan.high
-        if scan.last is not None and (route := core.cache.find(scan.last, core.now_ms())) is not None:
-            start, end = route.region.start_key, route.region.end_key
-            low, high = (max(low, start), high) if scan.reverse else (low, min(high or end, end or high))
-        ranges.append((low, high))
+        start, end = (b"", b"") if scan.last is None else _region_of(core, scan.last)
+        ranges.append(overlap((scan.low, scan.high), (start, b"") if scan.reverse else (b"", end)))
     return ranges
+
+
+def _region_of(core: TxnCore, key: bytes) -> Range:
+    route = core.cache.find(key, core.now_ms())
+    return (b"", b"") if route is None else (route.region.start_key, route.region.end_key)
 
 
 def _fewer(ranges: KeyRanges) -> KeyRanges:
