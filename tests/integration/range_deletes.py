@@ -18,7 +18,8 @@ def delete_range(address, start, end, primary, until="finished", ttl_ms=1, mode=
         async with connect(address, timeout=HANG_S) as db:
             await db._run(_plan(txn_core(db._core), start, end, primary, STEPS.index(until), ttl_ms, mode))
 
-    asyncio.run(work())
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:  # the official client keeps its own loop
+        runner.run(work())
 
 
 def protect_range(address, start, end, primary, ttl_ms):
