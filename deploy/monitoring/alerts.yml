@@ -172,6 +172,19 @@ groups:
         annotations:
           summary: "The newest backup of all data is {{ $value | humanizeDuration }} old: flaredb status says more, or the log of what makes them."
 
+      - alert: FlareDBNoBackup
+        expr: flaredb_backup_loss_seconds{data="database"} > 3600 and ignoring(data) flaredb_backup_timestamp_seconds == 0 and ignoring(data) flaredb_backup_window_seconds == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "There is no backup, so a disaster would lose all data, that of {{ $value | humanizeDuration }}: set backup-place."
+
+      - alert: FlareDBContinuousBackupBehind
+        expr: flaredb_backup_loss_seconds{data="database"} > 60 and ignoring(data) flaredb_backup_window_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disaster would lose the last {{ $value | humanizeDuration }} of the database: flaredb status says why."
+
       - alert: FlareDBBackupFails
         expr: flaredb_backup_failed == 1
         for: 15m

@@ -7,16 +7,18 @@ from datetime import UTC, datetime
 import pytest
 
 from flaredb.model.version_gaps import VersionGap
-from flaredb.pd.cluster.backups import RETRY_MS
+from flaredb.pd.cluster.backups import BASE_RETRY_MS, RETRY_MS
 from flaredb.pd.cluster.messages import (
     EndBackup,
     GetVersionGaps,
     PdError,
     RaiseTimestamps,
+    ReportLog,
     SetVersionGaps,
 )
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
 from flaredb.pd.cluster.version_gaps import GAPS_MAX
+from flaredb.wire.pd_states import LogReport
 from tests.pd.helpers import Driver, cluster_of
 
 PLACE = "s3://backups/cluster"
@@ -61,6 +63,31 @@ def scheduled(now: str, **settings: str) -> Driver:
 )
 def test_backups_begin_at_set_times(settings: dict[str, str], then: str) -> None:
     assert next_at(scheduled("2026-12-23T18:00", **settings)) == then
+
+
+def test_a_new_log_gets_one_base_at_once():
+    driver = scheduled("2026-12-23T18:00", window="7d")
+    driver.ask(ReportLog(LogReport("one", "", 5, 5)))
+    assert next_at(driver) == "now"
+    driver.ask(EndBackup(PLACE, "no space left", "one"))
+    assert driver.core.backups.next_ms(driver.wall_ms) <= driver.wall_ms + BASE_RETRY_MS + 1_000
+    driver.ask(EndBackup(PLACE, "", "one"))
+    assert next_at(driver) == "Thu 24 03:00"
+    driver.ask(ReportLog(LogReport("one", "one", 9, 8, has_base=True)))
+    driver.ask(ReportLog(LogReport("two", "one", 20, 20)))
+    assert next_at(driver) == "now"
+    assert driver.core.backups.log.saved_ts == 8, "a log without a base saves nothing"
+
+
+def test_a_late_follower_does_not_take_the_log_back():
+    driver = scheduled("2026-12-23T18:00", window="7d")
+    driver.ask(ReportLog(LogReport("one", "", 9, 8, has_base=True)))
+    assert driver.ask(ReportLog(LogReport("one", "one", 6, 5, has_base=True))).saved_ts == 8
+    driver.ask(ReportLog(LogReport("two", "one", 20, 20)))
+    driver = driver.restart()
+    record = driver.ask(ReportLog(LogReport("one", "one", 30, 30, has_base=True)))
+    assert (record.log, record.saved_ts, record.earlier_ts) == ("two", 0, 8)
+    assert driver.core.backups.running_log == ""
 
 
 def test_missed_backups_are_made_up_for_once() -> None:

@@ -27,6 +27,38 @@ def test_the_newest_and_the_next_are_named(facts: BackupFacts, sentence: str) ->
     assert not verdict.notes
 
 
+@pytest.mark.parametrize(
+    ("facts", "lost"),
+    [
+        (BackupFacts(is_known=True), "everything: there is no backup"),
+        (BackupFacts(None, "/b", is_known=True), "everything. There is no backup yet"),
+        (BackupFacts(5 * HOUR_S, is_known=True, database_loss_s=5 * HOUR_S), "the writes of the last 5 h."),
+        (
+            BackupFacts(5 * HOUR_S, "/b", is_known=True, window_s=HOUR_S, database_loss_s=2),
+            "the last 2 s of the database, and 5 h of raw data.",
+        ),
+    ],
+)
+def test_it_says_what_a_disaster_would_lose(facts, lost):
+    verdict = judge(cluster(backups=facts))
+    assert verdict.backup_sentence.startswith(f"A disaster now would lose {lost}")
+    assert (verdict.level, verdict.notes) == (Level.HEALTHY, ())
+
+
+@pytest.mark.parametrize(
+    ("trouble", "note"),
+    [
+        ({"log_error": "no space left"}, "does not get on: no space left."),
+        ({"log_lacks_base": True}, "only once its base"),
+        ({"database_loss_s": 600}, "is 10 min behind."),
+    ],
+)
+def test_a_continuous_backup_in_trouble_is_a_note(trouble, note):
+    verdict = judge(cluster(backups=BackupFacts(HOUR_S, "/b", is_known=True, window_s=HOUR_S, **trouble)))
+    assert note in verdict.notes[0]
+    assert verdict.level == Level.HEALTHY
+
+
 def test_a_failure_is_a_note_and_the_cluster_stays_healthy() -> None:
     verdict = judge(cluster(backups=BackupFacts(None, "/b", 600, error="no space left")))
     assert verdict.notes == ("The last backup to /b failed: no space left.",)

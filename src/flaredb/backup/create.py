@@ -91,6 +91,10 @@ class Options:
     read_gaps: Callable[[str], list[VersionGap]] = lambda _leader: []
     """Called in a thread with the address of PD's leader, for the versions that restores have removed."""
 
+    log: str = ""
+    is_extra: bool = False
+    """See Manifest. Pre: that log has begun."""
+
 
 @dataclass(slots=True)
 class _Part:
@@ -167,6 +171,8 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
         versions_until=moment.versions_until,
         outcomes=outcomes,
         timestamp_offset=moment.offset,
+        log=options.log,
+        is_extra=options.is_extra,
         version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, moment.versions_until),
     )
 

@@ -26,9 +26,13 @@ LOG_FORMAT = 1
 Change = tuple[int, int, bytes, bytes | None, int]
 """(commit_ts, start_ts, key, value or None for a delete, the timestamps' millisecond at which it expires or 0)."""
 
+CHANGE_BYTES = 200
+"""About what a change takes in memory, besides its key and value."""
+
 T = TypeVar("T")
 
 _SEGMENT = re.compile(r"log/([^/]+)/(\d{20})-(\d{20})-(\d+)")
+_PIECE = re.compile(r"log/([^/]+)/pieces/(\d{20})-\w+")
 _DIGEST_BYTES = 32
 
 
@@ -67,6 +71,16 @@ def segments_among(names: Iterable[str]) -> list[Segment]:
     """The segments among files, by log and time."""
     found = (match for name in names if (match := _SEGMENT.fullmatch(name)))
     return sorted(Segment(match[1], int(match[2]), int(match[3]), int(match[4])) for match in found)
+
+
+def pieces_among(names: Iterable[str]) -> list[tuple[str, str, int]]:
+    """The pieces among files: the name of each, its log, and ``since`` of its segment."""
+    return [(name, match[1], int(match[2])) for name in names if (match := _PIECE.fullmatch(name))]
+
+
+def size_of(changes: Iterable[Change]) -> int:
+    """About how many bytes they take in memory."""
+    return sum(CHANGE_BYTES + len(key) + len(value or b"") for _, _, key, value, _ in changes)
 
 
 def list_segments(storage: Storage, log: str = "") -> list[Segment]:

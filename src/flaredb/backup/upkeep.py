@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
 
+from flaredb.backup.as_of import shown_time
 from flaredb.backup.manifest import (
     MANIFESTS,
     BackupDamaged,
@@ -20,7 +23,9 @@ from flaredb.backup.manifest import (
 )
 from flaredb.backup.markers import PRUNING, listing_with, running_backups, unique_name
 from flaredb.backup.markers import RUNNING_S_MAX as RUNNING_S_MAX
+from flaredb.backup.segments import list_segments, read_segment
 from flaredb.backup.storage import FileMissing, Storage, StorageError
+from flaredb.backup.windows import base_of, unbroken
 
 READ_AT_ONCE = 4
 DELETES_PER_LOOK = 100
@@ -50,13 +55,36 @@ def verify(storage: Storage, manifest: Manifest, on_chunk: Callable[[Chunk], Non
     return wrong
 
 
+def verify_logs(storage: Storage, log: str = "", since: int = 0) -> list[str]:
+    """Read the segments behind ``since`` of a log, or of all. Returns what is damaged or missing, as ``verify`` does.
+
+    Errors: StorageError if the place fails.
+    """
+    found = unbroken(list_segments(storage, log))
+    wrong = [
+        f"log/{after[0].log} lacks the changes from {shown_time(before[-1].until)} to {shown_time(after[0].since)}"
+        for before, after in pairwise(found)
+        if before[0].log == after[0].log and after[0].since > since
+    ]
+    for segment in (each for series in found for each in series if each.until > since):
+        try:
+            deque(read_segment(storage, segment), maxlen=0)
+        except BackupDamaged as error:
+            wrong.append(str(error))
+        except FileMissing as error:
+            if segment in list_segments(storage, segment.log):  # otherwise it was joined or pruned meanwhile
+                wrong.append(str(error))
+    return wrong
+
+
 def keep_newest(
     storage: Storage, newest: Manifest, count: int, warn: Callable[[str], None] = lambda _text: None
 ) -> list[str]:
     """Delete old backups, and the chunks that no other needs. Returns the ids deleted.
 
     Of the backups of the same cluster and range as ``newest``, the newest ``count`` stay, and the newest ``count`` that
-    have rows. So neither an empty backup nor one of other keys takes the place of one that may be needed.
+    have rows. So neither an empty backup nor one of other keys takes the place of one that may be needed. The bases of
+    a continuous backup stay as long as its segments do (log_upkeep.py), and extra ones do not count.
 
     No chunk is deleted while another backup is being written, because it may use any, or while a manifest is damaged.
     ``warn`` is told, and a later call does it.
@@ -65,15 +93,21 @@ def keep_newest(
     """
     chunks: dict[str, set[str]] = {}
     alike, damaged = [], list[str]()
+    bases, extra = [], set()
     for manifest in _manifests(storage, _fresh_ids(storage), damaged.append):
         chunks[manifest.id] = {sys.intern(chunk.sha256) for chunk in all_chunks(manifest)}
         if _source(manifest) == _source(newest):
             alike.append((manifest.timestamp, manifest.id, manifest.rows))
+            bases += [base_of(manifest)] if manifest.log else []
+            extra |= {manifest.id} if manifest.is_extra else set()
     if newest.id not in chunks and not damaged:
         raise StorageError(f"the listing of {MANIFESTS} lacks backup {newest.id}")
     alike.sort()  # by PD's timestamps: an id shows the clock of whichever machine made the backup
-    with_rows = [each for each in alike if each[2]]
-    kept = {newest.id, *(backup_id for _, backup_id, _ in alike[-count:] + with_rows[-count:])}
+    counted = [each for each in alike if each[1] not in extra]
+    with_rows = [each for each in counted if each[2]]
+    kept = {newest.id, *(backup_id for _, backup_id, _ in counted[-count:] + with_rows[-count:])}
+    first_of_log = {each.log: each.since for each in reversed(list_segments(storage) if bases else [])}
+    kept |= {base.id for base in bases if first_of_log.get(base.log, base.timestamp + 1) <= base.since}
     old = [backup_id for _, backup_id, _ in alike if backup_id not in kept]
     for backup_id in old:
         storage.delete(f"{MANIFESTS}{backup_id}.json")

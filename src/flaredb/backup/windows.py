@@ -26,6 +26,10 @@ class Base(NamedTuple):
     log: str
     cluster_id: int
 
+    def lies_in(self, since: int, until: int) -> bool:
+        """True if segments of its log that cover (since, until] make a window with it."""
+        return since <= self.since and self.timestamp <= until
+
 
 class Window(NamedTuple):
     """The database can be restored as of every timestamp from ``since`` to ``until``, both included."""
@@ -75,6 +79,22 @@ def read_bases(storage: Storage, ids: Iterable[str]) -> list[Base]:
     return bases
 
 
+class KnownBases:
+    """Lists the backups of a place again and again, and reads each manifest once. For one thread at a time."""
+
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+        self._by_id: dict[str, list[Base]] = {}
+
+    def read(self) -> list[Base]:
+        """Errors: StorageError."""
+        known, storage = self._by_id, self._storage
+        self._by_id = {
+            each: known[each] if each in known else read_bases(storage, [each]) for each in backup_ids(storage)
+        }
+        return [base for bases in self._by_id.values() for base in bases]
+
+
 def unbroken(segments: Iterable[Segment]) -> list[list[Segment]]:
     """The fewest of the segments that cover as much as all, as series without a hole, by log and time."""
     found: list[list[Segment]] = []
@@ -95,9 +115,7 @@ def windows_of(bases: Iterable[Base], segments: Iterable[Segment]) -> list[Windo
     windows = []
     for series in unbroken(segments):
         since, until = series[0].since, series[-1].until
-        if inside := [
-            each for each in by_log.get(series[0].log, ()) if since <= each.since and each.timestamp <= until
-        ]:
+        if inside := [each for each in by_log.get(series[0].log, ()) if each.lies_in(since, until)]:
             windows.append(Window(inside, [each for each in series if each.until >= inside[0].since]))
     return sorted(windows, key=lambda window: window.until)
 

@@ -21,6 +21,7 @@ from random import Random
 from flaredb.engine.base import EngineError
 from flaredb.model.clocks import ClusterClock
 from flaredb.model.ids import ClusterId
+from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.backups import BackupSchedule
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.gc import GcSafePoints
@@ -141,6 +142,11 @@ class PdCore:
     def backed_up_at_ms(self) -> int:
         """The moment of the newest backup of all data, in unix milliseconds; 0: none is known."""
         return self._handlers.backed_up_at_ms
+
+    @property
+    def logged_until_ms(self) -> int:
+        """The last moment that a continuous backup can restore, in unix milliseconds; 0: none."""
+        return self.tso.offset.unix_ms(self.backups.log.saved_ts >> LOGICAL_BITS)
 
     @property
     def backups(self) -> BackupSchedule:

@@ -57,6 +57,7 @@ from flaredb.pd.cluster.messages import (
     RaiseTimestamps,
     ReportBackup,
     ReportBatchSplit,
+    ReportLog,
     ReportRegion,
     ReportStore,
     ScanRegions,
@@ -232,7 +233,8 @@ class Handlers:
                 call.said, self._now_ms, has_heard_all=self.ids.is_sure
             ),
             ReportBackup: self._report_backup,
-            EndBackup: lambda request: self.backups.end(request.place, request.error, self.time.time_ms),
+            EndBackup: lambda request: self.backups.end(request.place, request.error, self.time.time_ms, request.log),
+            ReportLog: lambda request: self.backups.log.take(request.report),
             AskBatchSplit: self._ask_batch_split,
             ReportBatchSplit: self._report_batch_split,
             **{kind: self._scheduled(answer) for kind, answer in self._schedule_calls.table().items()},

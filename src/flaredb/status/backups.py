@@ -5,9 +5,29 @@ from __future__ import annotations
 from flaredb.status.facts import BackupFacts
 from flaredb.status.words import about, ago
 
+LATE_S = 60
+"""A continuous backup that is further behind gets a note."""
+
 
 def backup_sentence(facts: BackupFacts) -> str:
-    """The newest backup, and the next that PD makes; "" if there are neither."""
+    """What a disaster would lose, the newest backup, and the next that PD makes; "" if PD does not say."""
+    return " ".join(filter(None, (_loss_sentence(facts), _schedule_sentence(facts))))
+
+
+def _loss_sentence(facts: BackupFacts) -> str:
+    database_s, raw_s = facts.database_loss_s, facts.newest_s_ago
+    if not facts.is_known:
+        return ""
+    if database_s is None:
+        advice = "" if facts.place else ": there is no backup (flaredb ctl config set backup-place PLACE)"
+        return f"A disaster now would lose everything{advice}."
+    if database_s == raw_s:
+        return f"A disaster now would lose the writes of the last {ago(database_s)}."
+    raw = "all raw data" if raw_s is None else f"{ago(raw_s)} of raw data"
+    return f"A disaster now would lose the last {ago(database_s)} of the database, and {raw}."
+
+
+def _schedule_sentence(facts: BackupFacts) -> str:
     if facts.newest_s_ago is None and not facts.place:
         return ""
     newest = "There is no backup yet" if facts.newest_s_ago is None else f"Newest backup: {ago(facts.newest_s_ago)} ago"
@@ -16,6 +36,17 @@ def backup_sentence(facts: BackupFacts) -> str:
     if facts.runs_for_s is not None:
         return f"{newest}; one is being made, for {ago(facts.runs_for_s)} now."
     return f"{newest}; the next begins {f'in {about(facts.next_in_s)}' if facts.next_in_s else 'now'}."
+
+
+def log_note(facts: BackupFacts) -> str:
+    """Why the continuous backup does not protect the last seconds; "" if it does, or is off."""
+    if facts.log_error:
+        return f"The continuous backup to {facts.place} does not get on: {facts.log_error.rstrip('.')}."
+    if facts.log_lacks_base:
+        return "The continuous backup protects new commits only once its base, a backup of all data, is complete."
+    if facts.window_s and (facts.database_loss_s or 0) > LATE_S:
+        return f"The continuous backup is {ago(facts.database_loss_s or 0)} behind."
+    return ""
 
 
 def backup_note(facts: BackupFacts) -> str:

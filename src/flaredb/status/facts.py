@@ -138,6 +138,18 @@ class BackupFacts:
     error: str = ""
     """Why the newest of PD's own backups failed; "": it did not."""
 
+    is_known: bool = False
+    """False: PD does not answer, or knows nothing of backups."""
+
+    window_s: float = 0.0
+    """How long the continuous backup keeps every moment; 0: PD makes none."""
+
+    database_loss_s: float | None = None
+    """The database's commits of so long a time are in no backup; None: all. For raw data it is ``newest_s_ago``."""
+
+    log_error: str = ""
+    log_lacks_base: bool = False
+
 
 @dataclass(frozen=True, slots=True)
 class WrongClock:

@@ -265,12 +265,18 @@ def _backups(pd: Pd, now_s: float, cluster_s: float) -> BackupFacts:
         found = pd.backups()
     except PdRefused:  # TiKV's PD, or an older version
         return BackupFacts()
+    saved_s = max(found.newest_at_s, found.saved_until_s)
     return BackupFacts(
         newest_s_ago=max(0.0, cluster_s - found.newest_at_s) if found.newest_at_s else None,
         place=found.place,
         next_in_s=max(0.0, found.next_at_s - cluster_s),
         runs_for_s=max(0.0, now_s - found.running_since_s) if found.running_since_s else None,
         error=found.error,
+        is_known=True,
+        window_s=found.window_s,
+        database_loss_s=max(0.0, cluster_s - saved_s) if saved_s else None,
+        log_error=found.log_error,
+        log_lacks_base=found.log_lacks_base,
     )
 
 

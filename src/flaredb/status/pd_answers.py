@@ -316,11 +316,16 @@ class Backups(NamedTuple):
     next_at_s: float
     running_since_s: float
     error: str
+    window_s: float = 0.0
+    saved_until_s: float = 0.0
+    log_error: str = ""
+    log_lacks_base: bool = False
 
 
 def decode_backups(raw: Json) -> Backups:
     """The answer to /backups."""
-    return Backups(raw["place"], raw["newest_at"], raw["next_at"], raw["running_since"], raw["error"])
+    log = [raw[name] for name in ("window_seconds", "saved_until", "log_error", "log_lacks_base") if name in raw]
+    return Backups(raw["place"], raw["newest_at"], raw["next_at"], raw["running_since"], raw["error"], *log)
 
 
 class Clocks(NamedTuple):

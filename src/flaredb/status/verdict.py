@@ -8,7 +8,7 @@ from enum import IntEnum
 
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.pd_errors import NO_LEADER
-from flaredb.status.backups import backup_note, backup_sentence
+from flaredb.status.backups import backup_note, backup_sentence, log_note
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import Survival, survival
@@ -86,7 +86,7 @@ class Verdict:
     """What PD survives; "" if it has one member."""
 
     backup_sentence: str = ""
-    """The newest backup and the next; "" if there are neither."""
+    """What a disaster would lose, the newest backup and the next; "" if PD does not say."""
 
     hosts: Survival = field(default_factory=Survival)
     zones: Survival = field(default_factory=Survival)
@@ -487,6 +487,5 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     versions = {store.version for store in facts.stores if store.version}
     if len(versions) > 1:
         yield f"Stores run different versions: {', '.join(sorted(versions))}."
-    if note := backup_note(facts.backups):
-        yield note
+    yield from filter(None, (backup_note(facts.backups), log_note(facts.backups)))
     yield from zone_notes(facts, gone)

@@ -42,6 +42,37 @@ class BackupRecord(msgspec.Struct, array_like=True, frozen=True):
     error: str = ""
     """Why it failed; "": it did not."""
 
+    log: str = ""
+    """The continuous backup that it was to be a base of."""
+
+
+class LogRecord(msgspec.Struct, array_like=True, frozen=True):
+    """How far the continuous backup has come."""
+
+    log: str = ""
+    claimed_ts: int = 0
+    """No follower of this cluster has written beyond this."""
+
+    written_ts: int = 0
+    saved_ts: int = 0
+    """The last timestamp that the log can restore; 0: it has no base yet."""
+
+    earlier_ts: int = 0
+    """The same for the logs before it."""
+
+
+class LogReport(msgspec.Struct, frozen=True):
+    """What a follower tells PD. Without ``log`` it only asks, or tells of an error."""
+
+    log: str = ""
+    previous: str = ""
+    """The log that PD knew, as far as the follower knows."""
+
+    claimed_ts: int = 0
+    written_ts: int = 0
+    has_base: bool = False
+    error: str = ""
+
 
 class ServiceClaim(msgspec.Struct, array_like=True, frozen=True):
     """A GC barrier: the timestamp that it protects, and when it expires, in unix seconds; 0: never."""

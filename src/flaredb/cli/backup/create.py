@@ -35,22 +35,30 @@ from flaredb.status.pd_http import PdRefused, PdUnreachable
     metavar="N",
     help="then delete all but the newest N backups of the same cluster and range",
 )
+@click.option("--base-of", default="", hidden=True)
+@click.option("--extra", is_flag=True, hidden=True)
 @pass_session
-def create(session: Session, place: str, bounds: Bounds, rate: str | None, keep: int | None) -> None:
+def create(
+    session: Session, place: str, bounds: Bounds, rate: str | None, keep: int | None, base_of: str, extra: bool
+) -> None:
     """Back up all data as of one moment. Writes wait for some milliseconds, reads go on.
 
-    PD does the same by itself at set times: flaredb ctl config set backup-place PLACE.
+    PD does the same by itself at set times: flaredb ctl config set backup-place PLACE. With backup-window
+    it also backs up every commit of the database within seconds; raw data is only in backups like this one.
     """
     end_with_parent()
     low, high = bounds_of(bounds)
+    if base_of and (low or high):
+        raise click.UsageError("the base of a continuous backup is of all data")
     storage = open_storage(place)
     with Progress("backed up", "row") as progress:
 
         def tell(told: Told) -> None:
             progress.tell(told.rows)
 
+        rate_bytes = parse_size_bytes(rate) if rate else 0
         options = Options(
-            low, high, parse_size_bytes(rate) if rate else 0, __version__, tell, warn, partial(read_gaps, session.pd)
+            low, high, rate_bytes, __version__, tell, warn, partial(read_gaps, session.pd), base_of, extra
         )
         manifest: Manifest = run_with_pd(session, lambda pd: create_backup(pd, storage, options))
         summary = progress.summary(manifest.rows)

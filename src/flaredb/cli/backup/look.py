@@ -11,6 +11,7 @@ from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup, read_manifest
 from flaredb.backup.storage import FileMissing, open_storage
 from flaredb.backup.upkeep import verify as verify_backup
+from flaredb.backup.upkeep import verify_logs
 from flaredb.cli.backup.running import shown_range, shown_size
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.progress import Progress
@@ -112,7 +113,10 @@ def _summary(manifest: Manifest) -> dict[str, Any]:
 @click.argument("backup_id", metavar="[ID]", default="")
 @pass_session
 def verify(session: Session, place: str, backup_id: str) -> None:
-    """Read a backup, by default the newest, and check every sum. Needs no cluster. Exit status 65 if it is damaged."""
+    """Read a backup, by default the newest, and check every sum. Needs no cluster. Exit status 65 if it is damaged.
+
+    The continuous backup is read, too: all of it, or with ID what follows that backup.
+    """
     storage = open_storage(place)
     manifest = find_backup(storage, backup_id)
     rows = 0
@@ -128,4 +132,9 @@ def verify(session: Session, place: str, backup_id: str) -> None:
         find_backup(storage, manifest.id)  # one that was pruned meanwhile is not damaged
         more = f", and {len(wrong) - 1} more chunks" if len(wrong) > 1 else ""
         raise BackupDamaged(f"backup {manifest.id} is damaged: {wrong[0]}{more}")
+    if not backup_id or manifest.log:
+        wrong = verify_logs(storage, manifest.log, manifest.versions_until) if backup_id else verify_logs(storage)
+    if wrong:
+        more = f", and {len(wrong) - 1} more files" if len(wrong) > 1 else ""
+        raise BackupDamaged(f"backup {manifest.id} is whole, but the continuous backup is damaged: {wrong[0]}{more}")
     session.show(_summary(manifest), f"{manifest.id} is whole: {progress.summary(manifest.rows)}")

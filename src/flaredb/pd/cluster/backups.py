@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from flaredb.pd.cluster.backup_log import BackupLog
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.state import BACKUP_KEY, PdState
 from flaredb.wire.pd_states import BackupRecord
 
 RETRY_MS = 10 * 60_000
 """Time after a failure until the next attempt, if no backup is due earlier."""
+
+BASE_RETRY_MS = 30_000
+"""The same while a continuous backup has no base."""
 
 SUNDAY_MS = 3 * 86_400_000
 """Intervals count from the first Sunday of unix time."""
@@ -26,6 +30,17 @@ class BackupSchedule:
         self._state = state
         self._settings = settings
         self._newest = state.read(BACKUP_KEY, BackupRecord) or BackupRecord()
+        self.log = BackupLog(state)
+
+    @property
+    def window_ms(self) -> int:
+        """How long the continuous backup keeps every moment; 0: PD makes none."""
+        return self._settings.schedule.backup_window_ms if self.place else 0
+
+    @property
+    def running_log(self) -> str:
+        """The log of which a backup that begins now is a base; "": none."""
+        return self.log.running if self.window_ms else ""
 
     @property
     def place(self) -> str:
@@ -39,6 +54,15 @@ class BackupSchedule:
 
     def next_ms(self, wall_ms: int) -> int | None:
         """Unix milliseconds when the next backup begins; in the past if it is due. None: PD makes none."""
+        next_ms, newest = self.scheduled_ms(wall_ms), self.newest
+        if next_ms is None or not self.running_log or self.log.record.saved_ts:
+            return next_ms
+        if newest.log != self.running_log:
+            return 0
+        return min(next_ms, newest.ended_at_ms + BASE_RETRY_MS) if newest.error else next_ms
+
+    def scheduled_ms(self, wall_ms: int) -> int | None:
+        """The same, if no continuous backup needed a base."""
         interval_ms = self._settings.schedule.backup_interval_ms
         ended_ms = self.newest.ended_at_ms
         if not self.place:
@@ -50,7 +74,7 @@ class BackupSchedule:
         regular_ms = ended_ms + interval_ms - (ended_ms - first_ms) % interval_ms
         return min(regular_ms, ended_ms + RETRY_MS) if self.newest.error else regular_ms
 
-    def end(self, place: str, error: str, wall_ms: int) -> None:
+    def end(self, place: str, error: str, wall_ms: int, log: str = "") -> None:
         """Save that a backup has ended now."""
-        self._newest = BackupRecord(place, wall_ms, error[:ERROR_CHARACTERS_MAX])
+        self._newest = BackupRecord(place, wall_ms, error[:ERROR_CHARACTERS_MAX], log)
         self._state.put(BACKUP_KEY, self._newest)

@@ -20,6 +20,7 @@ from flaredb.model.region import Region
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.schedule_messages import SchedulingCall, SendOrder
+from flaredb.wire.pd_states import LogReport
 from flaredb.wire.policies import Exchange
 
 # ---------------------------------------------------------------- errors
@@ -323,6 +324,15 @@ class EndBackup:
 
     place: str
     error: str
+    log: str = ""
+    """The continuous backup that it was to be a base of."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReportLog:
+    """How far a follower of the continuous backup has come. Answer: LogRecord."""
+
+    report: LogReport
 
 
 @dataclass(frozen=True, slots=True)
@@ -392,6 +402,7 @@ Call = (
     | GetVersionGaps
     | SetVersionGaps
     | EndBackup
+    | ReportLog
     | AskBatchSplit
     | ReportBatchSplit
     | SchedulingCall

@@ -148,6 +148,10 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     backup_rate_bytes: Size = 0
     """Bytes that a backup reads per second. 0B: a quarter of the full speed."""
 
+    backup_window_ms: LifeMs = 0
+    """Also back up every commit of the database to backup-place within seconds, and keep enough to restore any moment
+    of so long a time, such as 7d; 0s: do not. Raw data is only in the periodic backups."""
+
     halt_scheduling: bool = False
     """Stop automatic scheduling; operators that people add still run."""
 

@@ -3,6 +3,7 @@
     10                     ident: cluster id
     10 01                  initial layout; present from the first store's registration to the first regions
     10 02                  how the newest backup ended that PD has begun by itself
+    10 02 01               how far the continuous backup has come
     10 03                  versions that restores have removed
     10 04 hash:u64be       a bound that merges spare
     10 05                  present once a store has held a transactional value that expires
@@ -38,6 +39,7 @@ from flaredb.wire.states import decode_region, encode_region
 IDENT_KEY = b"\x10"
 LAYOUT_KEY = b"\x10\x01"
 BACKUP_KEY = b"\x10\x02"
+BACKUP_LOG_KEY = b"\x10\x02\x01"
 VERSION_GAPS_KEY = b"\x10\x03"
 _BOUND_PREFIX, _BOUNDS_END = b"\x10\x04", b"\x10\x05"
 EXPIRING_KEY = b"\x10\x05"

@@ -1,6 +1,7 @@
 """Backups that the leading member of PD makes when they are due (pd/cluster/backups.py).
 
 Each is made by a process of its own, ``flaredb backup create``, so that timestamps and heartbeats do not wait for it.
+Another process follows the commits for a continuous backup (backup/follower.py).
 """
 
 from __future__ import annotations
@@ -16,19 +17,26 @@ from contextlib import suppress
 
 from flaredb.model.errors import ConfigError
 from flaredb.parent import PARENT_FD_VARIABLE
-from flaredb.pd.cluster.messages import EndBackup
+from flaredb.pd.cluster.messages import EndBackup, ReportLog
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
 from flaredb.server.observe.logs import log_event
 from flaredb.server.pd.loop import LeadershipLost, PdLoop
 from flaredb.server.store.loop import monotonic_ms
+from flaredb.wire.pd_states import LogReport
 
 LOOK_SECONDS = 1.0
 """Between two looks whether a backup is due, or whether the one under way is still wanted."""
 
 SETTLED_LOOKS = 5
 """A new leader begins no backup before it has looked so often: the process of the former leader ends meanwhile."""
+
+LOG_LOOKS = 15
+"""A backup that is due waits so long for the continuous backup to run, so that it can be its base."""
+
+FOLLOW_LOOK_SECONDS = 0.25
+FOLLOW_AGAIN_SECONDS = 2.0
 
 STOP_SECONDS_MAX = 2.0
 """Time for a process to tidy up before it is killed."""
@@ -53,6 +61,7 @@ class BackupWorker:
     def start(self) -> None:
         """Begin to look."""
         self._background.keep_up("backups", self._run)
+        self._background.keep_up("continuous backup", self._follow)
 
     async def stop(self) -> None:
         """End a backup under way. It does not count."""
@@ -72,20 +81,61 @@ class BackupWorker:
         return _reason(status, errors) if status else ""
 
     async def _run(self) -> None:
-        looks = 0
+        looks = log_looks = 0
         while True:
             await asyncio.sleep(LOOK_SECONDS)
             looks = looks + 1 if self._loop.serves else 0
             if looks >= SETTLED_LOOKS and self._loop.core.bootstrapped_at_ms is not None:
                 now_ms = self._loop.core.time.at(monotonic_ms())
-                next_ms = self._loop.core.backups.next_ms(now_ms)
-                if next_ms is not None and next_ms <= now_ms:
-                    await self._back_up(self._loop.core.backups.place)
+                schedule = self._loop.core.backups
+                log_looks = log_looks + 1 if schedule.window_ms and not schedule.running_log else 0
+                next_ms = schedule.next_ms(now_ms)
+                if next_ms is not None and next_ms <= now_ms and not 0 < log_looks < LOG_LOOKS:
+                    is_extra = (schedule.scheduled_ms(now_ms) or 0) > now_ms
+                    await self._back_up(schedule.place, schedule.running_log, is_extra)
 
-    async def _back_up(self, place: str) -> None:
+    async def _follow(self) -> None:
+        """Keep a follower running while one is wanted. That of the former leader may still run, which does no harm."""
+        while True:
+            await asyncio.sleep(FOLLOW_LOOK_SECONDS)
+            if wanted := self._wanted_log():
+                await self._run_follower(*wanted)
+
+    def _wanted_log(self) -> tuple[str, int] | None:
+        """The place and the window."""
+        if not self._loop.serves or self._loop.core.bootstrapped_at_ms is None:
+            return None
+        schedule = self._loop.core.backups
+        return (schedule.place, schedule.window_ms) if schedule.window_ms else None
+
+    async def _run_follower(self, place: str, window_ms: int) -> None:
+        told = ""
+
+        def is_wanted() -> bool:
+            nonlocal told
+            if self._wanted_log() != (place, window_ms):
+                return False
+            error = self._loop.core.backups.log.error
+            if error and not told:
+                log_event(log, logging.WARNING, "the continuous backup does not get on", reason=error)
+            told = error
+            return True
+
+        self._loop.core.backups.log.running = ""
+        command = ["flaredb.cli.backup.follow", place, self._address, str(window_ms)]
+        if ended := await self._run_process(command, is_wanted):
+            error = _reason(ended[0], ended[2])
+            log_event(log, logging.ERROR, "the continuous backup failed", error=error)
+            with suppress(LeadershipLost):
+                await self._loop.call(ReportLog(LogReport(error=error)))
+            await asyncio.sleep(FOLLOW_AGAIN_SECONDS)
+
+    async def _back_up(self, place: str, base_of: str, is_extra: bool) -> None:
         """Make a backup, and save how it ended unless it is not wanted any more."""
         settings = self._loop.core.scheduling.view.config
         command = ["flaredb", "backup", "create", place, "--pd", self._address]
+        if base_of:
+            command += ["--base-of", base_of, *(["--extra"] if is_extra else [])]
         if settings.backup_keep:
             command += ["--keep", str(settings.backup_keep)]
         if settings.backup_rate_bytes:
@@ -109,7 +159,7 @@ class BackupWorker:
         else:
             log_event(log, logging.INFO, "a backup is complete", reason=output)
         with suppress(LeadershipLost):
-            await self._loop.call(EndBackup(place, error))
+            await self._loop.call(EndBackup(place, error, base_of))
 
     async def _run_process(
         self, command: Sequence[str], is_wanted: Callable[[], bool]

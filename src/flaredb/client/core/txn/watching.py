@@ -147,6 +147,8 @@ class CommitWatching:
         """When the next round is due; None: when a region has news."""
         self._is_reading = False
         self._newest_ts = 0
+        self._goal_ts = 0
+        """The timestamp of all rounds, which ask only the parts that lack it. 0: each round takes a new one."""
         self._turn = 0
         """Number of calls of ``fetch``. Only the last one may wait."""
 
@@ -154,6 +156,16 @@ class CommitWatching:
     def revision(self) -> str:
         """Where to go on after the last event returned."""
         return encode_position(self._core.cluster_id, self._position if self._ready else self._complete)
+
+    @property
+    def whole_ts(self) -> int:
+        """All changes up to this timestamp have come."""
+        return needed_from(self._complete)
+
+    @property
+    def regions(self) -> int:
+        """How many regions a round asks."""
+        return len(self._parts)
 
     def due_ms(self, timeout: float | None) -> int | None:
         """The deadline for ``fetch`` in so many seconds."""
@@ -171,6 +183,11 @@ class CommitWatching:
         self._position = position
         expires_at = self._core.offset().unix_ms(expires_ms) / 1000 if expires_ms else None
         return CommitEvent(position[2], value, old, is_expiry, position[0], expires_at, self._core.cluster_id, position)
+
+    def pop_all(self) -> deque[Change]:
+        """All changes that have come, as the stores have sent them."""
+        ready, self._ready = self._ready, deque()
+        return ready
 
     def pop_transaction(self) -> Committed | None:
         """The rest of the next transaction, if all of it has come."""
@@ -220,6 +237,19 @@ class CommitWatching:
         """Wait until an event has come, or with ``whole`` a transaction, or until ``due_ms``. A cluster that cannot be
         reached is waited for. Errors: WatchLostError, after which the watch can go on; ClientError.
         """
+        return self._fetch(due_ms, whole, 0)
+
+    def fetch_up_to(self, ts: int, due_ms: int) -> Plan[None]:
+        """Like ``fetch``, but read no further than ``ts``, and also end when all up to it has come.
+
+        So a region is asked once for each ``ts`` unless it has more to tell. Pre: PD has issued that timestamp.
+        """
+        return self._fetch(due_ms, False, ts)
+
+    def _fetch(self, due_ms: int | None, whole: bool, goal_ts: int) -> Plan[None]:
+        if goal_ts and goal_ts != self._goal_ts:
+            self._read_at(0)
+        self._goal_ts = goal_ts
         self._turn = turn = self._turn + 1
         late_looks = 0
         while True:
@@ -229,7 +259,7 @@ class CommitWatching:
             yield from self._barrier.hold(needed_from(self._complete), is_old=True)
             now_ms = self._core.now_ms()
             late_looks += due_ms is not None and now_ms >= due_ms
-            if self._has(whole) or late_looks > LATE_LOOKS:
+            if self._has(whole) or 0 < goal_ts <= self.whole_ts or late_looks > LATE_LOOKS:
                 return
             plans = self._plans(now_ms)
             times = [due_ms, None if self._is_reading else self._round_ms]
@@ -243,22 +273,25 @@ class CommitWatching:
             self._is_reading, self._round_ms = True, None
             return [*plans, self._round(self._deadline_ms())]
         for part in self._parts:
-            if not part.changes and part.awaited != part.last.stamp:
+            if self._is_wanted(part) and part.awaited != part.last.stamp:
                 part.awaited = part.last.stamp
                 plans.append(self._await(part, part.awaited))
         return plans
+
+    def _is_wanted(self, part: _Part) -> bool:
+        return not part.changes and (not self._goal_ts or part.reached < behind(self._goal_ts))
 
     def _deadline_ms(self) -> int:
         return self._core.now_ms() + self._core.options.timeout_ms
 
     def _round(self, deadline_ms: int) -> Plan[_Round]:
         """Errors: ClientError."""
-        ts = yield from self._core.timestamp(deadline_ms)
+        ts = self._goal_ts or (yield from self._core.timestamp(deadline_ms))
         return (yield from self._read_all(ts, deadline_ms))
 
     def _read_all(self, ts: int, deadline_ms: int) -> Plan[_Round]:
         began_ms = self._core.now_ms()
-        asked = [part for part in self._parts if not part.changes]
+        asked = [part for part in self._parts if self._is_wanted(part)]
         found = yield from self._read_parts(asked, ts, deadline_ms)
         return _Round(ts, began_ms, dict(zip(asked, found, strict=True)))
 
@@ -336,7 +369,8 @@ class CommitWatching:
         plans: list[Plan[object]] = []
         locks = [lock for part in self._parts for lock in part.last.locks]
         is_held = bool(locks) and self._is_held()
-        pushes = is_held or physical_ms(self._newest_ts) - physical_ms(self._complete[0]) >= PUSH_MS
+        newest_ms = physical_ms(self._newest_ts)
+        pushes = is_held or self._goal_ts > 0 or newest_ms - physical_ms(self._complete[0]) >= PUSH_MS
         for alike in by_txn(locks):
             start_ts = alike[0].start_ts
             inquiry = self._inquiries.setdefault(start_ts, _Inquiry(start_ts, now_ms - LOCKED_MS))
@@ -405,7 +439,7 @@ class CommitWatching:
         """Decide when to read again without news, and join the parts whose regions were merged."""
         joined: list[_Part] = []
         for part in self._parts:
-            if not part.changes and part.read_ts != done.ts:
+            if self._is_wanted(part) and part.read_ts != done.ts:
                 self._read_at(0)
             elif not (part.changes or part.last.is_held) and part.last.next_ts:
                 self._read_at(done.began_ms + physical_ms(part.last.next_ts) - physical_ms(done.ts))

@@ -133,6 +133,10 @@ class PdApi:
             "running_since": self._backups.began_at_s if self._backups else 0,
             "error": schedule.newest.error,
             "ended_at": schedule.newest.ended_at_ms / 1_000,
+            "window_seconds": schedule.window_ms / 1_000,
+            "saved_until": self.core.logged_until_ms / 1_000,
+            "log_error": schedule.log.error if schedule.window_ms else "",
+            "log_lacks_base": bool(schedule.window_ms) and not schedule.log.record.saved_ts,
         }
 
     def clocks(self) -> dict[str, Any]:

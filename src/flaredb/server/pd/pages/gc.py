@@ -18,10 +18,12 @@ from flaredb.pd.cluster.messages import (
     GetVersionGaps,
     RaiseTimestamps,
     ReportBackup,
+    ReportLog,
     SetVersionGaps,
 )
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found
+from flaredb.wire.pd_states import LogReport
 
 
 class GcPages:
@@ -36,6 +38,7 @@ class GcPages:
         yield web.delete(f"{API}/gc/safepoint/{{name}}", self.delete)
         yield web.get(f"{API}/min-resolved-ts", self.resolved)
         yield web.post(f"{API}/backups", self.report_backup)
+        yield web.post(f"{API}/backups/log", self.report_log)
         yield web.post(f"{API}/backups/restore", self.prepare_restore)
         yield web.get(f"{API}/backups/gaps", self.gaps)
         yield web.post(f"{API}/backups/gaps", self.set_gaps)
@@ -73,6 +76,16 @@ class GcPages:
         timestamp = bodies.id_in(await bodies.read_object(request), "timestamp")
         await self._ask(ReportBackup(timestamp))
         return json_answer("The backup is noted.")
+
+    async def report_log(self, request: web.Request) -> web.Response:
+        """Take note of how far the continuous backup has come, and say what is known of it. Not in PD."""
+        try:
+            report = msgspec.convert(await bodies.read_object(request), LogReport)
+        except msgspec.ValidationError as error:
+            raise bodies.BadRequest(str(error)) from error
+        if not all(0 <= ts < 1 << 63 for ts in (report.claimed_ts, report.written_ts)):
+            raise bodies.BadRequest("claimed_ts and written_ts must be timestamps")
+        return json_answer(msgspec.structs.asdict(await self._ask(ReportLog(report))))
 
     async def prepare_restore(self, request: web.Request) -> web.Response:
         """Raise the timestamps above that of a backup: {"timestamp": 4711}, and its "offset_ms" if any. Not in PD."""

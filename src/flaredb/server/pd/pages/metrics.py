@@ -52,6 +52,18 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
             "1: the newest backup that PD has begun by itself failed",
             int(bool(core.backups.newest.error)),
         ),
+        gauge(
+            "flaredb_backup_loss_seconds",
+            "The writes of so long a time would be lost with the cluster; its whole age if there is no backup",
+            _losses(core, now_ms),
+            label="data",
+        ),
+        plain(
+            "flaredb_backup_window_seconds",
+            "gauge",
+            "How long the continuous backup keeps every moment; 0: there is none",
+            core.backups.window_ms / 1_000,
+        ),
         plain(
             "flaredb_stalled_moves",
             "gauge",
@@ -75,6 +87,13 @@ def clock_metrics(ahead_s: dict[str, float]) -> list[Metric]:
         plain("flaredb_wrong_clocks", "gauge", "Processes whose clock differs from the cluster time", len(ahead_s)),
         gauge("flaredb_clock_ahead_seconds", "Error of a wrong clock; negative: behind", ahead_s, label="process"),
     ]
+
+
+def _losses(core: PdCore, now_ms: int) -> dict[str, float]:
+    time_ms = core.time.at(now_ms)
+    raw_ms = core.backed_up_at_ms or core.bootstrapped_at_ms or time_ms
+    saved = {"database": max(raw_ms, core.logged_until_ms), "raw": raw_ms}
+    return {data: max(0, time_ms - at_ms) / 1_000 for data, at_ms in saved.items()}
 
 
 def _cluster(core: PdCore, now_ms: int) -> dict[str, float]:

@@ -1,0 +1,275 @@
+"""Follows the database's watch, and writes its changes as the segments of a log (ADR 75).
+
+It is a plan of a client, and does no I/O itself. Several followers may run at once, and may be killed at any time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import NoReturn, Protocol, TypeVar
+
+from flaredb.backup.log_upkeep import LogUpkeep, Pace
+from flaredb.backup.segments import Change, Segment, list_segments, new_log_id, size_of, write_piece, write_segment
+from flaredb.backup.storage import Storage, StorageError
+from flaredb.backup.windows import KnownBases, unbroken
+from flaredb.client.core.errors import WatchLostError
+from flaredb.client.core.steps import AnyOf, Group, Plan, Wait
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.watch_barrier import WatchBarrier
+from flaredb.client.core.txn.watching import CommitWatching, new_watch
+from flaredb.model.errors import FlareDBError
+from flaredb.txn.times import physical_ms
+from flaredb.wire.pd_states import LogRecord, LogReport
+
+T = TypeVar("T")
+
+IDLE_REGIONS = 150
+IDLE_SEGMENTS_MAX = 10
+"""An idle cluster with n times IDLE_REGIONS is asked n times less often, up to this. A commit ends the wait."""
+
+JOINED_UPKEEPS = 12
+"""An empty segment is extended for so many periods of upkeep. Only whole segments are pruned."""
+
+
+class Host(Protocol):
+    """What a follower needs besides the cluster."""
+
+    def call(self, work: Callable[[], T]) -> Plan[T]:
+        """Run a function that blocks. Errors: those of ``work``."""
+        ...
+
+    def report(self, report: LogReport) -> Plan[LogRecord]:
+        """Tell PD. Result: what it knows then. Errors: StorageError if it is not reached."""
+        ...
+
+
+class LogEnded(FlareDBError):
+    """The log cannot go on; the text says why. Another one begins."""
+
+
+@dataclass(slots=True)
+class _Log:
+    """A log, as far as this follower has written it."""
+
+    id: str
+    since: int
+    until: int
+    previous: str
+    """The log that PD knows."""
+
+    has_base: bool = False
+
+
+class Follower:
+    """Keeps a log going, or begins a new one."""
+
+    def __init__(self, core: TxnCore, storage: Storage, host: Host, pace: Pace) -> None:
+        self._core, self._storage, self._host, self._pace = core, storage, host, pace
+        self._bases = KnownBases(storage)
+        self._barrier = WatchBarrier(core)
+        """At the end of what is stored, from where the next follower goes on."""
+        self._log: _Log | None = None
+        self._ended = self._damaged = self._error = ""
+        """The log that cannot go on, the one in which upkeep has found damage, and what PD is told."""
+
+    def run(self) -> Plan[NoReturn]:
+        """Never ends. Errors: only unexpected ones."""
+        group = Group()
+        yield AnyOf(group, [self._follow(), self._keep_up()])
+        raise group.ended[0]
+
+    def _follow(self) -> Plan[NoReturn]:
+        while True:
+            try:
+                yield from self._attempt()
+            except (WatchLostError, LogEnded) as error:
+                self._ended = self._log.previous if self._log else ""
+                self._error = f"{str(error).partition('. ')[0]}; a new base is taken"
+            except FlareDBError as error:
+                self._error = str(error)
+            else:
+                self._error = ""
+            self._log = None
+            yield Wait(self._pace.retry_ms)
+
+    def _attempt(self) -> Plan[None]:
+        """Go on with the log that PD knows, or begin one. Returns when another follower has begun one."""
+        record = yield from self._host.report(LogReport(error=self._error))
+        now_ts = yield from self._timestamp()
+        goes_on = record.log not in ("", self._ended)
+        if goes_on and physical_ms(now_ts) - physical_ms(record.written_ts) < self._pace.hold_ms:
+            yield from self._barrier.hold(record.written_ts, is_old=True)
+        else:
+            self._barrier.release()
+        # A watch scans all data when it begins, so it does not while the place fails.
+        yield from self._host.call(partial(_try_writing, self._storage, now_ts))
+        self._log = log = (yield from self._host.call(partial(self._find_end, record))) if goes_on else None
+        watching, begin = new_watch(self._core, None, None, None, log.until if log else None, False, None)
+        try:
+            yield from begin
+            if log is None:
+                ts = watching.whole_ts
+                self._log = log = _Log(new_log_id(self._core.cluster_id, ts), ts, ts, record.log)
+            yield from self._copy(watching, log)
+        finally:
+            watching.close()
+
+    def _find_end(self, record: LogRecord) -> _Log | None:
+        """None if the place lacks the log, or has more of it than PD has allowed, as from a copy of this cluster."""
+        found = unbroken(list_segments(self._storage, record.log))
+        if not found or found[-1][-1].until > record.claimed_ts:
+            return None
+        log = _Log(record.log, found[-1][0].since, found[-1][-1].until, record.log)
+        log.has_base = self._has_base(log)
+        return log if log.has_base or not record.saved_ts else None
+
+    def _has_base(self, log: _Log) -> bool:
+        return any(base.log == log.id and base.lies_in(log.since, log.until) for base in self._bases.read())
+
+    def _timestamp(self) -> Plan[int]:
+        return self._core.timestamp(self._core.now_ms() + self._core.options.timeout_ms)
+
+    def _copy(self, watching: CommitWatching, log: _Log) -> Plan[None]:
+        """Write segment after segment. Returns when PD knows another log. Errors: LogEnded, and those of the watch."""
+        core, pace = self._core, self._pace
+        pending = _Pending()
+        current_ms = began_ms = core.now_ms()
+        """When the log last reached the present, and when ``goal_ts`` was the present."""
+        goal_ts = yield from self._timestamp()
+        while True:
+            give_up_ms, due_ms = current_ms + pace.hold_ms, core.now_ms() + pace.segment_ms
+            yield from self._barrier.hold(log.until, is_old=True)
+            while watching.whole_ts < goal_ts and pending.size_bytes < pace.file_bytes and core.now_ms() < due_ms:
+                yield from watching.fetch_up_to(goal_ts, due_ms)
+                pending.take(watching)
+            if self._damaged == log.id:
+                raise LogEnded(f"files of log/{log.id} are damaged or missing")
+            if watching.whole_ts > log.until:
+                if not (yield from self._write(log, pending, watching.whole_ts, give_up_ms)):
+                    return
+            elif pending.size_bytes >= pace.file_bytes:
+                write = partial(write_piece, self._storage, log.id, log.until, pending.changes)
+                pending.add_piece((yield from self._insist(partial(self._host.call, write), give_up_ms)))
+            if log.until >= goal_ts:
+                current_ms = began_ms
+                yield from self._rest(watching, pending, began_ms)
+                began_ms, goal_ts = core.now_ms(), (yield from self._insist(self._timestamp, give_up_ms))
+            elif core.now_ms() >= give_up_ms:
+                raise LogEnded(f"it has been behind for {pace.hold_ms // 1_000} s")
+
+    def _rest(self, watching: CommitWatching, pending: _Pending, began_ms: int) -> Plan[None]:
+        """Wait until the next segment is due."""
+        segment_ms = self._pace.segment_ms
+        yield Wait(max(0, began_ms + segment_ms - self._core.now_ms()))
+        if pending.empty and watching.regions > IDLE_REGIONS:
+            longer = min(watching.regions / IDLE_REGIONS, IDLE_SEGMENTS_MAX)
+            yield from watching.fetch(began_ms + int(segment_ms * longer))
+            pending.take(watching)
+
+    def _write(self, log: _Log, pending: _Pending, until: int, give_up_ms: int) -> Plan[bool]:
+        """Store the changes up to ``until``, and tell PD. Result: False if that knows another log."""
+        count, pieces, changes = pending.cut(until)
+        empty = pending.empty
+        longest_ms = JOINED_UPKEEPS * self._pace.upkeep_ms
+        if count or (empty and physical_ms(until) - physical_ms(empty[-1].since) > longest_ms):
+            replaced, empty[:] = empty[:-1], []
+        else:  # the one before stays for now, or a listing could miss both
+            replaced, empty[:] = empty[:-1], empty[-1:]
+        segment = Segment(log.id, empty[-1].since if empty else log.until, until, count)
+        if not count:
+            empty.append(segment)
+
+        def store() -> bool:
+            write_segment(self._storage, segment, changes, offset, pieces)
+            log.until = until
+            for each in replaced:
+                self._storage.delete(each.name)
+            return self._has_base(log)
+
+        offset = self._core.offset()
+        if log.previous == log.id and not (yield from self._tell(log, until, give_up_ms)):
+            return False
+        has_base = yield from self._insist(partial(self._host.call, store), give_up_ms)
+        if log.has_base and not has_base:
+            raise LogEnded(f"the bases of log/{log.id} were deleted")
+        log.has_base, self._error = has_base, ""
+        return (yield from self._tell(log, until, give_up_ms))
+
+    def _tell(self, log: _Log, claimed_ts: int, give_up_ms: int) -> Plan[bool]:
+        report = LogReport(log.id, log.previous, claimed_ts, log.until, log.has_base, self._error)
+        record = yield from self._insist(partial(self._host.report, report), give_up_ms)
+        if record.log == log.id:
+            log.previous = log.id
+        return record.log == log.id
+
+    def _insist(self, attempt: Callable[[], Plan[T]], give_up_ms: int) -> Plan[T]:
+        """Repeat what fails. The watch waits meanwhile, so the backlog stays in the stores. Errors: LogEnded."""
+        while True:
+            try:
+                return (yield from attempt())
+            except FlareDBError as error:
+                self._error = str(error)
+            if self._core.now_ms() >= give_up_ms:
+                raise LogEnded(f"it has failed for {self._pace.hold_ms // 1_000} s: {self._error}")
+            yield from self._complain(self._error)
+            yield Wait(self._pace.retry_ms)
+
+    def _complain(self, error: str) -> Plan[None]:
+        try:
+            yield from self._host.report(LogReport(error=error))
+        except StorageError:
+            return
+
+    def _keep_up(self) -> Plan[NoReturn]:
+        upkeep = LogUpkeep(self._storage, self._pace)
+        while True:
+            yield Wait(self._pace.upkeep_ms)
+            log = self._log
+            if log is not None and log.has_base:
+                try:
+                    if not (yield from self._host.call(partial(upkeep.run, log.id, log.until))):
+                        self._damaged = log.id
+                except StorageError as error:
+                    yield from self._complain(f"old segments cannot be joined or deleted: {error}")
+
+
+class _Pending:
+    """The changes that the watch has returned, and that are in no segment yet."""
+
+    def __init__(self) -> None:
+        self.changes: list[Change] = []
+        self.size_bytes = 0
+        self.empty: list[Segment] = []
+        """The last segments, if they have no changes. The next empty one takes their place."""
+        self._pieces: list[str] = []
+        self._in_pieces = 0
+
+    def take(self, watching: CommitWatching) -> None:
+        """Take what has come. Expiries are left out: the put has their time."""
+        new = [
+            (*position, value, expires_ms) for position, value, _, _, expires_ms in watching.pop_all() if position[1]
+        ]
+        self.changes += new
+        self.size_bytes += size_of(new)
+
+    def add_piece(self, piece: str) -> None:
+        """Note that all changes were written as a piece. Pre: they have the timestamp just behind the log's end."""
+        self._pieces.append(piece)
+        self._in_pieces += len(self.changes)
+        self.changes, self.size_bytes = [], 0
+
+    def cut(self, until: int) -> tuple[int, list[str], list[Change]]:
+        """Remove what was committed by ``until``. Returns the number of changes, the pieces, and the other changes."""
+        changes = [each for each in self.changes if each[0] <= until]
+        found = self._in_pieces + len(changes), self._pieces, changes
+        self.changes, self._pieces, self._in_pieces = self.changes[len(changes) :], [], 0
+        self.size_bytes = size_of(self.changes)
+        return found
+
+
+def _try_writing(storage: Storage, ts: int) -> None:
+    name = f"trials/{ts}"
+    storage.put(name, b"")
+    storage.delete(name)

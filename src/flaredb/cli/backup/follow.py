@@ -1,0 +1,68 @@
+"""PD's process for a continuous backup: ``python -m flaredb.cli.backup.follow PLACE PD WINDOW_MS``."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+from collections.abc import Callable
+from typing import TypeVar
+
+import msgspec
+
+from flaredb.backup.follower import Follower
+from flaredb.backup.log_upkeep import Pace
+from flaredb.backup.storage import StorageError, open_storage
+from flaredb.client.aio_client import Client
+from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.steps import AnyOf, Group, Plan
+from flaredb.client.txn.cores import txn_core
+from flaredb.model.errors import FlareDBError
+from flaredb.parent import end_with_parent
+from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
+from flaredb.wire.pd_states import LogRecord, LogReport
+
+T = TypeVar("T")
+
+WATCH_WAIT_MS = 60_000
+"""Longer than a follower rests in an idle cluster: the end of a wait costs a question to every region."""
+
+
+class ThreadHost:
+    """Runs what blocks in threads of the event loop."""
+
+    def __init__(self, pd: Pd) -> None:
+        self._pd = pd
+
+    def call(self, work: Callable[[], T]) -> Plan[T]:
+        """See follower.Host."""
+        group = Group()
+        future = asyncio.get_running_loop().run_in_executor(None, work)
+        future.add_done_callback(group.end)
+        yield AnyOf(group, [])
+        return future.result()
+
+    def report(self, report: LogReport) -> Plan[LogRecord]:
+        """See follower.Host."""
+        try:
+            answer = yield from self.call(lambda: self._pd.post("/backups/log", msgspec.structs.asdict(report)))
+        except (PdRefused, PdUnreachable) as error:
+            raise StorageError(str(error)) from error
+        return LogRecord(**answer)
+
+
+async def follow(place: str, address: str, pace: Pace) -> None:
+    """Never returns. Errors: ConfigError."""
+    async with Client(address, options=ClientOptions(watch_wait_ms=WATCH_WAIT_MS)) as client:
+        await client._run(Follower(txn_core(client._core), open_storage(place), ThreadHost(Pd(address)), pace).run())
+
+
+if __name__ == "__main__":
+    # It ends at once, and leaves its GC barrier: that keeps the versions which the next follower reads first.
+    signal.signal(signal.SIGINT, lambda *_: os._exit(0))
+    end_with_parent()
+    try:
+        asyncio.run(follow(sys.argv[1], sys.argv[2], Pace(window_ms=int(sys.argv[3]))))
+    except FlareDBError as error:
+        sys.exit(str(error))

@@ -1,0 +1,54 @@
+"""What PD knows of its continuous backup (ADR 75)."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from flaredb.pd.cluster.state import BACKUP_LOG_KEY, PdState
+from flaredb.wire.pd_states import LogRecord, LogReport
+
+
+def after_report(record: LogRecord, report: LogReport) -> LogRecord:
+    """A new log is taken only from a follower that knew the present one."""
+    if not report.log:
+        return record
+    if report.log != record.log:
+        if report.previous != record.log:
+            return record
+        record = LogRecord(report.log, earlier_ts=max(record.saved_ts, record.earlier_ts))
+    return replace(
+        record,
+        claimed_ts=max(record.claimed_ts, report.claimed_ts),
+        written_ts=max(record.written_ts, report.written_ts),
+        saved_ts=max(record.saved_ts, report.written_ts if report.has_base else 0),
+    )
+
+
+class BackupLog:
+    """The saved record, and what this leader has heard."""
+
+    def __init__(self, state: PdState) -> None:
+        """Errors: StateCorrupted."""
+        self._state = state
+        self.record = state.read(BACKUP_LOG_KEY, LogRecord) or LogRecord()
+        self.running = ""
+        """The log that a follower has written to under this leader."""
+        self.error = ""
+        """Why it does not get on; "": it does."""
+
+    @property
+    def saved_ts(self) -> int:
+        """The last timestamp that a log can restore; 0: none."""
+        return max(self.record.saved_ts, self.record.earlier_ts)
+
+    def take(self, report: LogReport) -> LogRecord:
+        """Save a follower's report."""
+        record = after_report(self.record, report)
+        if record != self.record:
+            self.record = record
+            self._state.put(BACKUP_LOG_KEY, record)
+        if report.log and report.log == record.log:
+            self.running, self.error = record.log, report.error
+        elif report.error:
+            self.error = report.error
+        return record

@@ -1,0 +1,187 @@
+"""The follower of a continuous backup on a real store, with a short pace and a place that fails."""
+
+import asyncio
+import shutil
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import pytest
+
+from flaredb import aio
+from flaredb.backup import follower
+from flaredb.backup.follower import Follower
+from flaredb.backup.log_upkeep import Pace
+from flaredb.backup.segments import Segment, list_segments, write_segment
+from flaredb.backup.storage import DirectoryStorage, StorageError
+from flaredb.backup.windows import find_windows
+from flaredb.cli.backup.follow import ThreadHost
+from flaredb.client.txn.cores import txn_core
+from flaredb.pd.cluster.backup_log import after_report
+from flaredb.testing import Cluster
+from flaredb.txn.commands import DeleteRange
+from flaredb.wire.pd_states import LogRecord
+from tests.backup.logs import add_base, all_changes
+from tests.backup.shop import die
+from tests.patience import HANG_S
+
+pytestmark = pytest.mark.process
+
+PACE = Pace(segment_ms=30, file_bytes=20_000)
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(1, split_keys=["g", "p"]) as cluster:
+        yield cluster
+
+
+class Place(DirectoryStorage):
+    is_down = False
+
+    def put(self, name, data):
+        if self.is_down:
+            raise StorageError("the place is down")
+        super().put(name, data)
+
+
+class Scene(ThreadHost):
+    """Stands for PD: it keeps the record, and gives each log a base."""
+
+    def __init__(self, cluster, db, path):
+        self.cluster, self.db, self.place = cluster, db, Place(path)
+        self.record, self.error, self.followers = LogRecord(), "", []
+
+    def report(self, report):
+        yield from self.call(lambda: None)
+        before, self.record, self.error = self.record, after_report(self.record, report), report.error
+        if self.record.log != before.log:
+            add_base(self.place, report.written_ts, report.log)
+        return self.record
+
+    def start(self, pace=PACE):
+        client = self.cluster.aio_connect()
+        run = client._run(Follower(txn_core(client._core), self.place, self, pace).run())
+        self.followers.append((client, asyncio.ensure_future(run)))
+
+    async def stop(self):
+        while self.followers:
+            client, task = self.followers.pop()
+            assert not task.done(), task.exception()
+            task.cancel()
+            await client.close()
+
+    async def until(self, condition):
+        async with asyncio.timeout(HANG_S):
+            while not condition():
+                assert not any(task.done() for _, task in self.followers)
+                await asyncio.sleep(0.01)
+
+    async def saved(self):
+        """Wait until the present can be restored. Returns its window."""
+        async with self.db.snapshot() as snapshot:
+            await snapshot.get(b"any")
+        await self.until(lambda: self.record.saved_ts >= snapshot.ts)
+        return find_windows(self.place)[-1]
+
+    async def logged(self):
+        return [change[2:4] for change in all_changes(self.place, await self.saved())]
+
+
+@asynccontextmanager
+async def following(cluster, path, pace=PACE):
+    async with aio.open(cluster.url, timeout=HANG_S) as db:
+        scene = Scene(cluster, db, path)
+        scene.start(pace)
+        try:
+            await scene.saved()
+            yield scene, db
+        finally:
+            await scene.stop()
+
+
+async def test_it_has_puts_deletes_expiry_times_and_the_commits_of_dead_clients(cluster, tmp_path):
+    async with following(cluster, tmp_path) as (scene, db), cluster.aio_connect() as raw:
+        await db.put_many({b"a1": b"1", b"z1": b"2"})
+        await db.delete(b"a1")
+        await db.put(b"h1", b"3", ttl=1_000)
+        await die(raw, [b"a2", b"z2"], committed=1)
+        await die(raw, [b"a3", b"z3"])
+        changes = all_changes(scene.place, await scene.saved())
+    assert [change[2] for change in changes] == [b"a1", b"z1", b"a1", b"h1", b"a2", b"z2"]
+    assert [change[3] for change in changes[:4]] == [b"1", b"2", None, b"3"]
+    assert changes[3][4] - (changes[3][0] >> 18) == pytest.approx(1_000_000, rel=0.05)
+
+
+async def test_a_large_range_delete_is_one_segment_of_small_files(cluster, tmp_path):
+    keys = [b"%b/%04d" % (first, number) for first in (b"f", b"g") for number in range(1_500)]
+    async with following(cluster, tmp_path) as (scene, db):
+        await db.put_many(dict.fromkeys(keys, b"x"))
+        await db.delete_range(b"f/", b"g0")
+        assert await scene.logged() == [(key, value) for value in (b"x", None) for key in keys]
+    assert [segment.changes for segment in list_segments(scene.place) if segment.changes] == [3_000, 3_000]
+    assert len([*tmp_path.glob("log/*/pieces/*")]) >= 6
+
+
+@pytest.mark.parametrize("idle_regions", [1, 150])
+async def test_an_idle_log_advances_without_new_files(cluster, tmp_path, monkeypatch, idle_regions):
+    monkeypatch.setattr(follower, "IDLE_REGIONS", idle_regions)
+    async with following(cluster, tmp_path) as (scene, db):
+        for _ in range(6):
+            await scene.saved()
+        assert len(list_segments(scene.place)) <= 3
+        await db.put(b"awake", b"1")
+        assert await scene.logged() == [(b"awake", b"1")]
+
+
+async def test_it_goes_on_through_an_outage_and_with_other_followers(cluster, tmp_path):
+    async with following(cluster, tmp_path) as (scene, db):
+        scene.place.is_down = True
+        await db.put(b"b", b"0")
+        await scene.until(lambda: "is down" in scene.error)
+        await scene.stop()
+        scene.start()
+        scene.start(replace(PACE, segment_ms=17))
+        scene.place.is_down = False
+        for number in range(1, 30):
+            await db.put(b"b", b"%d" % number)
+        assert await scene.logged() == [(b"b", b"%d" % number) for number in range(30)]
+        assert len(find_windows(scene.place)) == 1
+
+
+async def destroy_versions(scene):
+    core = txn_core(scene.followers[0][0]._core)
+    command = DeleteRange(b"c", b"d")
+    await scene.followers[0][0]._run(core.call_with_retry(b"c", lambda _: command, core.now_ms() + 60_000))
+
+
+async def fail_for_long(scene):
+    await scene.stop()
+    scene.start(replace(PACE, hold_ms=500))
+    await scene.saved()
+    scene.place.is_down = True
+    await scene.until(lambda: scene.followers and "it has failed for" in scene.error)
+    scene.place.is_down = False
+
+
+async def lose_the_bases(scene):
+    shutil.rmtree(scene.place._root / "backups")
+
+
+async def write_as_a_copy_of_the_cluster(scene):
+    await scene.stop()
+    record = scene.record
+    write_segment(scene.place, Segment(record.log, record.written_ts, record.claimed_ts + 1, 0), [])
+    scene.start()
+
+
+@pytest.mark.parametrize("mishap", [destroy_versions, fail_for_long, lose_the_bases, write_as_a_copy_of_the_cluster])
+async def test_a_log_that_cannot_go_on_is_followed_by_another(cluster, tmp_path, mishap):
+    async with following(cluster, tmp_path) as (scene, db):
+        await db.put(b"c", b"1")
+        first = await scene.saved()
+        await mishap(scene)
+        await scene.until(lambda: scene.record.log != first.log)
+        await db.put(b"c", b"2")
+        assert await scene.logged() == [(b"c", b"2")]
+        *earlier, last = find_windows(scene.place)
+        assert all(window.until < last.since for window in earlier)

@@ -1,0 +1,60 @@
+"""PD runs the continuous backup, whoever leads, and says what would be lost."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from flaredb.backup.manifest import backup_ids
+from flaredb.backup.storage import open_storage
+from flaredb.backup.windows import find_windows
+from flaredb.client.database.sync_database import Database
+from flaredb.local.waiting import wait_until
+from flaredb.testing import Cluster
+from tests.backup.logs import all_changes
+from tests.integration.test_backup import damage, flaredb
+from tests.patience import HANG_S
+
+pytestmark = [pytest.mark.process, pytest.mark.thorough]
+
+
+def followers(place):
+    listed = subprocess.run(["ps", "-eww", "-o", "args"], capture_output=True, text=True, check=True).stdout
+    return listed.count(f"{sys.executable} -P -m flaredb.cli.backup.follow {place} ")
+
+
+def test_it_goes_on_through_a_failover_and_takes_a_base_after_a_restore(tmp_path):
+    place = str(tmp_path / "backups")
+    storage = open_storage(place)
+    with Cluster(1, pds=3, tls=True) as cluster, Database(cluster.connect(timeout=HANG_S)) as db:
+
+        def saved():
+            with db.snapshot() as snapshot:
+                snapshot.get(b"any")
+            assert wait_until(lambda: any(each.until >= snapshot.ts for each in find_windows(storage)), HANG_S)
+            return find_windows(storage)[-1]
+
+        db.put(b"old", b"0")
+        assert "would lose everything: there is no backup" in flaredb(cluster, "status")
+        flaredb(cluster, "ctl", "config", "set", "backup-window", "1h")
+        flaredb(cluster, "ctl", "config", "set", "backup-place", place)
+        saved()
+        db.put(b"a", b"1")
+        cluster.kill_pd(cluster.pd_leader())
+        db.put(b"b", b"2")
+        assert [change[2] for change in all_changes(storage, saved())] == [b"a", b"b"]
+        assert len(backup_ids(storage)) == 1
+        assert wait_until(lambda: followers(place) == 1, HANG_S)
+        backups = json.loads(flaredb(cluster, "status", "-o", "json", code=1))["backups"]
+        assert backups["database_loss_s"] < backups["newest_s_ago"]
+        assert "of raw data" in backups["sentence"]
+
+        flaredb(cluster, "backup", "restore", place, "--prefix", "old", "--replace")
+        last = saved()
+        assert find_windows(storage)[0].until < last.since
+        flaredb(cluster, "backup", "verify", place)
+        flaredb(cluster, "ctl", "config", "set", "backup-window", "0s")
+        assert wait_until(lambda: not followers(place), HANG_S)
+        damage(next(file for file in tmp_path.glob("backups/log/*/0*") if not file.name.endswith("-0")))
+        assert "continuous backup is damaged" in flaredb(cluster, "backup", "verify", place, code=65)
