@@ -67,11 +67,14 @@ def _lock_part(
 # ---------------------------------------------------------------- protection
 
 
-def protect(core: TxnCore, txn: TxnState, wanted: Range, mode: RangeMode, deadline_ms: int) -> Plan[None]:
+def protect(
+    core: TxnCore, txn: TxnState, wanted: Range, mode: RangeMode, deadline_ms: int, in_order: bool = True
+) -> Plan[None]:
     """Keep other writers out of a range until the transaction ends. Without range locks it does nothing.
 
-    The regions are locked in key order, so that two who want the same range do not wait for each other. A snapshot that
-    the transaction takes afterwards has all earlier writes. Errors: DeadlockError, LockTimeoutError and others.
+    A snapshot that the transaction takes afterwards has all earlier writes. ``in_order``: the regions are locked one by
+    one, so that it cannot deadlock with others who do that; otherwise all but the first one at once.
+    Errors: DeadlockError, LockTimeoutError and others.
     """
     parts = (txn.shared if mode is RangeMode.SHARED else txn.exclusive).outside(*wanted)
     if not parts or wanted[1] == b"\x00" or not (yield from can_lock_ranges(core, parts[0][0], deadline_ms)):
@@ -84,10 +87,14 @@ def protect(core: TxnCore, txn: TxnState, wanted: Range, mode: RangeMode, deadli
     if phase is not Phase.COMMITTING or txn.phase is not phase:
         txn.check_open()
     yield from keep_alive(core, txn)
+    lock = partial(_protect_part, core, txn, mode=mode, phase=phase, deadline_ms=deadline_ms)
     try:
-        for low, high in parts:
-            # No key is as long as the bound behind the longest one.
-            yield from _protect_part(core, txn, (low[: core.options.key_size_bytes_max], high), mode, deadline_ms)
+        for start, high in parts:
+            low = start[: core.options.key_size_bytes_max]  # the bound behind the longest key is longer
+            while (low := (yield from lock((low, high)))) != high:
+                if not in_order:
+                    yield from run_by_range(core, [(low, high)], lock, deadline_ms)
+                    break
     except NotSupportedError:
         pass
     except (ClientError, GivenUp):
@@ -101,7 +108,11 @@ def protect(core: TxnCore, txn: TxnState, wanted: Range, mode: RangeMode, deadli
         txn.for_update_ts = max(txn.for_update_ts, ts)
 
 
-def _protect_part(core: TxnCore, txn: TxnState, part: Range, mode: RangeMode, deadline_ms: int) -> Plan[None]:
+def _protect_part(
+    core: TxnCore, txn: TxnState, part: Range, mode: RangeMode, phase: Phase, deadline_ms: int
+) -> Plan[bytes]:
+    """Like _lock_part. It leaves the rest out once the transaction is no longer in ``phase``."""
+
     def make(low: bytes, high: bytes) -> LockRange:
         txn.asked_ranges = txn.asked_ranges.plus([(low, high)])
         if txn.range_primary is None or txn.range_primary not in txn.shared:
@@ -120,16 +131,13 @@ def _protect_part(core: TxnCore, txn: TxnState, part: Range, mode: RangeMode, de
             mode=mode,
         )
 
-    low, high = part
-    phase = txn.phase
-    while txn.phase is phase:
-        end = yield from _lock_part(core, (low, high), make, lambda _locks: None, deadline_ms)
-        txn.shared = txn.shared.plus([(low, end)])
-        if mode is RangeMode.EXCLUSIVE:
-            txn.exclusive = txn.exclusive.plus([(low, end)])
-        if end == high:
-            return
-        low = end
+    if txn.phase is not phase:
+        return part[1]
+    end = yield from _lock_part(core, part, make, lambda _locks: None, deadline_ms)
+    txn.shared = txn.shared.plus([(part[0], end)])
+    if mode is RangeMode.EXCLUSIVE:
+        txn.exclusive = txn.exclusive.plus([(part[0], end)])
+    return end
 
 
 def _release_if_late(core: TxnCore, txn: TxnState) -> Plan[None]:

@@ -53,6 +53,7 @@ class Repeats:
         self._turn_ms = 0
         self._conflicts = 0
         self._pauses = 0
+        self._deletes_ranges = self._has_deadlocked = False
         self._lost_on: list[bytes] = []
         """The keys of the last conflicts."""
         self._wanted = NO_RANGES
@@ -100,7 +101,9 @@ class Repeats:
         if not isinstance(error, ConflictError | DeadlockError) or (key := error.key) is None:
             return False
         had_turn, is_new = self.needs_turn, key not in self._wanted
-        self._conflicts += CONFLICTS_BEFORE_TURN if is_slow or (txn is not None and txn.deleted) else 1
+        self._deletes_ranges |= txn is not None and bool(txn.deleted)
+        self._has_deadlocked |= isinstance(error, DeadlockError)
+        self._conflicts += CONFLICTS_BEFORE_TURN if is_slow or self._deletes_ranges else 1
         if key and key not in self._lost_on:
             self._lost_on = [*self._lost_on, key][-TURN_KEYS_MAX:]
         used = [_alone(key)] if key else []
@@ -119,7 +122,8 @@ class Repeats:
         has_ranges = not all(map(_is_key, wanted))
         if has_ranges and not (yield from can_lock_ranges(core, wanted[0][0], self.until_ms)):
             wanted, has_ranges = [_alone(key) for key in sorted(self._lost_on)], False
-        is_waiting = has_ranges
+        # A range delete has nothing else to do in each region, so locking them in order would take most of its time.
+        is_waiting, in_order = has_ranges, self._has_deadlocked or not self._deletes_ranges
         try:
             if has_ranges and not txn.is_pessimistic:
                 txn.start_ts, txn.began_ms = (yield from core.timestamp(self.until_ms)), core.now_ms()
@@ -128,7 +132,7 @@ class Repeats:
                 if _is_key(each):
                     yield from lock_keys(core, txn, [each[0]], False, self.until_ms)
                 else:
-                    yield from protect(core, txn, each, RangeMode.EXCLUSIVE, self.until_ms)
+                    yield from protect(core, txn, each, RangeMode.EXCLUSIVE, self.until_ms, in_order)
         finally:
             is_waiting = False
         if not txn.is_pessimistic:
