@@ -145,7 +145,10 @@ class ConflictError(TransactionError):
 
 
 class DeadlockError(TransactionError):
-    """This transaction and others wait for each other's locks. Run it again from its start."""
+    """This transaction and others wait for each other's locks. Run it again from its start.
+
+    That includes two pessimistic ones that have scanned a range, and then both write in it.
+    """
 
     retryable = True
 
