@@ -6,8 +6,8 @@ from contextlib import suppress
 import pytest
 
 from flaredb.client.core.limits import ClientOptions
-from flaredb.client.core.txn import range_deletes
 from flaredb.client.core.txn.key_ranges import NO_RANGES, holds
+from flaredb.client.core.txn.regions import TxnCore
 from flaredb.errors import ConflictError, KeyExistsError, TransactionTooLargeError, UndeterminedError
 from flaredb.model.outcomes import ResponseLost
 from flaredb.testing import MemoryClient, MemoryDatabase
@@ -23,7 +23,7 @@ ROWS = {b"r/%02d" % number: b"1" for number in range(20)}
 
 @pytest.fixture(autouse=True)
 def small_limit(monkeypatch):
-    monkeypatch.setattr(range_deletes, "SMALL_KEYS_MAX", 3)
+    monkeypatch.setattr(TxnCore, "small_range_keys", 3)
 
 
 def filled(**arguments):

@@ -23,9 +23,6 @@ from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
 from flaredb.txn.commands import RangeMode
 
-SMALL_KEYS_MAX = 256
-"""A range with more keys is large. Each range delete leaves its stores a tombstone to keep in memory."""
-
 Deadline = Callable[[], int]
 """Returns the deadline of a request that begins now."""
 
@@ -40,10 +37,10 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadl
     began_ms = core.now_ms()
     cursor = _keys_of(txn, wanted, view)
     rows: list[Row] = []
-    while not cursor.is_over and len(rows) <= SMALL_KEYS_MAX:
-        cursor.page_rows = SMALL_KEYS_MAX + 1
+    while not cursor.is_over and len(rows) <= core.small_range_keys:
+        cursor.page_rows = core.small_range_keys + 1
         rows += yield from reads.next_page(core, cursor, deadline_ms())
-    is_large = len(rows) > SMALL_KEYS_MAX and (yield from _may_skip_keys(core, txn, wanted, deadline_ms()))
+    is_large = len(rows) > core.small_range_keys and (yield from _may_skip_keys(core, txn, wanted, deadline_ms()))
     txn.check_open()
     if is_large:
         yield from _delete_whole(core, txn, wanted, deadline_ms)

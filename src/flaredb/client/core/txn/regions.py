@@ -37,6 +37,8 @@ class TxnCore(Core):
     ask_store = AskTxnStore
     ask_pd = AskTxnPd
     default_call_ms_max = 30_000  # run_transaction
+    small_range_keys = 256
+    """A range with more keys is deleted as a whole. That leaves its stores a tombstone to keep in memory."""
 
     def __init__(self, core: Core) -> None:
         """``core`` is the same client's core for raw calls."""
