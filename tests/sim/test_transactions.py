@@ -15,6 +15,6 @@ def test_transactions_under_faults(seed: int) -> None:
     """Seed 3 once left requests waiting for PD's time for ever."""
     options = draw(seed, 5)
     load = replace(options.workload, think_ms=30, writers=4, pinned=0, transactional=6, accounts=8, client_deaths=0.05)
-    report = run(replace(options, workload=load))
+    report = run(replace(options, workload=replace(load, ranges=0)))
     assert not report.failure, f"{report.summary()}\n{report.where}"
     assert report.transactions >= 10

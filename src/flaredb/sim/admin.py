@@ -112,6 +112,11 @@ class Admin:
         else:
             self._call(SplitRegions(keys, 1_000))
 
+    def split_at(self, keys: list[bytes]) -> None:
+        """Ask PD to split regions at these keys, unless there are too many already."""
+        if 0 < len(self._regions()) < self._cluster.options.regions_max:
+            self._call(SplitRegions(tuple(sorted(keys)), 1_000))
+
     def move(self) -> None:
         """Make PD add a new voter: move a replica, or remove one, which PD then replaces."""
         cluster = self._cluster

@@ -6,16 +6,19 @@ The rows are copied from the leaders at one virtual moment. What a restore would
 
 from __future__ import annotations
 
+from contextlib import closing
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from flaredb.backup.outcomes import Inquiry, Section
 from flaredb.backup.selection import Selection
 from flaredb.model.commands import DATA_CFS, PUT, TXN_CFS
+from flaredb.sim import range_clients
 from flaredb.sim.history import Outcome
 from flaredb.sim.snapshot_isolation import Version
 from flaredb.sim.world import MS, Violation
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.txn.copied_rows import open_rows
 from flaredb.txn.fate import fate_of, settle
 from flaredb.txn.rows import decode_key, decode_lock, decode_version, encode_key
 from flaredb.txn.versions import value_of
@@ -26,6 +29,7 @@ if TYPE_CHECKING:
 
 INTERVAL_MS = 400
 BACKUPS_MAX = 20
+ALL_ROWS = 1 << 30
 FIRST_KEY, END_KEY = b"k", b"l"
 """The keys of sim/transactions.py."""
 
@@ -41,7 +45,8 @@ class SimBackups:
 
     def start(self) -> None:
         """Make a backup if all regions have leaders, and again later."""
-        if not self._cluster.options.workload.transactional or self._cluster.is_healing:
+        workload = self._cluster.options.workload
+        if not (workload.transactional or workload.ranges) or self._cluster.is_healing:
             return
         if sections := self._copy():
             self._backups.append((self._world.moment(), sections))
@@ -57,6 +62,12 @@ class SimBackups:
             for start, end in pairwise([FIRST_KEY, *cuts, END_KEY]):
                 restored |= self._restore(Selection(sections, start, end))
             self._compare(moment, restored)
+            if (replay := self._cluster.range_clients.replay) is not None:
+                cut = rng.choice(range_clients.KEYS)
+                restored = self._restore(Selection(sections, range_clients.FIRST_KEY, cut))
+                restored |= self._restore(Selection(sections, cut, range_clients.END_KEY))
+                for flaw in replay.flaws_of_backup(moment, restored):
+                    raise Violation(flaw)
 
     def _copy(self) -> list[Section]:
         """The rows of all regions; [] unless each certainly has a leader with everything that clients were told."""
@@ -77,9 +88,9 @@ class SimBackups:
             return []
         sections = []
         for node, peer in leaders:
-            start, end = peer.region.start_key, peer.region.end_key
-            rows = {cf: list(node.disk.engine.scan(DATA_CFS[cf], start, end or None)) for cf in TXN_CFS}
-            sections.append(Section(start, end, rows.__getitem__))
+            with closing(open_rows(node.disk.engine, peer.region)) as reader:
+                rows = {cf: reader.take(DATA_CFS[cf], ALL_ROWS) for cf in TXN_CFS}
+            sections.append(Section(peer.region.start_key, peer.region.end_key, rows.__getitem__))
         return sections
 
     def _restore(self, selection: Selection) -> dict[bytes, Version]:

@@ -25,9 +25,11 @@ from flaredb.sim.options import SimOptions
 from flaredb.sim.pd_clients import PdClients
 from flaredb.sim.pd_group import PdGroup
 from flaredb.sim.pd_node import PdNode
+from flaredb.sim.range_clients import RangeClients
 from flaredb.sim.referees import Referees
 from flaredb.sim.snapshot_isolation import Transaction
 from flaredb.sim.snapshots import SnapshotCarrier
+from flaredb.sim.spans import SpanChecks
 from flaredb.sim.store_node import StoreNode, summary
 from flaredb.sim.transactions import TxnClient, decide_again
 from flaredb.sim.upgrades import Upgrades
@@ -73,6 +75,8 @@ class SimCluster:
         """Everything that clients with transactions have done and seen."""
         self.database_clients = DatabaseClients(self)
         self.database_watchers = DatabaseWatchers(self)
+        self.range_clients = RangeClients(self)
+        self.spans = SpanChecks(self)
         self.watchers: list[SimWatcher] = []
         workload = options.workload
         self.keys = sorted(
@@ -137,6 +141,7 @@ class SimCluster:
             client.start()
         self.database_clients.start()
         self.database_watchers.start()
+        self.range_clients.start()
         for number in range(workload.meetings):
             Meetings(self, f"m{number}").start()
         if workload.collects_garbage:

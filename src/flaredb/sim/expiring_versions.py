@@ -18,6 +18,7 @@ from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.view import ReadView
 from flaredb.model.modify import Action
+from flaredb.sim import range_clients
 from flaredb.sim.transactions import STEPS_TO_DEATH
 from flaredb.sim.txn_driver import NEVER, TxnDriver
 from flaredb.sim.world import MS, SECOND, Violation
@@ -214,7 +215,7 @@ class ExpiringVersions:
         """Garbage collection finds a newest version that expires by its mark, and removes no other marks."""
         for node in self._cluster.stores:
             engine = node.disk.engine
-            for prefix in PREFIXES:
+            for prefix in (*PREFIXES, range_clients.FIRST_KEY):
                 bounds = rows.encode_key(prefix), rows.encode_key(prefix + b"\xff")
                 times = ((key, rows.expiry_of(row)) for key, row in engine.scan("txn-latest", *bounds))
                 wanted = {rows.expiry_key(key, expires_ms) for key, expires_ms in times if expires_ms}

@@ -1,7 +1,7 @@
 """Commits that stop after any number of requests, and somebody else who then meets their locks.
 
 Each round has keys of its own in the first and the last region, which no other client resolves first. It ends with a
-read: the transaction is there whole or not at all, and as its client was told.
+read: the transaction is there whole or not at all, and as its client was told. Some transactions delete ranges.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskStore, Plan, Wait
-from flaredb.client.core.txn import old_locks
+from flaredb.client.core.txn import old_locks, single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.referee import Referee
 from flaredb.client.core.txn.regions import TxnCore
@@ -24,7 +24,7 @@ from flaredb.sim.history import Outcome
 from flaredb.sim.official_clients import ask, by_cleanup, by_rollback, by_status
 from flaredb.sim.txn_driver import TxnDriver
 from flaredb.sim.world import MS, Violation
-from flaredb.txn.commands import Commit, Mutation, Op, PessimisticLock, Prewrite, ScanLock
+from flaredb.txn.commands import Commit, LockRange, Mutation, Op, PessimisticLock, Prewrite, RangeMode, ScanLock
 
 if TYPE_CHECKING:
     from flaredb.sim.cluster import SimCluster
@@ -74,7 +74,8 @@ class _FailingDriver(TxnDriver):
             if self.is_cut_off:
                 self._cluster.world.after(MS, lambda: done(NotSent("cut off")))
             return
-        self.requests_left -= isinstance(command, Prewrite | Commit)
+        is_range_delete = isinstance(command, LockRange) and command.mode is RangeMode.DELETE
+        self.requests_left -= is_range_delete or isinstance(command, Prewrite | Commit)
 
         def lose(_outcome: Any) -> None:
             region, key = step.route.region, self.split_key
@@ -95,6 +96,9 @@ class _Round:
         self._prefixes = [b"%b/%b/%d/" % (first, name.encode(), number) for first in (b"d", b"x")]
         near, far = self._prefixes
         self._keys = [near + b"b", near + b"c", *([far + b"b", far + b"c"] if rng.random() < 0.8 else [])]
+        self._cleared = [prefix + b"r/" for prefix in self._prefixes] if rng.random() < 0.4 else []
+        """The prefixes that the transaction deletes."""
+        self._old_keys = [prefix + name for prefix in self._cleared for name in (b"1", b"2")]
         self._told = Outcome.OPEN
         self._doomed: list[bytes] = []
         self._is_gone = False
@@ -102,9 +106,10 @@ class _Round:
         core = self._writer_core = self._new_core(
             COMMIT_MS, async_commit=rng.random() < 0.6, one_phase_commit=rng.random() < 0.7
         )
+        core.small_range_keys = 0
         self._writing = TxnOperations(core, rng.random() < 0.5, None)
         self._writer = writer = _FailingDriver(cluster, name, core)
-        writer.requests_left, writer.split_key = rng.randint(1, REQUESTS_MAX), self._keys[1]
+        writer.requests_left, writer.split_key = rng.randint(1, REQUESTS_MAX + len(self._cleared)), self._keys[1]
         writer.is_cut_off = self._who == "reader" or rng.random() < 0.2
         self._core = self._new_core(CALL_MS)
         self._driver = TxnDriver(cluster, name, self._core)
@@ -124,10 +129,22 @@ class _Round:
             self._driver.follows_rule = True
             self._driver.start(self._check(), then)
 
-        self._writer.start(self._write(), told)
-        self._driver.start(self._meet(), met)
+        def begin(error: Any) -> None:
+            if error is not None:
+                then(error)
+                return
+            self._writer.start(self._write(), told)
+            self._driver.start(self._meet(), met)
+
+        if self._old_keys:
+            old = dict.fromkeys(self._old_keys, b"old")
+            self._driver.start(single_calls.once(self._core, lambda txn: txn.put_many(old), None), begin)
+        else:
+            begin(None)
 
     def _write(self) -> Plan[None]:
+        for prefix in self._cleared:
+            yield from self._writing.delete_range(None, None, prefix)
         yield from self._writing.put_many(dict.fromkeys(self._keys, b"v"))
         txn = self._writing.txn
         if txn.is_pessimistic:
@@ -143,7 +160,7 @@ class _Round:
         yield Wait(2 * COMMIT_MS if who == "reader" else self._rng.choice((self._rng.randint(1, 50), 200, 200)))
         deadline_ms = core.now_ms() + CALL_MS
         if who == "destroy":
-            key, was_committed = self._rng.choice(self._keys), self._told is Outcome.DONE
+            key, was_committed = self._rng.choice(self._keys + self._old_keys), self._told is Outcome.DONE
             self._doomed = [key]
             yield from Referee(core).destroy(key, key + b"\x00")
             self._is_gone = was_committed
@@ -164,10 +181,11 @@ class _Round:
     def _check(self) -> Plan[None]:
         reading = TxnOperations(self._core, False, None)
         try:
-            found = yield from reading.get_dict(self._keys)
+            found = yield from reading.get_dict(self._keys + self._old_keys)
         finally:
             reading.txn.is_abandoned = True
-        kept = [key in found for key in self._keys if key not in self._doomed]
+        keys = self._keys + self._old_keys
+        kept = [(key in found) == (key in self._keys) for key in keys if key not in self._doomed]
         about = f"transaction {self._writing.txn.start_ts}, met by {self._who},"
         self._cluster.world.trace(self._name, "meeting", f"{about} {self._told.value} {sorted(found)}")
         if self._cluster.drift.missed_us:
@@ -175,8 +193,8 @@ class _Round:
         for is_wrong, what in (
             (any(kept) and not all(kept), "is torn"),
             (self._told is Outcome.DONE and not all(kept), "was reported as committed"),
-            (self._told is Outcome.REFUSED and found, "was reported as failed"),
+            (self._told is Outcome.REFUSED and (any(kept) or found.keys() & self._keys), "was reported as failed"),
             (self._is_gone and self._doomed[0] in found, f"was reported as destroyed at {self._doomed}"),
         ):
             if is_wrong:
-                raise Violation(f"{self._name}: {about} {what}: of {self._keys} there are {sorted(found)}")
+                raise Violation(f"{self._name}: {about} {what}: of {keys} there are {sorted(found)}")

@@ -194,6 +194,9 @@ class Workload:
     long_lived: bool = False
     """Those watches share one client with snapshots and pessimistic transactions that stay open (long_lived.py)."""
 
+    ranges: int = 0
+    """Clients of a database that delete and protect ranges (range_clients.py)."""
+
 
 @dataclass(slots=True)
 class SimOptions:
@@ -403,6 +406,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.serializable = rng.choice((3, 6))
         workload.database_watchers = rng.choice((0, 1, 2))
         workload.long_lived = rng.random() < 0.5
+        workload.ranges = rng.choice((2, 3, 5))
 
 
 def _collect_garbage(rng: Random, options: SimOptions) -> None:

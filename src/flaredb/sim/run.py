@@ -66,6 +66,9 @@ class Report:
     features: tuple[str, ...] = ()
     """The features that were used after an upgrade."""
 
+    ranges: dict[str, int] = field(default_factory=dict)
+    """How often ranges were deleted and protected, and what has happened to their spans."""
+
     strikes: dict[str, int] = field(default_factory=dict)
 
     def failure_at(self) -> str:
@@ -75,9 +78,10 @@ class Report:
     def summary(self) -> str:
         """One line for people."""
         verdict = f"FAILED: {self.failure}" if self.failure else "ok"
+        deletes = f"{self.ranges['range deletes']} range deletes, " if "range deletes" in self.ranges else ""
         return (
             f"seed {self.seed}: {verdict} ({self.simulated_seconds:.0f} s simulated, {self.done} of {self.operations} "
-            f"operations answered, {self.unknown} unknown, {self.deaths} crashes, {self.splits} splits, "
+            f"operations answered, {self.unknown} unknown, {deletes}{self.deaths} crashes, {self.splits} splits, "
             f"{self.moves} moves{f', {self.merges} merges' if self.merges else ''}, trace {self.trace_hash[:12]})"
         )
 
@@ -124,6 +128,7 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
     report.transactions = sum(each.outcome is Outcome.DONE for each in cluster.transactions)
     report.engine_refusals = sum(node.engine_refusals for node in cluster.stores)
     report.features = tuple(feature.name for feature in sorted(cluster.upgrades.used))
+    report.ranges = dict(sorted((cluster.range_clients.counts + cluster.spans.counts).items()))
     report.strikes = dict(sorted(nemesis.strikes.items()))
     return report
 
@@ -160,9 +165,11 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     cluster.database_clients.check()
     cluster.database_watchers.check()
     check_transactions(cluster)
+    cluster.range_clients.check()
     backups.check()
     cluster.history.check()
     cluster.expiry.check()
+    cluster.range_clients.check_collected()
 
 
 def _form(cluster: SimCluster) -> None:

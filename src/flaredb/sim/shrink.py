@@ -46,7 +46,7 @@ FAULTS = (
     "merge_ms",
     "split_ms",
 )
-CLIENTS = ("transactional", "serializable", "expiring", "watchers", "database_watchers", "once")
+CLIENTS = ("transactional", "serializable", "ranges", "expiring", "watchers", "database_watchers", "once")
 WEATHER = ("loss", "doubling", "reordering", "stragglers")
 SHARES = ("scans", "swaps", "deletes", "range_deletes", "batches")
 

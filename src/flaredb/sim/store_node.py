@@ -198,6 +198,7 @@ class StoreNode(Process):
         if not (effects and isinstance(effects[0], Fatal)):
             self.cluster.invariants.after_step(self, store, effects)
             self.cluster.upgrades.after_step(self, store)
+            self.cluster.spans.after_step(self, store)
             self.cluster.wall_clocks.check_store(self.name, store)
         if self._perform_all(store, effects):
             self._plan_next(store)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from flaredb.model.cluster import StoreState
-from flaredb.model.commands import PUT, TXN_CFS, Request, TxnRead, TxnWrite
+from flaredb.model.commands import CHANGE_SPANS, PUT, TXN_CFS, Request, TxnRead, TxnWrite
 from flaredb.model.features import STORE_VERSION, VERSIONS, Feature, Features
 from flaredb.model.ids import RegionId
 from flaredb.raft import EntryType
@@ -122,6 +122,8 @@ def _feature_of_entry(data: bytes) -> Feature:
     if payload[0] == MERGE and decode_merge(payload).is_watched:
         return Feature.WATCHED_MERGES
     if payload[0] in (WRITE, TIMED_WRITE):
+        if any(operation[0] == CHANGE_SPANS for operation in payload[-1]):
+            return Feature.RANGE_LOCKS
         puts = (operation[1:] for operation in payload[-1] if operation[0] == PUT and operation[1] in TXN_CFS)
         if any(is_expiring_row(*put) for put in puts):
             return Feature.EXPIRING_VERSIONS

@@ -1,0 +1,141 @@
+"""Known bugs of range locks and range tombstones, inserted as mutants.py does it."""
+
+from dataclasses import replace
+
+from msgspec import structs
+
+from flaredb.sim import backups
+from flaredb.sim.options import Workload
+from flaredb.store import applier
+from flaredb.store.snapshots import outgoing
+from flaredb.store.watches import applying
+from flaredb.store.watches.feeds import RegionFeeds
+from flaredb.txn import doubts, range_garbage, range_locking, ranges, span_changes, span_view
+from flaredb.txn.feed import Feed
+from flaredb.txn.span_view import SpanView
+from flaredb.txn.spans import Span, Spans
+
+from .mutants import Mutant
+from .shapes import with_faults
+
+
+def _shape(faults=None, **workload):
+    def shape(options):
+        load = Workload(**{"writers": 1, "once": 0, "pinned": 0, "think_ms": 40, "ranges": 4} | workload)
+        pd = replace(options.pd, schedule=structs.replace(options.pd.schedule, gc_life_time_ms=500))
+        calm = replace(options, weather=type(options.weather)(), disk=type(options.disk)(), pd=pd, workload=load)
+        store = options.store.changed(region_split_size_bytes=0, region_max_size_bytes=0)
+        small = replace(calm, store=store, pd_members=1, splits_min=0, moves_min=0, sickness=0, uneven_disks=False)
+        return with_faults(**faults or {})(small)
+
+    return shape
+
+
+RANGES = _shape()
+MOVED = _shape({"merge_ms": 100, "order_ms": 200})
+COLLECTED = _shape(collects_garbage=True, think_ms=100, database_watchers=2)
+WATCHED = _shape(database_watchers=3)
+EVERYTHING = _shape({"merge_ms": 200, "order_ms": 300, "crash_ms": 3_000}, collects_garbage=True, client_deaths=0.05)
+MET = _shape(ranges=0, meetings=8)
+
+
+def _split_drops_left_part():
+    true = applying.note_split
+    return [(applier, "note_split", lambda parent, _created, *rest: true(parent, [], *rest))]
+
+
+def _split_does_not_cut():
+    return [(Spans, "part", lambda self, _start, _end: self)]
+
+
+def _merge_drops_spans():
+    return [(applying, "Spans", lambda spans: Spans(spans[1:]))]
+
+
+def _snapshot_without_spans():
+    return [(outgoing, "spans_key", outgoing.gaps_key)]
+
+
+def _not_stored():
+    return [(applying, "stage_spans", lambda _region_id, spans, _batch: spans)]
+
+
+def _written_not_noted():
+    return [(Span, "with_written", lambda self, _keys: self)]
+
+
+def _no_fence():
+    true = span_changes._committed
+    return [(span_changes, "_committed", lambda *arguments: true(*arguments)[:-1])]
+
+
+def _key_locks_ignored():
+    return [(range_locking, "_locks_of_others", lambda *_: [])]
+
+
+def _writers_pass():
+    return [(range_locking._LockersView, "_range_lock", lambda *_: None)]
+
+
+def _readers_pass():
+    return [(span_view, "lock_for_readers", lambda _spans, _encoded, lock_row, _latest: lock_row)]
+
+
+def _hidden_row_lost():
+    return [(range_locking, "_uncovering", lambda *_: [])]
+
+
+def _watch_not_held():
+    return [(Feed, "_below_range_locks", lambda _self, command, *_: command.max_version)]
+
+
+def _watch_not_told():
+    return [(RegionFeeds, "note_spans", lambda *_: None)]
+
+
+def _collected_early():
+    true = range_garbage.next_range
+    return [(ranges, "next_range", lambda view, safe_point: true(view, safe_point + (5_000 << 18)))]
+
+
+def _hidden_rows_stay():
+    return [(range_garbage, "as_key_rows", lambda *_: [])]
+
+
+def _never_collected():
+    return [(ranges, "next_range", lambda *_: None)]
+
+
+def _rollbacks_trusted():
+    return [(doubts, "PrewrittenView", SpanView)]
+
+
+def _backup_of_stored_rows():
+    return [
+        (backups, "open_rows", lambda engine, region: engine.range_reader(region.start_key, region.end_key or None))
+    ]
+
+
+RANGE_MUTANTS = tuple(
+    Mutant(name, patches, 10, told, shape, seconds=3)
+    for name, patches, told, shape in [
+        ("a split that drops the spans of the left part", _split_drops_left_part, "", RANGES),
+        ("a split that does not cut spans", _split_does_not_cut, "", RANGES),
+        ("a merge that drops a span", _merge_drops_spans, "", MOVED),
+        ("a snapshot without spans", _snapshot_without_spans, "", MOVED),
+        ("spans that are not stored", _not_stored, "", RANGES),
+        ("writes that a tombstone does not note", _written_not_noted, "", RANGES),
+        ("a range delete without a fence", _no_fence, "", RANGES),
+        ("a range delete that ignores locks on keys", _key_locks_ignored, "", RANGES),
+        ("writers that ignore range locks", _writers_pass, "", RANGES),
+        ("readers that ignore a prewritten range delete", _readers_pass, "", RANGES),
+        ("a write that loses the row under a tombstone", _hidden_row_lost, "", WATCHED),
+        ("a watch that a range lock does not hold", _watch_not_held, "", WATCHED),
+        ("a watch that misses a range delete", _watch_not_told, "", WATCHED),
+        ("a tombstone that is collected too early", _collected_early, "", COLLECTED),
+        ("a tombstone that is collected without its rows", _hidden_rows_stay, "", COLLECTED),
+        ("a tombstone that is never collected", _never_collected, "", COLLECTED),
+        ("a range delete that any client can roll back", _rollbacks_trusted, "", MET),
+        ("a backup that overlooks spans", _backup_of_stored_rows, "", RANGES),
+    ]
+)
