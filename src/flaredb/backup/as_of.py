@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Iterator
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from heapq import merge
 from itertools import groupby
 from operator import itemgetter
@@ -43,7 +43,8 @@ def timestamp_of(text: str) -> int:
     moment = datetime.fromisoformat(text)
     if moment.tzinfo is None:
         raise ValueError("the time zone is missing: add Z for UTC, or an offset such as +01:00")
-    return (int(moment.timestamp() * 1000) + 1 << LOGICAL_BITS) - 1
+    unix_ms = (moment - datetime.fromtimestamp(0, UTC)) // timedelta(milliseconds=1)
+    return (unix_ms + 1 << LOGICAL_BITS) - 1
 
 
 def shown_time(timestamp: int, offset: Offset = NO_OFFSET) -> str:

@@ -5,21 +5,26 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import chain
 from typing import Literal
+
+from msgspec import structs
 
 from flaredb.backup.as_of import shown_time
 from flaredb.backup.clearing import check_takes_data, delete_txn_rows, family_with_rows, has_txn_values
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.contents import is_key
 from flaredb.backup.gaps import gaps_after_restore, gaps_in, shown_gap
+from flaredb.backup.last_changes import LastChanges
 from flaredb.backup.live_rows import KINDS, RAW, TRANSACTIONAL, has_live_row, known_outcomes, other_backup, regions_of
-from flaredb.backup.manifest import Chunk, Manifest, backup_ids, read_chunk
+from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, read_chunk
 from flaredb.backup.markers import BackupMarker
+from flaredb.backup.new_prefix import NewPrefix
 from flaredb.backup.outcomes import Inquiry, Outcomes, Row, WrittenKeys
+from flaredb.backup.replay import Replay, Replayed
 from flaredb.backup.sections import stored_sections
 from flaredb.backup.selection import Selection, Write, batches
 from flaredb.backup.storage import Storage, StorageError
@@ -83,6 +88,16 @@ class Options:
     set_gaps: Callable[[str, bytes, bytes, list[VersionGap]], bool] = lambda *_: True
     """Called in a thread with the address of PD's leader, a range and its gaps. False: PD cannot keep them."""
 
+    replay: Replay | None = None
+    """The backup is a base: transactional data is restored as of this moment. ``as_of`` is its timestamp, or 0."""
+
+    new_prefix: NewPrefix | None = None
+    """The range is that of a prefix, and is written under another one."""
+
+    def target(self, start: bytes, end: bytes) -> tuple[bytes, bytes]:
+        """Where the keys of [start, end) are written."""
+        return self.new_prefix.range_of(start, end) if self.new_prefix else (start, end)
+
 
 async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, options: Options) -> Told:
     """Restore a range of a backup. Pre: ``pd`` is connected.
@@ -90,6 +105,11 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
     Errors: CannotRestore; BackupDamaged and StorageError for chunks, after which the range holds a part of the rows, or
     what it held before if that was to be replaced; FlareDBError if the cluster does not answer for long.
     """
+    with closing(LastChanges()) as changes:
+        return await _restore(pd, storage, manifest, changes, options)
+
+
+async def _restore(pd: PdClient, storage: Storage, manifest: Manifest, changes: LastChanges, options: Options) -> Told:
     start = max(options.start, bytes.fromhex(manifest.start_key))
     ends = [end for end in (options.end, bytes.fromhex(manifest.end_key)) if end]
     end = min(ends, default=b"")
@@ -100,47 +120,81 @@ async def restore_backup(pd: PdClient, storage: Storage, manifest: Manifest, opt
     unknown = set(manifest.families) - set(DATA_CFS)
     if unknown:
         raise CannotRestore(f"the backup has column families that this version does not know: {', '.join(unknown)}")
-    _check_as_of(manifest, options.as_of)
-    _check_gaps(manifest, start, end, options.as_of)
+    if replay := options.replay:
+        manifest = structs.replace(manifest, timestamp=replay.ts, timestamp_offset=replay.offset)
+    else:
+        _check_as_of(manifest, options.as_of)
+        _check_gaps(manifest, start, end, options.as_of)
     regions = regions_of(manifest, start, end)
     chunks = [chunk for region in regions for chunk in region.chunks]
-    if any(chunk.expires for chunk in chunks):
-        await _check_stores(pd)
-    selection = Selection(stored_sections(storage, regions, bytes.fromhex(manifest.start_key)), start, end)
+    sections = stored_sections(storage, regions, bytes.fromhex(manifest.start_key))
+    selection = Replayed(sections, start, end, 0, replay.ts, changes) if replay else Selection(sections, start, end)
+    target = options.target(start, end)
     marker = BackupMarker(storage)
     try:
         with suppress(StorageError):  # the place may be read-only
             if not (await asyncio.to_thread(marker.set)).isdisjoint(chunk.sha256 for chunk in chunks):
                 await asyncio.to_thread(_check_kept, storage, manifest)
+        if replay:
+            await asyncio.to_thread(_read_log, storage, manifest, replay, selection, changes)
+        if expires := changes.expires or any(chunk.expires for chunk in chunks):
+            await _check_stores(pd)
         async with ClusterRows(pd) as rows:
             outcomes = await _find_outcomes(rows, storage, manifest, selection, options)
             stamp_ms = await pd.min_ts() >> LOGICAL_BITS
             cluster_ms = pd.offset.unix_ms(stamp_ms)
             now_ms = min(time.time_ns() // 1_000_000, cluster_ms)  # one clock may be wrong
             await _check_live_rows(rows, storage, manifest, selection, outcomes, options, cluster_ms)
-            versions = await _prepare(rows, storage, manifest, chunks, start, end, options)
+            await asyncio.to_thread(_check_new_keys, manifest, selection, outcomes, options, now_ms)
+            versions = await _prepare(rows, storage, manifest, chunks, changes, *target, options)
             early_ms = stamp_ms - cluster_ms - manifest.timestamp_offset.ms
-            if early_ms > SMALL_OFFSET_MS and any(chunk.expires for chunk in chunks):
+            if early_ms > SMALL_OFFSET_MS and expires:
                 options.warn(
                     f"timestamps are {early_ms // 1_000} s further ahead of the clock than when the backup was made: "
                     "the backup's transactional values expire that much earlier"
                 )
             try:
-                await _split_like(pd, manifest, start, end)
-                raw_keys = () if options.as_of else selection.raw_keys(now_ms)
+                if not options.new_prefix:
+                    await _split_like(pd, manifest, start, end)
                 now_ts = await pd.min_ts()
-                keys = chain(raw_keys, selection.txn_keys(outcomes, options.as_of, now_ts))
+                keys = _keys(selection, outcomes, options.as_of, now_ms, now_ts)
+                if options.new_prefix:
+                    keys = options.new_prefix.moved(keys, options.as_of or manifest.timestamp)
                 told = await _write_all(rows, batches(keys), now_ts, options.on_progress)
             except Exception:
-                options.warn(_incomplete(start, end, options.replaces))
+                options.warn(_incomplete(*target, options.replaces))
                 raise
             if versions != "untouched":
                 is_foreign = versions == "replaced" and manifest.cluster_id != pd.cluster_id
-                await _note_gaps(pd, None if is_foreign else manifest, start, end, options)
+                await _note_gaps(pd, None if is_foreign or replay or options.new_prefix else manifest, *target, options)
     finally:
         await asyncio.to_thread(marker.remove, lambda _text: None)
     told.expired = selection.expired
     return told
+
+
+def _keys(selection: Selection, outcomes: Outcomes, as_of: int, now_ms: int, now_ts: int) -> Iterator[Write]:
+    return chain(() if as_of else selection.raw_keys(now_ms), selection.txn_keys(outcomes, as_of, now_ts))
+
+
+def _read_log(storage: Storage, base: Manifest, replay: Replay, selection: Selection, changes: LastChanges) -> None:
+    try:
+        replay.read(storage, selection.start, selection.end, changes)
+    except BackupDamaged as error:
+        if base.id not in backup_ids(storage):
+            raise CannotRestore("that moment has just left the window, so nothing was changed") from error
+        raise BackupDamaged(
+            f"{error}. Nothing was changed; choose a moment before it, or behind a later base"
+        ) from error
+
+
+def _check_new_keys(
+    manifest: Manifest, selection: Selection, outcomes: Outcomes, options: Options, now_ms: int
+) -> None:
+    if options.new_prefix and not options.new_prefix.takes_all:
+        keys = _keys(replace(selection), outcomes, options.as_of, now_ms, 0)
+        if misfit := options.new_prefix.misfit(keys, options.as_of or manifest.timestamp):
+            raise CannotRestore(f"{misfit}. Nothing was changed")
 
 
 def _incomplete(start: bytes, end: bytes, was_emptied: bool) -> str:
@@ -171,16 +225,20 @@ async def _check_live_rows(
         return
     what, cure = "row", ""
     if lacking != wanted:
-        if not options.replaces or not await _holds(rows, lacking[0], start, end):
+        if not options.replaces or not await _holds(rows, lacking[0], *options.target(start, end)):
             return
         what = f"{lacking[0]} row"
         cure = (
             f'. If that data is to go, delete it first by "flaredb kv delete --{"no-txn" if RAW in lacking else "txn"}"'
         )
-    lack = f"backup {manifest.id} has no live {what} of {format_range(start, end)}"
+    source = "the continuous backup" if options.replay else f"backup {manifest.id}"
+    lack = f"{source} has no live {what} of {format_range(start, end)}"
     if as_of:
         lack += f" as of {shown_time(as_of, manifest.timestamp_offset)} (--as-of restores transactional data only)"
-    other = await asyncio.to_thread(other_backup, storage, options.start, options.end, lacking, as_of, now_ms)
+    if options.replay and TRANSACTIONAL in lacking:
+        other = "Choose another moment"
+    else:
+        other = await asyncio.to_thread(other_backup, storage, options.start, options.end, lacking, as_of, now_ms)
     if options.replaces:
         raise CannotRestore(f"{lack}: --replace would only delete, so nothing was changed. {other}{cure}")
     options.warn(f"{lack}. {other}")
@@ -212,6 +270,7 @@ async def _prepare(
     storage: Storage,
     manifest: Manifest,
     chunks: Sequence[Chunk],
+    changes: LastChanges,
     start: bytes,
     end: bytes,
     options: Options,
@@ -220,7 +279,7 @@ async def _prepare(
 
     Returns what the restore does to the range's transactional versions.
     """
-    brings_txn_rows = any(DATA_CFS.index(chunk.family) in TXN_CFS for chunk in chunks)
+    brings_txn_rows = not changes.is_empty or any(DATA_CFS.index(chunk.family) in TXN_CFS for chunk in chunks)
     if options.replaces or (brings_txn_rows and await family_with_rows(rows, TXN_CFS, start, end) is not None):
         if not options.replaces:
             await _check_empty(rows, start, end, options.as_of)

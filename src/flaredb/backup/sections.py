@@ -47,7 +47,7 @@ class Spool(ExitStack):
     def add(self, region: Region, chunk: RowsChunk) -> None:
         """Keep a chunk if it is transactional. Errors: StorageError."""
         if chunk.cf in TXN_CFS:
-            with _named_errors():
+            with temporary_file_errors():
                 place = self._file.seek(0, 2), self._file.write(chunk.data)
             self._chunks.setdefault((region.id, chunk.cf), []).append(place)
 
@@ -56,7 +56,7 @@ class Spool(ExitStack):
 
         def rows(cf: int) -> Iterator[Row]:
             for offset, size in self._chunks.get((region.id, cf), ()):
-                with _named_errors():
+                with temporary_file_errors():
                     self._file.seek(offset)
                     data = self._file.read(size)
                 yield from decode_chunk(data)[1]
@@ -65,7 +65,8 @@ class Spool(ExitStack):
 
 
 @contextmanager
-def _named_errors() -> Iterator[None]:
+def temporary_file_errors() -> Iterator[None]:
+    """Turn OSError into StorageError."""
     try:
         yield
     except OSError as error:

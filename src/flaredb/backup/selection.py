@@ -110,6 +110,8 @@ def _settled(rows: Write, outcomes: Outcomes) -> Write:
 
 
 def _taken_back(rows: Write, as_of: int) -> Write:
+    if len(rows) == 1 and rows[0][0] == TXN_LATEST and 0 < decode_version(rows[0][2]).commit_ts <= as_of:
+        return rows
     kept = rows_as_of(as_of, *([row[1:] for row in rows if row[0] == cf] for cf in TXN_CFS))
     return sorted(((cf, *row) for cf, row in kept), key=lambda row: row[0] == TXN_LATEST)
 

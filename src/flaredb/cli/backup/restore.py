@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from functools import partial
 from typing import Any, Literal
@@ -9,30 +10,45 @@ from typing import Any, Literal
 import click
 
 from flaredb.backup.as_of import timestamp_of
+from flaredb.backup.choice import Choice, Moment, choose, exact_time, span_of
 from flaredb.backup.live_rows import KINDS, other_backup
-from flaredb.backup.manifest import Manifest, find_backup
+from flaredb.backup.manifest import Manifest
+from flaredb.backup.new_prefix import NewPrefix
+from flaredb.backup.outcomes import holds
 from flaredb.backup.restore import CannotRestore, Options, Told, restore_backup
-from flaredb.backup.storage import open_storage
+from flaredb.backup.storage import Storage, open_storage
+from flaredb.backup.windows import find_windows
 from flaredb.cli.backup.gaps import set_gaps
 from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.progress import Progress
+from flaredb.cli.notation import PREFIX, TuplePrefix
+from flaredb.client.core.limits import prefix_end
+from flaredb.model.keys import format_range
+from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.status.pd_http import PdRefused
 
 
-class _Moment(click.ParamType[int]):
-    """A time, converted to a timestamp of PD."""
+class _Moment(click.ParamType[Moment]):
+    """A time, a timestamp of PD, or "latest"."""
 
     name = "time"
 
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        if isinstance(value, int):
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Moment:
+        if isinstance(value, Moment):
             return value
+        if value == "latest":
+            return Moment("latest")
+        if re.fullmatch("[1-9][0-9]{17}", value):
+            return Moment("timestamp", int(value))
         try:
-            return timestamp_of(value)
+            ts = timestamp_of(value)
+            if not 0 < ts < 2**63:
+                raise ValueError("it is out of range")
         except ValueError as error:
-            self.fail(f"{value!r} is no time such as 2026-12-24T18:30:00Z: {error}", param, ctx)
+            self.fail(f'{value!r} is no time such as 2026-12-24T18:30:00Z, timestamp or "latest": {error}', param, ctx)
+        return Moment("time", ts)
 
 
 @click.command("restore", cls=CommonCommand)
@@ -43,8 +59,12 @@ class _Moment(click.ParamType[int]):
     "--as-of",
     metavar="TIME",
     type=_Moment(),
-    default=0,
-    help="transactional data only, as it was then, such as 2026-12-24T18:30:00Z",
+    help="transactional data only, as it was then, such as 2026-12-24T18:30:00Z or a snapshot's timestamp; "
+    "latest: the newest that PLACE has of all data",
+)
+@click.option("--into-prefix", type=PREFIX, metavar="KEY", help="write the keys with this in place of their --prefix")
+@click.option(
+    "--cluster", type=click.IntRange(min=1), metavar="ID", help="whose backups to use, if several share PLACE"
 )
 @click.option("--replace", is_flag=True, help="first delete what the range holds now")
 @click.option(
@@ -58,43 +78,47 @@ def restore(
     place: str,
     backup_id: str,
     bounds: Bounds,
-    as_of: int,
+    as_of: Moment | None,
+    into_prefix: bytes | None,
+    cluster: int | None,
     replace: bool,
     undecided: Literal["commit", "rollback"] | None,
 ) -> None:
-    """Write a backup, by default the newest, into the cluster.
+    """Write a backup, by default the newest, into the cluster, or with --db into a directory.
 
     The range must be empty, or be replaced. Other ranges may be in use meanwhile. Clients should not use the range
     before the command ends: rows appear one after the other.
 
-    A backup has the versions of transactional data of its last gc-life-time, by default 10 minutes; "backup show" says
-    since when. --as-of takes this data back to any moment of that time. Plain data has no versions, and is left alone
-    then.
+    --as-of restores transactional data as of any moment in a window of the continuous backup; "backup list" shows them.
+    A backup also has the moments of its last gc-life-time, by default 10 minutes; "backup show" says since when. Raw
+    data is only in periodic backups, so it is left alone then. "--as-of latest" restores both: transactional data as of
+    the end of the last window, and raw data from that window's newest backup.
     """
     low, high = bounds_of(bounds)
+    new_prefix = _new_prefix(low, high, into_prefix, replace)
     storage = open_storage(place)
-    manifest = find_backup(storage, backup_id)
-    try:
-        as_of = as_of and manifest.timestamp_offset.shift(as_of)
-    except ValueError as error:
-        raise CannotRestore(f"{error}. Choose a later moment, or an earlier backup") from None
-    if replace and manifest.is_empty:
-        other = other_backup(storage, low, high, KINDS, as_of, time.time_ns() // 1_000_000)
+    manifest, as_of_ts, replay = choice = choose(storage, as_of, backup_id, cluster or 0)
+    if as_of is None and not backup_id:
+        _tell_of_window(storage, manifest)
+    if replace and manifest.is_empty and not replay:
+        other = other_backup(storage, low, high, KINDS, as_of_ts, time.time_ns() // 1_000_000)
         raise CannotRestore(f"backup {manifest.id} is empty: --replace would only delete. {other}")
-    lack = _lack(manifest, low, high)
+    lack = "" if replay else _lack(manifest, low, high)
     if lack:
         warn(f'backup {manifest.id} {lack}; "flaredb backup list" shows the others')
     with Progress("restored", "row") as progress:
         options = Options(
             low,
             high,
-            as_of,
+            as_of_ts,
             replace,
             lambda told: progress.tell(told.rows),
             warn,
             undecided,
-            partial(_raise_timestamps, session, manifest.timestamp_offset.ms),
+            partial(_raise_timestamps, session, (replay.offset if replay else manifest.timestamp_offset).ms),
             partial(set_gaps, session.pd),
+            replay,
+            new_prefix,
         )
         told: Told = run_with_pd(session, lambda pd: restore_backup(pd, storage, manifest, options))
         summary = progress.summary(told.rows)
@@ -103,7 +127,48 @@ def restore(
     raw["expired"] = told.expired
     if told.expired:
         sentence += f"; left out {told.expired:,} that had expired"
+    if replay:
+        raw |= {"as_of": exact_time(replay.ts, replay.offset), "timestamp": replay.ts}
+    if as_of is not None:
+        sentence += f"; {_kinds(choice)}"
     session.show(raw, sentence + (f"; the backup {lack}" if lack else ""))
+
+
+def _kinds(choice: Choice) -> str:
+    """Of which moment each kind of data is."""
+    manifest, as_of, replay = choice
+    if not replay and not as_of:
+        return f"all data is as of {manifest.created_at}"
+    moment = exact_time(replay.ts, replay.offset) if replay else exact_time(as_of, manifest.timestamp_offset)
+    raw = "was left alone" if as_of else f"is as of {manifest.created_at}"
+    return f"the database is as of {moment}; raw data is only in periodic backups, and {raw}"
+
+
+def _new_prefix(start: bytes, end: bytes, new: bytes | None, replaces: bool) -> NewPrefix | None:
+    """What --into-prefix means for the range. Errors: UsageError."""
+    if new is None:
+        return None
+    if not 0 < len(new) < KEY_SIZE_BYTES_MAX:
+        raise click.UsageError("--into-prefix is empty, or leaves no room for a key")
+    if (start or end) and not (start and end in (prefix_end(start), start + b"\xff")):
+        raise click.UsageError("--into-prefix replaces a --prefix, so it does not go with --start and --end")
+    has_whole_parts = isinstance(new, TuplePrefix) and new.endswith(b"\x00")  # as in range_options
+    found = NewPrefix(start, bytes(new), end, new + b"\xff" if has_whole_parts else prefix_end(new))
+    if replaces and start != new and holds(found.new, found.new_end, start):
+        raise click.UsageError(
+            f"--replace would delete {format_range(found.new, found.new_end)}, which includes the original keys: "
+            "choose another --into-prefix, or delete them first"
+        )
+    return found
+
+
+def _tell_of_window(storage: Storage, manifest: Manifest) -> None:
+    later = [each for each in find_windows(storage) if each.cluster_id == manifest.cluster_id]
+    if later and later[-1].until > manifest.timestamp:
+        warn(
+            f"backup {manifest.id} is of {manifest.created_at}. The continuous backup reaches to "
+            f'{span_of(storage, later[-1])[1]}: "--as-of latest" restores that'
+        )
 
 
 def _raise_timestamps(session: Session, offset_ms: int, timestamp: int) -> None:

@@ -1,0 +1,161 @@
+"""Chooses the backup, and the part of a log, from which a moment is restored."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from typing import Literal, NamedTuple
+
+from flaredb.backup.manifest import BackupDamaged, Manifest, backup_ids, find_backup, read_manifest
+from flaredb.backup.replay import Replay
+from flaredb.backup.restore import CannotRestore
+from flaredb.backup.storage import FileMissing, Storage
+from flaredb.backup.windows import Window, find_windows, offset_of
+from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, SMALL_OFFSET_MS, Offset
+
+
+class Moment(NamedTuple):
+    """What --as-of names."""
+
+    kind: Literal["time", "timestamp", "latest"]
+    ts: int = 0
+    """Of a time: the timestamp that it has if timestamps are not ahead of the clock."""
+
+    def timestamp(self, offset: Offset) -> int:
+        """Errors: ValueError, see Offset.shift."""
+        return offset.shift(self.ts) if self.kind == "time" else self.ts
+
+
+class Choice(NamedTuple):
+    """What to restore from. ``as_of`` and ``replay`` are those of restore.Options."""
+
+    manifest: Manifest
+    as_of: int = 0
+    replay: Replay | None = None
+
+
+def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster_id: int = 0) -> Choice:
+    """Without a moment, the newest backup. ``backup_id`` and ``cluster_id`` limit the choice, if they are given.
+
+    Errors: CannotRestore, BackupDamaged, StorageError.
+    """
+    newest = _newest(storage, backup_id, cluster_id)
+    if moment is None:
+        return Choice(newest)
+    windows = [each for each in find_windows(storage) if cluster_id in (0, each.cluster_id)]
+    if backup_id:
+        windows = [each._replace(bases=[base]) for each in windows for base in each.bases if base.id == backup_id]
+    if moment.kind == "latest":
+        return _latest(storage, windows, newest, backup_id, cluster_id)
+    found = [choice for window in windows if (choice := _in_window(storage, window, moment))]
+    try:
+        alone = Choice(newest, moment.timestamp(newest.timestamp_offset))
+    except ValueError as error:
+        if not found:
+            raise CannotRestore(f"{error}. Choose a later moment, or an earlier backup") from None
+    else:
+        # Between two windows versions may have been destroyed, which a backup does not always know.
+        is_later = all(each.until < alone.as_of for each in windows if each.cluster_id == newest.cluster_id)
+        if not windows or (_has_versions(newest, alone.as_of) and (backup_id or is_later)):
+            found.insert(0, alone)
+    if not found:
+        raise CannotRestore(_outside(storage, windows, moment, cluster_id))
+    _check_one_cluster([each.manifest.cluster_id for each in found], "that moment")
+    return found[-1]
+
+
+def span_of(storage: Storage, window: Window) -> tuple[str, str]:
+    """The first and the last time that the window can restore. Errors: StorageError."""
+    first = NO_OFFSET
+    with suppress(BackupDamaged, FileMissing):
+        first = read_manifest(storage, window.bases[0].id).timestamp_offset
+    return exact_time(window.since, first, 2), exact_time(window.until, _last_offset(storage, window), -2)
+
+
+def exact_time(ts: int, offset: Offset, margin_ms: int = 0) -> str:
+    """The millisecond of a timestamp, as --as-of takes it. A margin covers the rounding of both conversions."""
+    moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=offset.unix_ms(ts >> LOGICAL_BITS) + margin_ms)
+    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def _newest(storage: Storage, backup_id: str, cluster_id: int) -> Manifest:
+    if not cluster_id:
+        return find_backup(storage, backup_id)
+    manifests = [find_backup(storage, backup_id)] if backup_id else _manifests(storage)
+    if not (own := [each for each in manifests if each.cluster_id == cluster_id]):
+        raise CannotRestore(f'no such backup is of cluster {cluster_id}: see "flaredb backup list"')
+    return max(own, key=lambda each: each.timestamp)
+
+
+def _manifests(storage: Storage) -> list[Manifest]:
+    found = []
+    for backup_id in backup_ids(storage):
+        with suppress(BackupDamaged, FileMissing):
+            found.append(read_manifest(storage, backup_id))
+    return found
+
+
+def _latest(storage: Storage, windows: Sequence[Window], newest: Manifest, backup_id: str, cluster_id: int) -> Choice:
+    """The end of the last window, unless a backup of all data is newer."""
+    if not windows:
+        return Choice(newest)
+    whole = [newest] if backup_id else [each for each in _manifests(storage) if not each.start_key + each.end_key]
+    last = max((each for each in whole if cluster_id in (0, each.cluster_id)), key=lambda each: each.timestamp)
+    _check_one_cluster([last.cluster_id, *(each.cluster_id for each in windows)], "a latest moment")
+    window = windows[-1]
+    if last.versions_until > window.until:
+        return Choice(last)
+    replay = Replay(window, window.base_for(window.until), window.until, _last_offset(storage, window))
+    return Choice(read_manifest(storage, replay.base.id), 0, replay)
+
+
+def _in_window(storage: Storage, window: Window, moment: Moment) -> Choice | None:
+    """A time is converted by the newest offset that had arisen by then."""
+    offset = _last_offset(storage, window)
+    for base in reversed(window.bases):
+        if offset.since_ms - SMALL_OFFSET_MS <= moment.ts >> LOGICAL_BITS:
+            break
+        offset = read_manifest(storage, base.id).timestamp_offset
+    with suppress(ValueError):
+        if window.since <= (ts := moment.timestamp(offset)) <= window.until:
+            base = window.base_for(ts)
+            return Choice(read_manifest(storage, base.id), ts, Replay(window, base, ts, offset))
+    return None
+
+
+def _last_offset(storage: Storage, window: Window) -> Offset:
+    """A damaged last segment does not keep earlier moments from being restored."""
+    try:
+        return offset_of(storage, window)
+    except BackupDamaged:
+        return read_manifest(storage, window.bases[-1].id).timestamp_offset
+
+
+def _has_versions(manifest: Manifest, ts: int) -> bool:
+    return manifest.versions_since is not None and manifest.versions_since <= ts <= manifest.versions_until
+
+
+def _check_one_cluster(cluster_ids: Sequence[int], what: str) -> None:
+    if len(ids := sorted(set(cluster_ids))) > 1:
+        raise CannotRestore(
+            f"the backups of several clusters have {what}: choose {' or '.join(f'--cluster {each}' for each in ids)}. "
+            '"flaredb backup list" shows what each has'
+        )
+
+
+def _outside(storage: Storage, windows: Sequence[Window], moment: Moment, cluster_id: int) -> str:
+    """Names the nearest moments that can be restored."""
+    wanted = exact_time(moment.ts, NO_OFFSET)
+    spans = [span_of(storage, window) for window in windows]
+    before = max((until for _, until in spans if until <= wanted), default="")
+    after = min((since for since, _ in spans if since >= wanted), default="")
+    nearest = " and ".join(filter(None, (before, after))) or " and ".join(spans[-1])
+    text = f"the continuous backup does not have {wanted}, so nothing was changed. The nearest that it has: {nearest}"
+    for manifest in reversed(_manifests(storage)):
+        with suppress(ValueError):
+            ts = moment.timestamp(manifest.timestamp_offset)
+            is_whole = not any(gap.since <= ts <= gap.until for gap in manifest.version_gaps)
+            if cluster_id in (0, manifest.cluster_id) and _has_versions(manifest, ts) and is_whole:
+                return f"{text}. Backup {manifest.id} has old versions that reach to that moment: name it to use them"
+    return text

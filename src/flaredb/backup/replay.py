@@ -1,0 +1,79 @@
+"""The rows of a moment in a window: those of a base, with the log's last change of each key in their place.
+
+The log is read and sorted before anything is written. So damage is found first, later pruning does no harm, and each
+key is written once, however often it has changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from heapq import merge
+from itertools import groupby
+from operator import itemgetter
+from typing import NamedTuple
+
+from flaredb.backup.last_changes import LastChanges
+from flaredb.backup.outcomes import Outcomes, holds
+from flaredb.backup.segments import Change
+from flaredb.backup.selection import Selection, Write
+from flaredb.backup.storage import Storage
+from flaredb.backup.windows import Base, Window, read_changes
+from flaredb.model.commands import TXN_HISTORY, TXN_LATEST
+from flaredb.model.timestamps import Offset
+from flaredb.txn import rows as txn_rows
+from flaredb.txn.rows import encode_key, encode_version, expiry_key, expiry_of, has_value, split_key, value_key
+
+
+class Replay(NamedTuple):
+    """A timestamp of a window, and the base from which the log leads to it."""
+
+    window: Window
+    base: Base
+    ts: int
+    offset: Offset
+    """How far timestamps were ahead of the clock then."""
+
+    def read(self, storage: Storage, start: bytes, end: bytes, into: LastChanges) -> None:
+        """Collect the changes of the users' keys [start, end). Errors: BackupDamaged, StorageError."""
+        for changes in read_changes(storage, self.window, self.base.since, self.ts):
+            into.add((each for each in changes if holds(start, end, each[2])) if start or end else changes)
+
+
+@dataclass(slots=True)
+class Replayed(Selection):
+    """A selection whose transactional keys are those that had a value at ``ts``. Raw ones are the base's."""
+
+    ts: int = 0
+    changes: Iterable[Change] = ()
+    """The last one of each key between the base and ``ts``, in key order."""
+
+    def txn_keys(self, outcomes: Outcomes, as_of: int = 0, now_ts: int = 0) -> Iterator[Write]:
+        """See Selection. Pre: ``as_of`` is ``ts`` or 0."""
+        assert as_of in (0, self.ts), "the changes are of one moment"
+        base = Selection.txn_keys(replace(self), outcomes, self.ts, now_ts)  # with a count of its own
+        of_base = ((split_key(*rows[-1][:2]), rows) for rows in base if rows)
+        of_log = (_rows_of(change, now_ts) for change in self.changes)
+        for _, alike in groupby(merge(of_log, of_base, key=itemgetter(0)), key=itemgetter(0)):
+            rows = next(alike)[1]
+            if rows and rows[-1][0] == TXN_LATEST and has_value(latest := rows[-1][2], self.ts):
+                self.expired += expiry_of(latest) > 0 and not has_value(latest, now_ts)
+                yield rows
+
+
+def _rows_of(change: Change, now_ts: int) -> tuple[bytes, Write]:
+    """The encoded key, and the rows that the commit has left. None for a delete."""
+    commit_ts, start_ts, key, value, expires_ms = change
+    encoded = encode_key(key)
+    rows: Write = []
+    if value is None:
+        return encoded, rows
+    kind, expiring_kind = txn_rows.PUT, txn_rows.PUT_EXPIRING
+    if len(value) > txn_rows.SHORT_VALUE_BYTES_MAX:
+        rows.append((TXN_HISTORY, value_key(encoded, start_ts), value))
+        kind, expiring_kind, value = txn_rows.PUT_LONG, txn_rows.PUT_LONG_EXPIRING, b""
+    if expires_ms:
+        rows.append((TXN_HISTORY, expiry_key(encoded, expires_ms), b""))
+        kind, value = expiring_kind, expires_ms.to_bytes(8) + value
+    rows.append((TXN_LATEST, encoded, encode_version(kind, commit_ts, start_ts, max(commit_ts, now_ts), value)))
+    return encoded, rows
