@@ -166,7 +166,9 @@ def test_tables_and_tuple_keys_under_another_prefix(shop, db, tmp_path):
     ts, _ = log.save()
     shop.backup("restore", tmp_path, "--as-of", ts, "--prefix", "app/", "--into-prefix", "then/")
     assert (users(b"then/").index("name").get("Bob"), users(b"then/").check().entries) == (User(2, "Bob"), {"name": 2})
-    shop.backup("restore", tmp_path, "--as-of", ts, "--prefix", "('a',)", "--into-prefix", "('b',)", "--replace")
+    shop.backup(
+        "restore", tmp_path, "--as-of", ts, "--prefix", "b''+('a',)", "--into-prefix", "b''+('b',)", "--replace"
+    )
     assert dict(db.scan(prefix=b"\x02b")) == {pack(("b", 1)): b"1", pack(("b\0", 1)): b"stays"}
 
 
@@ -217,6 +219,15 @@ def test_the_base_is_chosen_and_a_gap_is_refused(tmp_path):
     for window in find_windows(storage):
         for shown in span_of(storage, window):
             assert choose(storage, Moment("time", timestamp_of(shown))).replay.window == window
+
+
+def test_the_list_shows_the_windows(tmp_path):
+    add_window(DirectoryStorage(tmp_path), 7, ["10:00", "11:00"], "12:00")
+    since, until = "2026-12-24T10:00:00.002Z", "2026-12-24T11:59:59.998Z"
+    shown = {form: run("backup", "list", str(tmp_path), "-o", form).out for form in ("table", "tsv", "json")}
+    assert f"Window of cluster 7: {since} to {until}" in shown["table"]
+    assert [line.split("\t")[6:] for line in shown["tsv"].splitlines()[1:]] == [[since, until]] * 2
+    assert json.loads(shown["json"])[0]["window_to"] == until
 
 
 def test_the_cluster_is_not_guessed(tmp_path):

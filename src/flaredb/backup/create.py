@@ -34,6 +34,7 @@ from flaredb.backup.reuse import EarlierBackups
 from flaredb.backup.sections import Spool, stored_sections
 from flaredb.backup.selection import Selection
 from flaredb.backup.storage import Storage, StorageError
+from flaredb.backup.windows import end_of_log
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.commands import DATA_CFS, TXN_CFS, TXN_LATEST
 from flaredb.model.errors import FlareDBError
@@ -123,6 +124,7 @@ class _Moment:
     created_at: str = ""
     """What the clock showed at ``versions_until``."""
     offset: Offset = NO_OFFSET
+    log_since: int = 0
 
 
 async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Manifest:
@@ -136,7 +138,9 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
         copy = _Copy(storage, options, await asyncio.to_thread(marker.set))
         for attempt in range(1, ATTEMPTS_MAX + 1):
             async with AsyncExitStack() as open_streams:
+                log_since = await asyncio.to_thread(end_of_log, storage, options.log)
                 moment = await _catch_moment(pd, options, open_streams)
+                moment.log_since = log_since
                 try:
                     manifest = await _copy_moment(pd, copy, moment, marker.backup_id, options)
                     await asyncio.to_thread(_publish, storage, manifest, marker)
@@ -155,6 +159,7 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
     gaps = await asyncio.to_thread(options.read_gaps, await pd.leader())  # first: PD drops those below its safe point
     versions_since = await pd.gc_safe_point()
     regions, outcomes = await copy.run(moment, pd.cluster_id)
+    is_base = moment.log_since >= max(versions_since, 1)  # unless the log has stopped long ago
     return Manifest(
         backup_id,
         pd.cluster_id,
@@ -171,7 +176,8 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
         versions_until=moment.versions_until,
         outcomes=outcomes,
         timestamp_offset=moment.offset,
-        log=options.log,
+        log=options.log if is_base else "",
+        log_since=moment.log_since if is_base else 0,
         is_extra=options.is_extra,
         version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, moment.versions_until),
     )

@@ -153,6 +153,10 @@ class Manifest(msgspec.Struct, frozen=True):
     log: str = ""
     """The continuous backup that it is a base of (windows.py); "": none."""
 
+    log_since: int = 0
+    """Where that log ended before the moment: all commits up to here were applied. One below ``versions_until`` need
+    not be, because a commit has its timestamp first."""
+
     is_extra: bool = False
     """It was made only because that log needed a base, so it does not count among the backups to keep."""
 

@@ -17,7 +17,7 @@ class Base(NamedTuple):
     """A backup of all data that was made while a log ran."""
 
     since: int
-    """Its ``versions_until``: take it back to this timestamp, and apply the log's later changes."""
+    """It has all commits up to this timestamp, and the log must have the later ones."""
 
     timestamp: int
     """The log must reach this, which proves that no rows were destroyed before the backup's moment."""
@@ -67,7 +67,13 @@ class Window(NamedTuple):
 
 def base_of(manifest: Manifest) -> Base:
     """What windows need to know of a backup. Its ``log`` is "" if it is the base of none."""
-    return Base(manifest.versions_until, manifest.timestamp, manifest.id, manifest.log, manifest.cluster_id)
+    since = manifest.log_since or manifest.versions_until
+    return Base(since, manifest.timestamp, manifest.id, manifest.log, manifest.cluster_id)
+
+
+def end_of_log(storage: Storage, log: str) -> int:
+    """The ``log_since`` of a backup whose moment is still to come; 0 if there is no such log. Errors: StorageError."""
+    return max((each.until for each in list_segments(storage, log)), default=0) if log else 0
 
 
 def read_bases(storage: Storage, ids: Iterable[str]) -> list[Base]:

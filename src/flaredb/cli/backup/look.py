@@ -7,23 +7,27 @@ from typing import Any
 import click
 
 from flaredb.backup.as_of import shown_time
+from flaredb.backup.choice import span_of
 from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup, read_manifest
 from flaredb.backup.storage import FileMissing, open_storage
 from flaredb.backup.upkeep import verify as verify_backup
 from flaredb.backup.upkeep import verify_logs
+from flaredb.backup.windows import base_of, find_windows
 from flaredb.cli.backup.running import shown_range, shown_size
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.progress import Progress
-from flaredb.cli.output import Column, Facts, Table
+from flaredb.cli.output import Column, Facts, Table, chosen
 
 
 @click.command("list", cls=CommonCommand)
 @click.argument("place", metavar="PLACE")
 @pass_session
 def list_backups(session: Session, place: str) -> None:
-    """All backups of PLACE, oldest first."""
+    """All backups of PLACE, oldest first, and the windows in which "restore --as-of" takes any moment."""
     storage = open_storage(place)
+    spans = [(window, span_of(storage, window)) for window in find_windows(storage)]
+    span_by_id = {base.id: span for window, span in spans for base in window.bases}
     table = Table(
         [
             Column("id"),
@@ -55,6 +59,14 @@ def list_backups(session: Session, place: str) -> None:
             ]
         )
         raw.append(_summary(manifest))
+        if span := span_by_id.get(backup_id):
+            raw[-1] |= {"window_from": span[0], "window_to": span[1]}
+    if spans and chosen(session.form) == "tsv":
+        table.columns = [*table.columns, Column("window from"), Column("window to")]
+        table.rows = [[*row, *span_by_id.get(row[0], ("", ""))] for row in table.rows]
+    elif spans:
+        lines = [f"Window of cluster {window.cluster_id}: {since} to {until}" for window, (since, until) in spans]
+        table.note = "\n".join([*lines, "A window has the database at every moment. Raw data is only in the backups."])
     session.show(raw, table if raw else "no backup is here yet")
 
 
@@ -133,7 +145,7 @@ def verify(session: Session, place: str, backup_id: str) -> None:
         more = f", and {len(wrong) - 1} more chunks" if len(wrong) > 1 else ""
         raise BackupDamaged(f"backup {manifest.id} is damaged: {wrong[0]}{more}")
     if not backup_id or manifest.log:
-        wrong = verify_logs(storage, manifest.log, manifest.versions_until) if backup_id else verify_logs(storage)
+        wrong = verify_logs(storage, manifest.log, base_of(manifest).since) if backup_id else verify_logs(storage)
     if wrong:
         more = f", and {len(wrong) - 1} more files" if len(wrong) > 1 else ""
         raise BackupDamaged(f"backup {manifest.id} is whole, but the continuous backup is damaged: {wrong[0]}{more}")
