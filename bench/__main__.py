@@ -25,6 +25,7 @@ MEASUREMENTS = {
     "slow_disk": "how long writes take while some disks are slower than the others",
     "backup": "a backup under load, against a scan",
     "tls": "what TLS costs",
+    "rights": "what rights by prefix cost",
     "directory": "a database in a directory beside sqlite3, or its start beside another version",
     "idle": "regions at rest, and a restart with a long log",
     "many": "puts over many regions, store cores alone",

@@ -76,6 +76,15 @@ for tls in "" --tls; do
         echo "== $language${tls:+ with TLS}"
         call "$language" "${where[@]}"
     done
+    if [ -n "$tls" ] && [[ " ${languages[*]} " == *" juicefs "* ]]; then
+        echo "== juicefs, confined to its prefixes"
+        certs=$(dirname "${where[1]}")
+        rights() { "$python" -m flaredb ctl rights "$@" --pd "${where[0]}" --cacert "${where[1]}" --cert "${where[2]}" --key "${where[3]}"; }
+        "$python" -m flaredb cert create-client files --certs-dir "$certs"
+        rights grant files --write --prefix "b'Files-confined\xfd'" --prefix "b'loaded-confined\xfd'"
+        rights enable
+        SUFFIX=-confined call juicefs "${where[@]:0:2}" "$certs/client.files.crt" "$certs/client.files.key"
+    fi
     end_demo
 done
 echo "interop: passed without and with TLS: ${languages[*]}${skipped:+; skipped:$skipped}"

@@ -9,7 +9,7 @@ from flaredb.wire.txn_client import _decode_get as decode_get
 from flaredb.wire.txn_replies import encode_get
 
 OF_0_3 = {"BASE", "RAW_BOUNDS", "ROUNDED_IDS", "EXPIRING_VERSIONS", "SINGLE_GETS", "COMMIT_WATCHES", "WATCHED_MERGES"}
-OF_0_4 = OF_0_3 | {"COUNTS", "RANGE_LOCKS"}
+OF_0_4 = OF_0_3 | {"COUNTS", "RANGE_LOCKS", "POLICIES"}
 
 
 def names(features):

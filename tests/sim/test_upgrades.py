@@ -17,5 +17,5 @@ def test_every_feature_comes_on_after_the_upgrade():
     options = UPGRADES(draw(1, 12))
     report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
     assert not report.failure, report.where
-    unused = {"ROUNDED_IDS", "COUNTS", "RANGE_LOCKS"}  # only gRPC servers round ids
+    unused = {"ROUNDED_IDS", "COUNTS", "RANGE_LOCKS", "POLICIES"}  # only gRPC servers round ids and keep policies
     assert set(Feature.__members__) - set(report.features) == unused

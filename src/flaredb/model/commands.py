@@ -25,6 +25,7 @@ from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.watch import Watch
 
 if TYPE_CHECKING:
+    from flaredb.model.grants import Access
     from flaredb.model.orders import ChangePeers  # clients start without it
     from flaredb.txn.commands import ReadCommand, WriteCommand
 
@@ -220,6 +221,9 @@ class TxnWrite:
 
     referrals: int = 0
     """How often the store has handed the command to the referee."""
+
+    access: Access | None = None
+    """The rights of its sender, unless that has all (txn/confined.py)."""
 
 
 @dataclass(slots=True)

@@ -48,6 +48,20 @@ class RegionError(FlareDBError):
     retryable = True
 
 
+DENIED = "PERMISSION_DENIED: "
+"""How the text of Denied begins."""
+
+
+class Denied(RegionError):
+    """The client lacks a right by prefix. Most calls that return no rows have the text in their own error instead."""
+
+    retryable = False
+
+    def __init__(self, name: str, what: str) -> None:
+        super().__init__(f'{DENIED}client "{name}" may not {what}; see `flaredb ctl rights show`')
+        self.name = name
+
+
 class NotLeader(RegionError):
     """This peer does not lead the region. ``leader`` is None while no leader is known."""
 

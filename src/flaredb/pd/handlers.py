@@ -343,6 +343,7 @@ class Handlers:
         self._check_claimed()
         if self._cluster is not None:
             self._mark_ids_used((request.store.id,))
+        self.policies.check_store(request.store)
         is_new = self.stores.find(request.store.id) is None
         if self.stores.put(request, self._now_ms) and self._cluster is not None:
             self._save_cluster(self._cluster.bootstrapped_at_ms)

@@ -63,7 +63,6 @@ def keep_one_member(engine: Engine) -> list[str]:
     epoch = RegionEpoch(before.epoch.version, before.epoch.conf_ver + FORCED_CONF_VER_STEP)
     batch = engine.batch()
     write_region(replace(before, epoch=epoch, peers=mine), batch)
-    batch.put(CF_META, POLICIES_UNSURE_KEY, dump_record(True))
     batch.put(CF_META, RECOVERED_KEY, b"")
     engine.write(batch)
     engine.sync()
@@ -80,6 +79,7 @@ def begin_from_rows(engine: Engine, rows: Iterable[Row], rng: Random) -> None:
     batch = engine.batch()
     for key, value in rows:
         batch.put(CF_META, key, value)
+    batch.put(CF_META, POLICIES_UNSURE_KEY, dump_record(True))
     batch.put(CF_META, RECOVERED_KEY, b"")
     engine.write(batch)
     begin_alone(engine, rng)
@@ -115,6 +115,7 @@ def recover_rows(engine: Engine, own_id: int, wall_ms: int) -> list[Operation]:
         *(delete_operation(member_key(member_id)) for member_id in lost),
         put_operation(ID_BOUND_KEY, dump_record(bound(ID_BOUND_KEY) + IDS_SKIPPED)),
         put_operation(TSO_BOUND_KEY, dump_record(stamp_ms)),
+        put_operation(POLICIES_UNSURE_KEY, dump_record(True)),
         put_operation(TSO_TIME_KEY, dump_record(pd_states.TsoRecord(stamp_ms, stamp_ms))),
     ]
 

@@ -29,6 +29,9 @@ FEATURE_FORMATS = {Feature.EXPIRING_VERSIONS: 3, Feature.RANGE_LOCKS: 4}
 VERSION_FILE = "VERSION"
 _CONTENT = re.compile(r"format (\d+)\nFlareDB (\S+)\n")
 
+RIGHTS_FORMAT = 4
+"""What the directories of stores and of PD get once rights by prefix are on. FlareDB 0.3 would not enforce them."""
+
 
 def check_format(directory: str | os.PathLike[str]) -> int:
     """Return a directory's format. Errors: ConfigError for that of a newer version; StateCorrupted; EngineError."""

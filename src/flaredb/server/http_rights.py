@@ -1,11 +1,13 @@
-"""HTTP requests that change something need the right to give orders; reading needs only a connection."""
+"""HTTP requests that change something need the right to give orders. Reading needs only a connection; but while rights
+by prefix are on, all pages except OPEN_PAGES need the right to read all keys.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from flaredb.security.rights import Right
+from flaredb.security.rights import Caller, Right
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -19,18 +21,36 @@ REFUSAL = (
 )
 
 
-def only_operators_change(security: Security) -> Middleware:
-    """Make an aiohttp middleware that answers 403 to changes by others."""
+_OPEN_AT_PD = ("ping", "version", "status", "members", "leader", "health", "min-resolved-ts")
+OPEN_PAGES = frozenset(
+    {"/metrics", "/status", "/ready", "/engine_type", *(f"/pd/api/v1/{name}" for name in _OPEN_AT_PD)}
+)
+"""They show neither keys nor clients. Monitoring and official clients need them."""
+
+PageRefusal = Callable[[Caller, str], str]
+"""Takes a caller and a path. Returns why it may not read that page, or ""."""
+
+
+def refuse_no_page(_caller: Caller, _path: str) -> str:
+    """The PageRefusal of a process without rights by prefix."""
+    return ""
+
+
+def check_rights(security: Security, refusal_of_page: PageRefusal = refuse_no_page) -> Middleware:
+    """Make an aiohttp middleware that answers 403 to what a client may not ask."""
     from aiohttp import web
 
     @web.middleware
     async def check(
         request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
     ) -> web.StreamResponse:
+        transport = request.transport
         if request.method not in ("GET", "HEAD"):
-            transport = request.transport
             if transport is None or Right.OPERATOR not in security.rights_of(transport):
                 return web.Response(status=403, text=f"{REFUSAL}\n")
+        elif security.tls and request.path not in OPEN_PAGES:
+            if why := REFUSAL if transport is None else refusal_of_page(security.caller_of(transport), request.path):
+                return web.Response(status=403, text=f"{why}\n")
         return await handler(request)
 
     return check

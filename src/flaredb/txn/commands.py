@@ -27,6 +27,11 @@ EXPIRING_OP = 100
 RANGE_OP = 200
 """Plus its RangeMode, the operation of a LockRange on the wire. The mutation's value is the end of the range."""
 
+SEALED = b"\xff\x00flaredb-sealed"
+"""The end of a name that stands for a primary outside a client's rights (ADR 73). It is no key, and decides nothing."""
+
+UNOPENED = "the name of this primary is not valid: rights by prefix have just changed; repeat the call"
+
 CANNOT_LOCK_RANGES = "ranges can be locked only if all stores run FlareDB 0.4 or newer"
 
 CANNOT_EXPIRE = "values of transactions can expire only if all stores run FlareDB 0.3 or newer"

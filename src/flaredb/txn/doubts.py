@@ -22,10 +22,12 @@ from flaredb.txn.view import View
 class InDoubt(StaleCommand):
     """A store's answer to its own server: have the referee finish ``locks``, then submit ``request`` again."""
 
-    def __init__(self, request: Request, locks: list[LockInfo]) -> None:
+    def __init__(self, request: Request, locks: list[LockInfo], *, is_foreign: bool = False) -> None:
         super().__init__("the command depends on transactions in other regions")
         self.request = request
         self.locks = locks
+        self.is_foreign = is_foreign
+        """The sender has no right to end these locks (confined.py)."""
 
 
 def doubted_locks(command: WriteCommand, view: View, rows_of: RowsOf) -> list[LockInfo]:

@@ -18,7 +18,7 @@ from flaredb.txn.answers import (
     TxnKeyError,
     TxnNotFound,
 )
-from flaredb.txn.commands import BatchRollback, Cleanup, Commit, ResolveLock, TxnHeartBeat
+from flaredb.txn.commands import SEALED, UNOPENED, BatchRollback, Cleanup, Commit, ResolveLock, TxnHeartBeat
 from flaredb.txn.decision import Decision
 from flaredb.txn.effects import commit, put_lock, remove_lock, roll_back
 from flaredb.txn.rows import ABSENT, Lock, decode_lock, decode_version, encode_key
@@ -96,6 +96,8 @@ def roll_back_key(view: View, encoded: bytes, start_ts: int, operations: list[Op
 
 def decide_cleanup(command: Cleanup, view: View) -> Decision:
     """Roll one key back, unless its lock is alive, or is of an async commit, which one key cannot decide."""
+    if command.key.endswith(SEALED):
+        return Decision([], CleanupAnswer(error=Abort(UNOPENED)))
     encoded, start_ts = encode_key(command.key), command.start_ts
     lock = lock_on(view, encoded)
     if lock is not None and lock.start_ts == start_ts:

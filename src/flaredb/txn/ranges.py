@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.grants import Prefixes
 from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, RangeCommand, RangeMode, ResolveLock
+from flaredb.txn.confined import bounds_of
 from flaredb.txn.range_garbage import next_range
 from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, parse_history_key, without_values
 from flaredb.txn.span_view import SpanView, spans_in
@@ -35,11 +37,11 @@ class Slice:
     """Of garbage collection: these rows have nothing that could become garbage, whatever the safe point."""
 
 
-def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> Slice:
+def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes, among: Prefixes | None = None) -> Slice:
     """Find the next keys that ``command`` concerns, reading and returning a bounded number.
 
     ``start`` and ``end`` are bounds as PD knows them: first the region's, then ``next_start`` instead of ``start``.
-    Apply each slice before you take the next.
+    Apply each slice before you take the next. ``among``: locks on other keys than these are left alone.
     """
     if isinstance(command, CollectGarbage):
         return _garbage(command, view, start, end)
@@ -54,7 +56,7 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> S
         else:
             is_meant = lock.start_ts == command.start_ts and lock.is_pessimistic
             is_meant = is_meant and lock.for_update_ts <= command.for_update_ts
-        if is_meant:
+        if is_meant and (among is None or among.has(decode_key(row_key))):
             keys.append(decode_key(row_key))
             size_bytes += len(row_key)
             if len(keys) == KEYS_MAX or size_bytes >= KEYS_BYTES_MAX:
@@ -62,7 +64,8 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes) -> S
     is_over = len(rows) < READ_ROWS_MAX and (not rows or row_key == rows[-1][0])
     next_start = None if is_over else row_key + b"\x00"
     if is_over and not keys:
-        keys = [decode_key(span.start) for span in spans_in(view).locks() if _ends(command, span)][:1]
+        spans = (span for span in spans_in(view).locks() if _ends(command, span))
+        keys = [decode_key(span.start) for span in spans if among is None or among.parts_of(*bounds_of(span))][:1]
     if not keys:
         return Slice(None, next_start)
     if isinstance(command, ResolveLock):

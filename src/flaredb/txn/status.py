@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from flaredb.model.commands import Operation
-from flaredb.txn.answers import Action, PrimaryMismatch, SecondaryLocksAnswer, TxnNotFound, TxnStatusAnswer
-from flaredb.txn.commands import MAX_TS, CheckSecondaryLocks, CheckTxnStatus
+from flaredb.txn.answers import Abort, Action, PrimaryMismatch, SecondaryLocksAnswer, TxnNotFound, TxnStatusAnswer
+from flaredb.txn.commands import MAX_TS, SEALED, UNOPENED, CheckSecondaryLocks, CheckTxnStatus
 from flaredb.txn.decision import Decision
 from flaredb.txn.effects import put_lock, remove_lock, roll_back
 from flaredb.txn.finishing import roll_back_key
@@ -18,6 +18,8 @@ from flaredb.txn.view import View
 
 def decide_txn_status(command: CheckTxnStatus, view: View) -> Decision:
     """Look at the primary; roll back a transaction whose time is over, and push one that a reader must pass."""
+    if command.primary_key.endswith(SEALED):
+        return Decision([], TxnStatusAnswer(error=Abort(UNOPENED)))
     encoded = encode_key(command.primary_key)
     lock = lock_on(view, encoded)
     if lock is None or lock.start_ts != command.lock_ts:

@@ -53,6 +53,12 @@ def add_part(write: LongWrite, part: Write) -> None:
     write.parts.append(encoded[begin:])
 
 
+def keys_written(write: LongWrite) -> list[bytes]:
+    """The keys of all operations."""
+    array = _LONG_ARRAY + write.count.to_bytes(4, "big")
+    return [operation[2] for operation in msgspec.msgpack.decode(b"".join((array, *write.parts)))]
+
+
 def encode_long_write(region_version: int, write: LongWrite, wall_ms: int) -> bytes:
     """The payload that ``encode_write`` makes of the same operations."""
     head = (TIMED_WRITE, region_version, wall_ms) if wall_ms else (WRITE, region_version)

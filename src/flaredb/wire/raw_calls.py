@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any
 
 from flaredb.model.commands import Command
-from flaredb.model.errors import RegionError
+from flaredb.model.errors import Denied, RegionError
 from flaredb.wire import replies, requests
 from flaredb.wire.coprocessor import encode_coprocessor, read_coprocessor
 from flaredb.wire.lazy_context import lazy
@@ -24,6 +24,10 @@ _ENTRY_TAG = replies.member_tag(tikvpb_pb2.BatchCommandsResponse.DESCRIPTOR.fiel
 
 EMPTY_ENTRY = _ENTRY_TAG + b"\x00"
 """Entry of a frame with no member set: the answer to a command that this server does not know."""
+
+
+_ERRORS_IGNORED = frozenset({"RawBatchGet", "RawScan", "RawBatchScan", "RawChecksum", "KvBatchGet", "KvScan"})
+"""Some official client takes a refusal of these calls for an empty result. All report a region error."""
 
 
 class RawCall:
@@ -69,8 +73,14 @@ class RawCall:
     def answer(self, result: Any) -> bytes:
         """Encode the response for ``result``: a result as documented in model.commands, or a RegionError."""
         if isinstance(result, RegionError):
-            return replies.encode_region_error(result)
+            return self.answer_error(result)
         return self._encode(result)
+
+    def answer_error(self, error: RegionError, *, for_txn: bool = False) -> bytes:
+        """Encode the response for a RegionError."""
+        if type(error) is Denied and self.name not in _ERRORS_IGNORED:
+            return self.refuse(str(error))
+        return replies.encode_region_error(error, for_txn=for_txn)
 
     def answer_in_frame(self, result: Any) -> bytes:
         """Encode the response for ``result`` as an element of BatchCommandsResponse.responses."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from flaredb.model.outcomes import Cause, Refusal
+from flaredb.model.errors import DENIED
+from flaredb.model.outcomes import Cause, Refusal, Rejected
 from flaredb.wire.convert import peer_from_pb, region_from_pb
 from flaredb.wire.pb import errorpb_pb2 as pb
 
@@ -32,11 +33,13 @@ _CAUSES = {
 """Member of errorpb.Error -> cause; a test checks that none is missing."""
 
 
-def refusal_from_pb(error: pb.Error) -> Refusal:
+def refusal_from_pb(error: pb.Error) -> Refusal | Rejected:
     """The refusal. An error with only a message, or of an unknown kind, becomes OTHER_REGION_ERROR.
 
     Errors: ValueError for a replica with a role that the protocol does not have.
     """
+    if error.message.startswith(DENIED):
+        return Rejected(error.message)
     member = next((field.name for field, _ in error.ListFields() if field.name != "message"), "")
     refusal = Refusal(_CAUSES.get(member, Cause.OTHER_REGION_ERROR), error.message)
     if member == "not_leader" and error.not_leader.leader.id:

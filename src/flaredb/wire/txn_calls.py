@@ -8,7 +8,7 @@ from flaredb.model.errors import RegionError
 from flaredb.wire import txn_replies as replies
 from flaredb.wire import txn_requests as requests
 from flaredb.wire.raw_calls import RAW_CALLS, RawCall
-from flaredb.wire.replies import encode_done, encode_region_error
+from flaredb.wire.replies import encode_done
 
 
 class TxnCall(RawCall):
@@ -18,7 +18,7 @@ class TxnCall(RawCall):
 
     def answer(self, result: Any) -> bytes:
         """As RawCall.answer."""
-        return encode_region_error(result, for_txn=True) if isinstance(result, RegionError) else super().answer(result)
+        return self.answer_error(result, for_txn=True) if isinstance(result, RegionError) else super().answer(result)
 
 
 TXN_CALLS: dict[str, RawCall] = {

@@ -36,7 +36,7 @@ from flaredb.client.core.region_cache import RegionCache, Route
 from flaredb.client.core.steps import AskPd, AskStore, Plan, Query, T, Wait
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import TIMED_FROM, Command, GetTtl, Write
-from flaredb.model.errors import TTL_FAMILY
+from flaredb.model.errors import DENIED, TTL_FAMILY
 from flaredb.model.outcomes import FAILURES, Cause, Failure, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.model.region import Region
 
@@ -380,7 +380,9 @@ def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientEr
 def refused(message: str, key: bytes, region_id: int, has_ttl: bool = False) -> RequestRefusedError:
     """The error for a request that the server refused for good, with the server's message."""
     kind: type[RequestRefusedError] = RequestRefusedError
-    if any(words in message for words in _OTHER_API):
+    if DENIED in message:  # the rest of it names a key, which can be any text
+        message = message[message.index(DENIED) :]
+    elif any(words in message for words in _OTHER_API):
         kind, message = NotSupportedError, f"{message} ({API_CURE})"
     elif has_ttl and message != TTL_FAMILY and "ttl" in message.lower():
         kind, message = TtlNotEnabledError, f"{message} ({TTL_CURE})"

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from flaredb.model.cluster import StoreMeta
+from flaredb.model.features import Feature, Features
+from flaredb.model.grants import RIGHTS, Rights
 from flaredb.pd.cluster.messages import ChangePolicy, PdBusy, PdError, PdErrorKind
 from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY, PdState
 from flaredb.wire.policies import NO_POLICY, POLICY_BYTES_MAX, Exchange, Policies, Policy, newer_than, versions_of
+from flaredb.wire.records import load_record
 
 SURE_AFTER_MS = 10_000
 """How long a rebuilt PD waits for more stores after the first, unless all regions have reported."""
@@ -42,6 +46,13 @@ class PdPolicies:
         if all(version <= versions.get(name, 0) for name, version in said.versions.items()):
             self.hear_store(now_ms, has_heard_all=has_heard_all)
         return Exchange(versions, newer_than(self.all, said.versions))
+
+    def check_store(self, store: StoreMeta) -> None:
+        """Errors: PdError for a store that would not enforce the rights. Its kind ends that process."""
+        data = self.all.get(RIGHTS, NO_POLICY).data
+        if data and load_record(data, Rights).is_on and not Features(store.version).has(Feature.POLICIES):
+            text = f"store {store.id} is too old for this cluster, which enforces rights: start FlareDB 0.4 or newer"
+            raise PdError(PdErrorKind.STORE_TOMBSTONE, text)
 
     def hear_store(self, now_ms: int, *, has_heard_all: bool) -> None:
         """Note that a store has nothing that PD lacks."""

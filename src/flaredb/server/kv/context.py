@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.server.kv.call_counts import CallCounts
@@ -14,6 +15,9 @@ from flaredb.server.observe.counters import Counters
 from flaredb.store.messages import Input
 from flaredb.wire.pb import kvrpcpb_pb2
 from flaredb.wire.requests import RequestRules, RouteReader
+
+if TYPE_CHECKING:
+    from flaredb.server.rights.guard import Guard
 
 _HEALTHY_SLOW_SCORE = 1
 
@@ -34,6 +38,8 @@ class ServiceContext:
         referrals: Referrals | None = None,
     ) -> None:
         self.submit = submit
+        self.guard: Guard | None = None
+        """While rights by prefix are on. Then ``submit`` is the guard's."""
         self.referrals = referrals
         self.settings = settings
         self.counts = CallCounts(counters or Counters())

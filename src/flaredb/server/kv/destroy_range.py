@@ -30,12 +30,19 @@ def destroy_range(context: ServiceContext, data: bytes, reply: Reply) -> None:
             text = error and f"the range {format_range(start, end)} {error}"
             reply.answer(pb.UnsafeDestroyRangeResponse(error=text).SerializeToString())
 
-    if end and start >= end:
+    if context.guard is not None and (denied := context.guard.refusal_of_destroy(start, end, reply.client.caller)):  # type: ignore[union-attr]
+        reply.answer(pb.UnsafeDestroyRangeResponse(error=str(denied)).SerializeToString())
+    elif end and start >= end:
         answer("is empty; its start must be below its end")
     elif context.referrals is None:
         answer("was not deleted: this store is not connected to a cluster")
     else:
         context.referrals.run(
             lambda referee: referee.destroy(start, end, lambda: reply.is_over),
-            lambda error: answer(error and f"may be deleted in part only; repeat the call: {error}"),
+            lambda error: answer(error and f"may be deleted in part only; repeat the call{_reason(context, error)}"),
         )
+
+
+def _reason(context: ServiceContext, error: str) -> str:
+    """The referee's errors can name any key."""
+    return f": {error}" if context.guard is None else ""

@@ -29,6 +29,8 @@ class Referrals:
         self._pd = pd
         self._tls = tls
         self._client: RefereeClient | None = None
+        self.hides_reasons = False
+        """Set while rights by prefix are on: the referee's errors can name any key."""
         self._background = Background(log)
 
     def take(self, doubt: InDoubt) -> None:
@@ -37,7 +39,7 @@ class Referrals:
         def done(error: str) -> None:
             if error:
                 sink, slot = doubt.request.token
-                sink.answer(slot, StaleCommand(f"{doubt}: {error}"))
+                sink.answer(slot, StaleCommand(str(doubt) if self.hides_reasons else f"{doubt}: {error}"))
                 sink.flush()
             else:
                 self._submit(RequestsReceived([doubt.request]))

@@ -14,7 +14,9 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from flaredb.engine.base import Engine
-from flaredb.model.ids import ClusterId, StoreId
+from flaredb.model.ids import ClusterId, RegionId, StoreId
+from flaredb.model.region import Region
+from flaredb.security.rights import Right
 from flaredb.server.grpc.call import Reply, Route, RouteKind, Status
 from flaredb.server.kv.batch_commands import BatchStream
 from flaredb.server.kv.context import ServiceContext
@@ -28,6 +30,7 @@ from flaredb.server.kv.rounded_routes import RegionsIn, no_regions
 from flaredb.server.kv.split_calls import RegionCalls
 from flaredb.server.kv.unary import UnaryCalls
 from flaredb.server.observe.counters import Counters
+from flaredb.server.rights.table import RightsTable
 from flaredb.store.messages import Input
 from flaredb.wire.data_kinds import DATA_KINDS
 from flaredb.wire.pb import kvrpcpb_pb2
@@ -69,6 +72,7 @@ class KvService:
         self._context = ServiceContext(
             submit, cluster_id, store_id, settings, now_ms, counters, refuse_write, regions_in, referrals
         )
+        self._submit = submit
         self._unary = UnaryCalls(self._context)
         self._regions = RegionCalls(self._context, self._unary)
 
@@ -93,7 +97,22 @@ class KvService:
 
     def routes_for_pd(self, engine: Engine) -> dict[str, Route]:
         """The route by which PD asks for the kinds of data in ``engine``."""
-        return {DATA_KINDS: Route("unary", partial(self._context.rounded.report, engine))}
+        return {
+            DATA_KINDS: Route("unary", partial(self._context.rounded.report, engine), needed=Right.STORE | Right.PD)
+        }
+
+    def enforce(self, table: RightsTable, region_of: Callable[[RegionId], Region | None]) -> None:
+        """Go by these rights from now on. Call it after each change of them."""
+        context = self._context
+        context.guard, context.submit = None, self._submit
+        if context.referrals is not None:
+            context.referrals.hides_reasons = table.rights.is_on
+        if table.rights.is_on:
+            from flaredb.server.rights.guard import Guard  # a store starts faster without it
+
+            context.guard = Guard(table, self._submit, context.referrals, region_of)
+            context.submit = context.guard.submit
+            self._unary.watches.end_denied()
 
     def submit_gathered(self) -> None:
         """Give the unary calls received since the last call to the store, as one input."""

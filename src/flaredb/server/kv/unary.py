@@ -9,7 +9,7 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from flaredb.model.commands import Command, LongWrite, Request, Scan
-from flaredb.model.errors import EpochNotMatch, InvalidRequest, RegionError, ServerIsBusy
+from flaredb.model.errors import Denied, EpochNotMatch, InvalidRequest, RegionError, ServerIsBusy
 from flaredb.server.grpc.call import Reply, Status, UnaryHandler
 from flaredb.server.kv.client_kind import scan_loses_rows
 from flaredb.server.kv.context import ServiceContext
@@ -48,7 +48,7 @@ class UnaryCalls:
         self._region_id = 0
         """The region of the call that is being answered."""
         self._gathered: list[Request] = []
-        self._watches = WatchCalls(context)
+        self.watches = WatchCalls(context)
 
     def handler(self, call: RawCall) -> UnaryHandler:
         """Make the handler of one method, from encoded request to encoded response."""
@@ -101,7 +101,7 @@ class UnaryCalls:
         elif type(command) is WriteParts:
             self._read_parts(call, command, route, (finish, reply, arrived_s, len(data), route.region_id))
         elif is_watch(command):
-            self._gathered.append(self._watches.request(command, route, reply))
+            self._gathered.append(self.watches.request(command, route, reply))
         else:
             self.ask(command, route, len(data), finish, reply, arrived_s)
 
@@ -175,7 +175,7 @@ class UnaryCalls:
     def _finish_or_fail(self, call: RawCall, reply: Reply, result: Any, arrived_s: float) -> None:
         if isinstance(result, RegionError):
             self._context.counts.failed(call.name)
-            reply.fail(Status.UNAVAILABLE, str(result))
+            reply.fail(Status.PERMISSION_DENIED if type(result) is Denied else Status.UNAVAILABLE, str(result))
         else:
             self._finish(call, reply, result, arrived_s)
 

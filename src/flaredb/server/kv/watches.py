@@ -25,13 +25,23 @@ class WatchCalls:
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
+        self._open: dict[Reply, Command] = {}
 
     def request(self, watch: Command, route: Route, reply: Reply) -> Request:
         """The request for a watch that ``reply`` waits for."""
+        self._open[reply] = watch
         return Request((self, reply), watch, *route, 0, reply.client)
+
+    def end_denied(self) -> None:
+        """Refuse the waiting watches that the rights no longer allow. Pre: rights are on."""
+        assert self._context.guard is not None
+        for reply, watch in self._open.items():
+            if not reply.is_over and (denied := self._context.guard.refusal_of(watch, reply.client.caller)):  # type: ignore[union-attr]
+                reply.answer(encode_region_error(denied))
 
     def answer(self, reply: Reply, result: Any) -> None:
         """Answer the call with the store's result, unless its client no longer waits."""
+        self._open.pop(reply, None)
         if isinstance(result, RegionError):
             self._context.counts.region_error(result)
             data = encode_region_error(result)

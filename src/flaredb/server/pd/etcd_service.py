@@ -16,6 +16,7 @@ from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.kind_urls import as_seen_by
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.service import HURRIED_WAIT_SECONDS
+from flaredb.server.rights.at_pd import PdRights
 from flaredb.wire.pb import etcdserverpb_pb2 as etcd
 from flaredb.wire.pb import mvccpb_pb2
 from flaredb.wire.pd_members import MemberRecord
@@ -35,6 +36,7 @@ class EtcdService:
         """``group_id`` stands for etcd's cluster id. A new member needs it."""
         self._loop = loop
         self._group_id = group_id
+        self._rights = PdRights(loop)
 
     def routes(self, coroutines: Coroutines) -> dict[str, Route]:
         """The routes of all calls by path."""
@@ -98,7 +100,8 @@ class EtcdService:
             response.count = 1
         return response
 
-    async def _put(self, request: etcd.PutRequest, _call: Stream) -> Any:
+    async def _put(self, request: etcd.PutRequest, call: Stream) -> Any:
+        self._rights.check_collector(call)
         if request.key != SAFE_POINT_KEY:
             text = f"PD keeps no key {format_key(request.key)} for clients, only {SAFE_POINT_KEY.decode()}"
             raise CallFailed(Status.INVALID_ARGUMENT, text)

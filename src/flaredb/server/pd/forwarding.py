@@ -28,6 +28,7 @@ from flaredb.server.pd.bounds import FORWARDED, ClientBounds
 from flaredb.server.pd.deposed import Deposed, unless_deposed
 from flaredb.server.pd.lookup_service import keys_looked_up
 from flaredb.server.pd.loop import NOT_LEADER, PdLoop
+from flaredb.server.rights.at_pd import FOR_CLIENT, passed_on_for
 from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.services import PD_METHODS
 
@@ -171,4 +172,5 @@ class Forwarding:
 
     @staticmethod
     def _metadata(stream: Stream) -> tuple[tuple[str, str], ...]:
-        return (*(pair for pair in stream.head.metadata if pair[0] != FORWARDED_HOST), (FORWARDED, "1"))
+        kept = (pair for pair in stream.head.metadata if pair[0] not in (FORWARDED_HOST, FOR_CLIENT))
+        return (*kept, *passed_on_for(stream), (FORWARDED, "1"))

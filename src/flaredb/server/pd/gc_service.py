@@ -8,6 +8,7 @@ from flaredb.pd.cluster import messages as m
 from flaredb.server.grpc.coroutines import UnaryCoroutine
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
+from flaredb.server.rights.at_pd import PdRights
 from flaredb.wire.pb import pdpb_pb2
 
 
@@ -16,6 +17,7 @@ class GcCalls:
 
     def __init__(self, loop: PdLoop) -> None:
         self._loop = loop
+        self._rights = PdRights(loop)
 
     def table(self) -> dict[str, UnaryCoroutine]:
         """The handlers by the name of the call."""
@@ -30,7 +32,7 @@ class GcCalls:
             "UpdateServiceGCSafePoint": self._update_service_safe_point,
         }
 
-    async def _get_state(self, request: pdpb_pb2.GetGCStateRequest, _stream: Stream) -> Any:
+    async def _get_state(self, request: pdpb_pb2.GetGCStateRequest, stream: Stream) -> Any:
         known = await self._loop.call(m.GetGcState(is_poll=True))
         state = pdpb_pb2.GCState(
             keyspace_scope=request.keyspace_scope,
@@ -38,10 +40,12 @@ class GcCalls:
             gc_safe_point=known.gc_safe_point,
         )
         if not request.exclude_gc_barriers:
-            state.gc_barriers.extend(map(_barrier_to_pb, known.barriers))
+            own = self._rights.own_barriers(stream)
+            state.gc_barriers.extend(_barrier_to_pb(each, own) for each in known.barriers if each.name.startswith(own))
         return pdpb_pb2.GetGCStateResponse(gc_state=state)
 
-    async def _advance_txn(self, request: pdpb_pb2.AdvanceTxnSafePointRequest, _stream: Stream) -> Any:
+    async def _advance_txn(self, request: pdpb_pb2.AdvanceTxnSafePointRequest, stream: Stream) -> Any:
+        self._rights.check_collector(stream)
         advanced = await self._loop.call(m.AdvanceTxnSafePoint(request.target))
         return pdpb_pb2.AdvanceTxnSafePointResponse(
             old_txn_safe_point=advanced.old,
@@ -49,36 +53,43 @@ class GcCalls:
             blocker_description=advanced.description,
         )
 
-    async def _advance_gc(self, request: pdpb_pb2.AdvanceGCSafePointRequest, _stream: Stream) -> Any:
+    async def _advance_gc(self, request: pdpb_pb2.AdvanceGCSafePointRequest, stream: Stream) -> Any:
+        self._rights.check_collector(stream)
         advanced = await self._loop.call(m.AdvanceGcSafePoint(request.target))
         return pdpb_pb2.AdvanceGCSafePointResponse(old_gc_safe_point=advanced.old, new_gc_safe_point=advanced.new)
 
-    async def _set_barrier(self, request: pdpb_pb2.SetGCBarrierRequest, _stream: Stream) -> Any:
-        call = m.SetGcBarrier(request.barrier_id.encode(), request.barrier_ts, request.ttl_seconds)
+    async def _set_barrier(self, request: pdpb_pb2.SetGCBarrierRequest, stream: Stream) -> Any:
+        name, own = self._rights.barrier_name(stream, request.barrier_id.encode()), self._rights.own_barriers(stream)
+        call = m.SetGcBarrier(name, request.barrier_ts, request.ttl_seconds)
         barrier = await self._loop.call(call)
-        return pdpb_pb2.SetGCBarrierResponse(new_barrier_info=_barrier_to_pb(barrier))
+        return pdpb_pb2.SetGCBarrierResponse(new_barrier_info=_barrier_to_pb(barrier, own))
 
-    async def _delete_barrier(self, request: pdpb_pb2.DeleteGCBarrierRequest, _stream: Stream) -> Any:
-        barrier = await self._loop.call(m.DeleteGcBarrier(request.barrier_id.encode()))
-        return pdpb_pb2.DeleteGCBarrierResponse(deleted_barrier_info=barrier and _barrier_to_pb(barrier))
+    async def _delete_barrier(self, request: pdpb_pb2.DeleteGCBarrierRequest, stream: Stream) -> Any:
+        name, own = self._rights.barrier_name(stream, request.barrier_id.encode()), self._rights.own_barriers(stream)
+        barrier = await self._loop.call(m.DeleteGcBarrier(name))
+        return pdpb_pb2.DeleteGCBarrierResponse(deleted_barrier_info=barrier and _barrier_to_pb(barrier, own))
 
     async def _get_gc_safe_point(self, _: Any, _stream: Stream) -> Any:
         return pdpb_pb2.GetGCSafePointResponse(safe_point=await self._loop.call(m.GetGcSafePoint()))
 
-    async def _update_gc_safe_point(self, request: pdpb_pb2.UpdateGCSafePointRequest, _stream: Stream) -> Any:
+    async def _update_gc_safe_point(self, request: pdpb_pb2.UpdateGCSafePointRequest, stream: Stream) -> Any:
+        self._rights.check_collector(stream)
         value = await self._loop.call(m.UpdateGcSafePoint(request.safe_point))
         return pdpb_pb2.UpdateGCSafePointResponse(new_safe_point=value)
 
     async def _update_service_safe_point(
-        self, request: pdpb_pb2.UpdateServiceGCSafePointRequest, _stream: Stream
+        self, request: pdpb_pb2.UpdateServiceGCSafePointRequest, stream: Stream
     ) -> Any:
-        lowest = await self._loop.call(m.UpdateServiceSafePoint(request.service_id, request.TTL, request.safe_point))
+        name = self._rights.barrier_name(stream, request.service_id)
+        lowest = await self._loop.call(m.UpdateServiceSafePoint(name, request.TTL, request.safe_point))
         return pdpb_pb2.UpdateServiceGCSafePointResponse(
             service_id=lowest.name, TTL=lowest.ttl_s, min_safe_point=lowest.ts
         )
 
 
-def _barrier_to_pb(barrier: m.GcBarrier) -> pdpb_pb2.GCBarrierInfo:
+def _barrier_to_pb(barrier: m.GcBarrier, own: bytes) -> pdpb_pb2.GCBarrierInfo:
     return pdpb_pb2.GCBarrierInfo(
-        barrier_id=barrier.name.decode(errors="replace"), barrier_ts=barrier.ts, ttl_seconds=barrier.ttl_s
+        barrier_id=barrier.name.removeprefix(own).decode(errors="replace"),
+        barrier_ts=barrier.ts,
+        ttl_seconds=barrier.ttl_s,
     )

@@ -12,7 +12,7 @@ from flaredb.model.errors import ConfigError
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.pd_errors import PdUnavailable
 from flaredb.pd_member.member import PdMember
-from flaredb.pd_member.start import outdated
+from flaredb.pd_member.start import OUTDATED, outdated
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.rights import Right
 from flaredb.server.door import NO_SECURITY, Security
@@ -20,6 +20,7 @@ from flaredb.server.listening import ConnectionLimits
 from flaredb.server.observe.peer_counters import PeerCounters
 from flaredb.server.peers.link import PeerLinks
 from flaredb.server.peers.server import CONNECTIONS_MAX, PeerServer
+from flaredb.server.rights.at_pd import KNOWS_RIGHTS
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.snapshots import StoreSnapshots
 from flaredb.store.messages import Input, PurgeRange, RaftReceived, SendSnapshot, StoreReached, StoreUnreached
@@ -42,6 +43,7 @@ class GroupLinks:
         initial: Mapping[int | str, str],
         on_refused: Callable[[str], None],
         security: Security = NO_SECURITY,
+        enforces_rights: Callable[[], bool] = lambda: False,
     ) -> None:
         """``submit`` passes inputs to the member. ``process`` is sent to other members when connecting.
 
@@ -57,6 +59,7 @@ class GroupLinks:
         self._initial = initial
         self._on_refused = on_refused
         self._security = security
+        self._enforces_rights = enforces_rights
         self._dials = 0
         self._heard: dict[StoreId, str] = {}
         """Addresses that members gave when they connected; newer than their records."""
@@ -125,6 +128,8 @@ class GroupLinks:
         """Why a member may not connect: its data directory is empty or an older copy, so it has forgotten votes. None:
         it may."""
         said = hello.process
+        if 0 < said.token <= KNOWS_RIGHTS and self._enforces_rights():
+            return f"rights by prefix need FlareDB 0.4, so this member is refused like one whose directory {OUTDATED}"
         for record in self._member.members():
             if record.id == hello.from_store and record.outdates(said.generation, said.token):
                 return outdated(record.name)

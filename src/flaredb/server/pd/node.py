@@ -66,6 +66,7 @@ from flaredb.server.pd.service import LOCAL, PdService
 from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.server.process import run_server
 from flaredb.server.ready_file import write_ready_file
+from flaredb.server.rights.at_pd import KNOWS_RIGHTS, PdRights
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import PdSettings
 from flaredb.server.store.loop import monotonic_ms
@@ -151,7 +152,7 @@ class PdNode:
         self._closers.append(syncer.close)
         self.loop = PdLoop(member, syncer, self._fatal)
         self._closers.append(self.loop.stop)
-        generation = self._generation = Generation(engine, rng.getrandbits(62) + 1, __version__)
+        generation = self._generation = Generation(engine, KNOWS_RIGHTS + rng.getrandbits(61) + 1, __version__)
         links = GroupLinks(
             me,
             member,
@@ -162,6 +163,7 @@ class PdNode:
             _initial_urls(settings),
             self._on_member_refused,
             security,
+            lambda: PdRights(self.loop).rights.is_on,
         )
         self._closers.append(links.stop)
         self.loop.links = links
@@ -185,6 +187,7 @@ class PdNode:
         )
         self.loop.start()
         self._members.start()
+        self._policies.start(settings.data_path)
         worker = self.gc_worker = GcWorker(self.loop, partial(finish_old_txns, self.address, security.outgoing))
         worker.start()
         self._backups.start()

@@ -26,13 +26,14 @@ from flaredb.model.cluster import StoreMeta, StoreStats
 from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.features import STORE_VERSION, Feature
+from flaredb.model.grants import RIGHTS
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import MessageType
 from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.pd import PdClient, PdStoreDuplicate
 from flaredb.security.rights import Right
 from flaredb.server.admin.service import AdminService
-from flaredb.server.data_format import FEATURE_FORMATS, claim_format
+from flaredb.server.data_format import FEATURE_FORMATS, RIGHTS_FORMAT, claim_format
 from flaredb.server.descriptors import Descriptors, share_descriptors
 from flaredb.server.exit_advice import REPLACED_ADVICE, store_advice
 from flaredb.server.grpc.limits import Limits
@@ -52,6 +53,7 @@ from flaredb.server.peers.server import CONNECTIONS_MAX as PEER_CONNECTIONS_MAX
 from flaredb.server.peers.server import PeerServer
 from flaredb.server.process import run_server
 from flaredb.server.ready_file import write_ready_file
+from flaredb.server.rights.table import RightsTable
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.memory import warn_of_excess
 from flaredb.server.settings.settings import StoreSettings
@@ -118,6 +120,7 @@ class StoreNode:
         self.shutdown_grace_s = SHUTDOWN_GRACE_SECONDS
         """How long a stop lets connected clients finish their calls."""
         self._exit_process = exit_process
+        self._rights = RightsTable()
         self._lost_writes = LostWrites()
         self._engine: Engine | None = None
         self._is_stopping = False
@@ -288,10 +291,18 @@ class StoreNode:
             refuse_write=partial(refusal_of_write, self.loop.store),
             regions_in=self.loop.store.region_map.overlapping,
         )
+        self.policies.follow(RIGHTS, partial(self._take_rights, service))
         health = HealthService("tikvpb.Tikv")
         address = read_address(settings.server.addr, "server.addr")
         port = await self._serve_clients(service, health, address, referrals)
         self.address = settings.server.advertise_addr or str(address._replace(port=port))
+
+    def _take_rights(self, service: KvService, data: bytes) -> None:
+        self._rights.take(data)
+        if self._rights.rights.is_on:
+            claim_format(self.settings.storage.data_dir, RIGHTS_FORMAT)
+        peers = self.loop.store.peers
+        service.enforce(self._rights, lambda region_id: peers[region_id].region if region_id in peers else None)
 
     async def _serve_clients(
         self, service: KvService, health: HealthService, address: Address, referrals: Referrals
@@ -323,7 +334,7 @@ class StoreNode:
     def _open_status_port(self) -> None:
         bound, advertised = self.settings.server.status_addr, self.settings.server.advertise_status_addr
         limits = self._connection_limits("status", STATUS_CONNECTIONS_MAX, "a fixed limit")
-        status = open_status_port(bound, self, limits, advertised)
+        status = open_status_port(bound, self, limits, advertised, self._rights.refusal_of_page)
         self._closers.append(status.stop)
         self.status_address = advertised or str(Address.given(bound)._replace(port=status.port))
 

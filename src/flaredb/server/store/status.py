@@ -13,7 +13,7 @@ from flaredb.model.keys import format_key
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.browser_guard import guard
 from flaredb.server.door import NO_SECURITY, Security
-from flaredb.server.http_rights import only_operators_change
+from flaredb.server.http_rights import PageRefusal, check_rights, refuse_no_page
 from flaredb.server.observe import logs
 from flaredb.server.observe.prometheus import CONTENT_TYPE
 from flaredb.server.store.metrics import render_store_metrics
@@ -34,10 +34,15 @@ _REGIONS_NAMED_MAX = 20
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-def make_app(sources: Sources, own_hosts: Collection[str] = (), security: Security = NO_SECURITY) -> web.Application:
+def make_app(
+    sources: Sources,
+    own_hosts: Collection[str] = (),
+    security: Security = NO_SECURITY,
+    refusal_of_page: PageRefusal = refuse_no_page,
+) -> web.Application:
     """Make the HTTP application. ``own_hosts`` are the host names by which browsers may address it."""
     pages = StatusPages(sources, security.tls)
-    guards = [guard(own_hosts), only_operators_change(security), _explain_refusals]
+    guards = [guard(own_hosts), check_rights(security, refusal_of_page), _explain_refusals]
     app = web.Application(middlewares=guards, client_max_size=BODY_BYTES_MAX)
     app.add_routes(
         [

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from flaredb.model.address import Address
 from flaredb.server.grpc.port_mux import PortMux
+from flaredb.server.http_rights import PageRefusal, refuse_no_page
 from flaredb.server.listening import ANY_CONNECTIONS, ConnectionLimits
 from flaredb.server.observe.counters import Counters
 from flaredb.server.observe.prometheus import Metric
@@ -49,7 +50,11 @@ class Sources(Protocol):
 
 
 def open_status_port(
-    address: str, sources: Sources, connections: ConnectionLimits = ANY_CONNECTIONS, advertised: str = ""
+    address: str,
+    sources: Sources,
+    connections: ConnectionLimits = ANY_CONNECTIONS,
+    advertised: str = "",
+    refusal_of_page: PageRefusal = refuse_no_page,
 ) -> PortMux:
     """Serve GET /metrics, /status, /ready, /config, /regions, /region/{id}, /slow, /engine_type and PUT /log-level.
 
@@ -61,7 +66,7 @@ def open_status_port(
         from flaredb.server.store.status import make_app
 
         own_hosts = [Address.given(text).host for text in (address, advertised)]
-        return make_app(sources, own_hosts, connections.door.security)
+        return make_app(sources, own_hosts, connections.door.security, refusal_of_page)
 
     port = PortMux(load, connections=connections)
     port.bind(read_address(address, SETTING), SETTING)

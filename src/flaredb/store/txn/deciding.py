@@ -277,7 +277,8 @@ def _go_on(store: StoreState, peer: Peer, txns: RegionTxns, walk: Walk) -> None:
     command = walk.request.command
     assert isinstance(command, TxnWrite)
     assert isinstance(command.command, RangeCommand)
-    part = next_slice(command.command, with_spans(store.engine, peer.spans), walk.next_start, peer.region.end_key)
+    view, among = with_spans(store.engine, peer.spans), None if command.access is None else command.access.readable
+    part = next_slice(command.command, view, walk.next_start, peer.region.end_key, among)
     if part.command is not None:
         walk.is_under_way = True
         txns.add(Pending(walk.request, part.command, part.command.keys, walk))

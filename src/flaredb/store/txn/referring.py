@@ -12,6 +12,7 @@ from flaredb.store.state import StoreState
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import LockInfo
+from flaredb.txn.confined import foreign_locks
 from flaredb.txn.doubts import InDoubt, doubted_locks
 from flaredb.txn.rows import encode_key
 from flaredb.txn.span_view import with_spans
@@ -27,13 +28,15 @@ SEARCH_MS = 30_000
 def refers(store: StoreState, region: Region, txns: RegionTxns, pending: Pending) -> bool:
     """True if the command, which has its latches, went to the referee instead of being decided."""
     asked = pending.request.command
-    if not isinstance(asked, TxnWrite) or not asked.is_guarded or pending.under_decision is not None:
+    if not isinstance(asked, TxnWrite) or not (asked.is_guarded or asked.access) or pending.under_decision is not None:
         return False
     engine = store.engine
     view = with_spans(engine, pending.spans)
-    locks = doubted_locks(pending.command, view, lambda key: engine if region.contains(encode_key(key)) else None)
+    locks = foreign = [] if asked.access is None else foreign_locks(pending.command, view, asked.access.writable)
+    if not foreign and asked.is_guarded:
+        locks = doubted_locks(pending.command, view, lambda key: engine if region.contains(encode_key(key)) else None)
     if locks and txns.drop_request(pending):
-        _refer(store, pending.request, asked, locks)
+        _refer(store, pending.request, asked, locks, is_foreign=bool(foreign))
     return bool(locks)
 
 
@@ -68,10 +71,17 @@ def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[
     return None
 
 
-def _refer(store: StoreState, request: Request, command: TxnWrite | TxnDelete, locks: list[LockInfo]) -> None:
+def _refer(
+    store: StoreState,
+    request: Request,
+    command: TxnWrite | TxnDelete,
+    locks: list[LockInfo],
+    *,
+    is_foreign: bool = False,
+) -> None:
     command.referrals += 1
     request.deadline_ms = 0
     if command.referrals > REFERRALS_MAX:
         store.answer(request, StaleCommand("other transactions are still being finished; repeat the command"))
     else:
-        store.answer(request, InDoubt(request, locks))
+        store.answer(request, InDoubt(request, locks, is_foreign=is_foreign))

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from functools import partial
 
 from flaredb.client.core.errors import ClientError, ConflictError, NotSupportedError, RequestRefusedError
+from flaredb.client.core.retry import is_denial
 from flaredb.client.core.steps import Background, GivenUp, Plan
 from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, has_feature
@@ -57,6 +58,8 @@ def _lock_part(
             if not isinstance(answer.errors[0], Locked):
                 raise error_of(answer.errors[0], part[0])
         except RequestRefusedError as error:
+            if is_denial(error):
+                raise
             core.ranges_refused_until_ms = core.now_ms() + PROBE_AGAIN_MS
             raise NotSupportedError(f"a store has refused to lock a range ({error})") from error
         locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
@@ -70,7 +73,8 @@ def _lock_part(
 def protect(
     core: TxnCore, txn: TxnState, wanted: Range, mode: RangeMode, deadline_ms: int, in_order: bool = True
 ) -> Plan[None]:
-    """Keep other writers out of a range until the transaction ends. Without range locks it does nothing.
+    """Keep other writers out of a range until the transaction ends. It does nothing without range locks, or without
+    the right to write there.
 
     A snapshot that the transaction takes afterwards has all earlier writes. ``in_order``: the regions are locked one by
     one, so that it cannot deadlock with others who do that; otherwise all but the first one at once.
@@ -97,9 +101,12 @@ def protect(
                     break
     except NotSupportedError:
         pass
-    except (ClientError, GivenUp):
-        yield from _release_if_late(core, txn)
-        raise
+    except (ClientError, GivenUp) as error:
+        if not (isinstance(error, RequestRefusedError) and is_denial(error)):
+            yield from _release_if_late(core, txn)
+            raise
+        if txn.range_primary is not None and txn.range_primary not in txn.shared:
+            txn.range_primary = None
     if txn.phase is not phase:
         yield from _release_if_late(core, txn)
         txn.check_open()

@@ -9,13 +9,14 @@ from flaredb.client.core.batches import REGIONS_ASKED_FOR
 from flaredb.client.core.errors import TimeoutError
 from flaredb.client.core.history import History
 from flaredb.client.core.steps import Plan, Together, Wait
-from flaredb.client.core.txn.locks import LARGE_TXN_KEYS, by_txn
+from flaredb.client.core.txn.locks import LARGE_TXN_KEYS, by_txn, finish, status_of
 from flaredb.client.core.txn.old_locks import finish_all, walk_locks
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.model.commands import TxnDelete, TxnWrite
 from flaredb.model.region import Region
-from flaredb.txn.answers import LockInfo
-from flaredb.txn.commands import BatchRollback, DeleteRange, ResolveLock
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.txn.answers import Action, LockInfo, TxnStatusAnswer
+from flaredb.txn.commands import MAX_TS, BatchRollback, DeleteRange, Op, ResolveLock
 from flaredb.txn.doubts import InDoubt
 from flaredb.txn.fate import deciding_keys
 from flaredb.txn.rows import encode_key
@@ -56,6 +57,32 @@ class Referee:
         yield from finish_all(core, locks, deadline_ms)
         if isinstance(asked, TxnDelete) and asked.witnesses is not None:
             asked.witnesses.add((yield from self._search()))
+
+    def status(self, lock: LockInfo, caller_start_ts: int) -> Plan[TxnStatusAnswer]:
+        """Ask for a client what became of a transaction whose primary it may not write. Only PD's time ends it."""
+        core = self._core
+        deadline_ms = core.now_ms() + HEARING_MS
+        now_ts = yield from core.timestamp(deadline_ms)
+        if now_ts < caller_start_ts < MAX_TS:
+            caller_start_ts = 0
+        core.forget_outcome(lock.start_ts)  # it may be that of a client which has used the same start_ts
+        status = yield from status_of(core, lock, caller_start_ts, deadline_ms)
+        if status.ttl_ms:
+            age_ms = max((now_ts >> LOGICAL_BITS) - (lock.start_ts >> LOGICAL_BITS), 0)
+            action = Action.MIN_COMMIT_TS_PUSHED if status.is_pushed else Action.NO_ACTION
+            return TxnStatusAnswer(min(age_ms + status.ttl_ms, MAX_TS), action=action)
+        is_open = lock.op == Op.PESSIMISTIC_LOCK and not status.commit_ts  # it may go on with another primary
+        return TxnStatusAnswer(0, status.commit_ts, Action.LOCK_NOT_EXIST_DO_NOTHING if is_open else Action.NO_ACTION)
+
+    def finish_ended(self, locks: list[LockInfo], caller_start_ts: int) -> Plan[TxnStatusAnswer | None]:
+        """Finish locks whose transactions have ended. Result: the status of the first one that has not, if any."""
+        for alike in by_txn(locks):
+            status = yield from self.status(alike[0], caller_start_ts)
+            if status.lock_ttl:
+                return status
+            named = [replace(lock, txn_size=0) for lock in alike]
+            yield from finish(self._core, named, status.commit_version, self._core.now_ms() + HEARING_MS)
+        return None
 
     def _search(self) -> Plan[set[Witness]]:
         """Result: the witnesses that the cluster's locks name. Callers share a search that begins after their calls."""

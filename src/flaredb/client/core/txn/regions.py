@@ -77,6 +77,10 @@ class TxnCore(Core):
             del self._finished[next(iter(self._finished))]
         self._finished[start_ts] = commit_ts
 
+    def forget_outcome(self, start_ts: int) -> None:
+        """Let the next question about a transaction go to its primary."""
+        self._finished.pop(start_ts, None)
+
     def timestamp(self, deadline_ms: int) -> Plan[int]:
         """Get a new timestamp from PD. Errors: TimeoutError, ConnectionError."""
         return self.ask_pd_for(AskTimestamp(deadline_ms), deadline_ms)

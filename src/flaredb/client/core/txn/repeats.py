@@ -12,8 +12,9 @@ from itertools import pairwise
 from os.path import commonprefix
 
 from flaredb.client.core.deadlines import conflicts
-from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError
+from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, RequestRefusedError, TransactionError
 from flaredb.client.core.limits import overlap
+from flaredb.client.core.retry import is_denial
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_errors import AGAIN
@@ -130,7 +131,7 @@ class Repeats:
                 yield prolong(core, txn, self._turn_ms, lambda: is_waiting)
             for each in wanted:  # one after the other and in key order, so that turns cannot deadlock
                 if _is_key(each):
-                    yield from lock_keys(core, txn, [each[0]], False, self.until_ms)
+                    yield from _lock_if_allowed(core, txn, each[0], self.until_ms)
                 else:
                     yield from protect(core, txn, each, RangeMode.EXCLUSIVE, self.until_ms, in_order)
         finally:
@@ -139,6 +140,15 @@ class Repeats:
             for lock in txn.locks.values():
                 lock.has_value = False  # it reads its snapshot, which holds even if the turn ends too early
             txn.ordered = None
+
+
+def _lock_if_allowed(core: TxnCore, txn: TxnState, key: bytes, deadline_ms: int) -> Plan[None]:
+    """A transaction can lose on a key that it may only read."""
+    try:
+        yield from lock_keys(core, txn, [key], False, deadline_ms)
+    except RequestRefusedError as error:
+        if not is_denial(error):
+            raise
 
 
 def _alone(key: bytes) -> Range:

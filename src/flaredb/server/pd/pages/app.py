@@ -12,7 +12,7 @@ from flaredb.model.pd_errors import NO_LEADER
 from flaredb.pd.cluster.messages import PdError
 from flaredb.server.browser_guard import guard
 from flaredb.server.door import NO_SECURITY, Security
-from flaredb.server.http_rights import only_operators_change
+from flaredb.server.http_rights import check_rights
 from flaredb.server.observe.prometheus import CONTENT_TYPE
 from flaredb.server.pd.console.pages import ConsolePages
 from flaredb.server.pd.loop import LeadershipLost
@@ -24,9 +24,11 @@ from flaredb.server.pd.pages.members import MemberPages
 from flaredb.server.pd.pages.orders import ConfigPages, OperatorPages, RegionOrderPages, SchedulerPages
 from flaredb.server.pd.pages.regions import RegionPages
 from flaredb.server.pd.pages.relay import relay
+from flaredb.server.pd.pages.rights import RightsPages
 from flaredb.server.pd.pages.stores import StorePages, UnknownStore
 from flaredb.server.pd.pages.traffic import TrafficPages
 from flaredb.server.pd.policy_service import PolicyService
+from flaredb.server.rights.at_pd import PdRights
 from flaredb.status.pd_http import PdRefused, PdUnreachable
 
 BODY_BYTES_MAX = 1024 * 1024
@@ -48,7 +50,12 @@ def make_app(
 ) -> web.Application:
     """Make the HTTP application. It reads from ``api`` and passes calls to the core by ``ask``."""
     policies = policies or PolicyService(api.loop)
-    guards = [guard([api.host]), only_operators_change(security), _explain_refusals, relay(api.loop, security.outgoing)]
+    guards = [
+        guard([api.host]),
+        check_rights(security, PdRights(api.loop).refusal_of_page),
+        _explain_refusals,
+        relay(api.loop, security.outgoing),
+    ]
     app = web.Application(middlewares=guards, client_max_size=BODY_BYTES_MAX)
     app.add_routes(_routes_of(api))
     for pages in (
@@ -60,6 +67,7 @@ def make_app(
         RegionOrderPages(ask, api),
         TrafficPages(api),
         GcPages(ask),
+        RightsPages(api.loop, policies, security),
         MemberPages(ask, api.loop, security.outgoing),
     ):
         app.add_routes(pages.routes())

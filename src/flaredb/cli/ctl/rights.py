@@ -1,0 +1,93 @@
+"""``flaredb ctl rights``: which clients may read and write which keys."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from flaredb.cli.grammar import CommonGroup, Session, pass_session
+from flaredb.cli.notation import KEY
+from flaredb.cli.output import Column, Table
+from flaredb.model.keys import format_key
+
+_PREFIX = click.option(
+    "--prefix", "prefixes", type=KEY, multiple=True, metavar="P", help="the keys that begin with P; '' for all"
+)
+_GC = click.option("--gc", is_flag=True, help="moving the GC safe point, with all locks and barriers")
+
+
+@click.group(cls=CommonGroup, short_help="rights by prefix: show, grant, revoke, enable")
+def rights() -> None:
+    """Which clients may read and write which keys. NAME is the common name of a client's certificate.
+
+    Operators and nodes may do everything. A change has exit status 1 if a store has not confirmed it.
+    """
+
+
+@rights.command("show")
+@pass_session
+def show_rights(session: Session) -> None:
+    """The grants, and whether they are enforced."""
+    answer = session.pd.get("/rights")
+    enforced = "yes" if answer["enabled"] else "no"
+    table = Table([Column("name"), Column("prefix"), Column("right"), Column("enforced")])
+    for grant in answer["grants"]:
+        for each in grant["prefixes"]:
+            right = "read, write" if each["write"] else "read"
+            table.rows.append([grant["name"], format_key(bytes.fromhex(each["prefix"])), right, enforced])
+        if grant["gc"]:
+            table.rows.append([grant["name"], "", "gc", enforced])
+    session.show(answer, table if table.rows else f"nothing is granted; rights are {_state(answer['enabled'])}")
+
+
+@rights.command("grant")
+@click.argument("name")
+@_PREFIX
+@click.option("--write", is_flag=True, help="writing as well as reading")
+@_GC
+@pass_session
+def grant_rights(session: Session, name: str, prefixes: tuple[bytes, ...], write: bool, gc: bool) -> int:
+    """Let NAME read the keys with a prefix, or read and write them. It replaces an earlier grant of that prefix."""
+    if not prefixes and (write or not gc):
+        raise click.UsageError("name the keys by --prefix; --prefix '' stands for all")
+    body = {"name": name, "prefixes": [prefix.hex() for prefix in prefixes], "write": write, "gc": gc}
+    return _change(session, "grant", body, "granted")
+
+
+@rights.command("revoke")
+@click.argument("name")
+@_PREFIX
+@_GC
+@pass_session
+def revoke_rights(session: Session, name: str, prefixes: tuple[bytes, ...], gc: bool) -> int:
+    """Take back grants of NAME; without options, all of them."""
+    body = {"name": name, "prefixes": [prefix.hex() for prefix in prefixes], "gc": gc}
+    return _change(session, "revoke", body, "revoked")
+
+
+@rights.command("enable")
+@pass_session
+def enable_rights(session: Session) -> int:
+    """Refuse clients whatever is not granted to them. It needs TLS; afterwards FlareDB 0.3 can run here no more."""
+    return _change(session, "enable", {}, f"rights are {_state(True)}")
+
+
+@rights.command("disable")
+@pass_session
+def disable_rights(session: Session) -> int:
+    """Let every client do everything again. The grants are kept."""
+    return _change(session, "disable", {}, f"rights are {_state(False)}")
+
+
+def _state(is_on: bool) -> str:
+    return "enforced" if is_on else "not enforced"
+
+
+def _change(session: Session, order: str, body: dict[str, Any], done: str) -> int:
+    answer = session.pd.post(f"/rights/{order}", body)
+    late = ", ".join(map(str, answer["unconfirmed_stores"]))
+    session.show(
+        answer, f"{done}, but these stores go by their former rights until they reach PD: {late}" if late else done
+    )
+    return 1 if late else 0

@@ -1,0 +1,1 @@
+"""Rights by prefix (ADR 73): the checks of stores and of PD."""

@@ -1,0 +1,99 @@
+"""Rights by prefix at a member of PD: the safe point, barriers, and pages about the whole cluster (ADR 73)."""
+
+from __future__ import annotations
+
+from urllib.parse import quote
+
+from flaredb.engine.base import CF_DEFAULT
+from flaredb.model.grants import RIGHTS, Rights
+from flaredb.pd.cluster.gc import GC_WORKER
+from flaredb.pd.cluster.policies import UNSURE
+from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY
+from flaredb.security.rights import Caller
+from flaredb.server.grpc.call import Status
+from flaredb.server.grpc.coroutines import CallFailed
+from flaredb.server.grpc.stream import Stream
+from flaredb.server.pd.loop import PdLoop
+from flaredb.server.rights.table import RightsTable
+from flaredb.wire.policies import NO_POLICY, Policies
+from flaredb.wire.records import load_record
+
+FOR_CLIENT = "flaredb-for-client"
+"""Header in which a member names the client whose call it passes on: its host, a space, and its name in hex."""
+
+KNOWS_RIGHTS = 1 << 62
+"""The process of a member has a token above this from 0.4 on. Earlier members tell no version when they connect."""
+
+
+def passed_on_for(stream: Stream) -> tuple[tuple[str, str], ...]:
+    """The header for a call that is passed on to the leader."""
+    caller = stream.connection.caller
+    return ((FOR_CLIENT, f"{caller.host} {caller.name.encode().hex()}"),) if caller.is_client else ()
+
+
+def _caller_of(stream: Stream) -> Caller:
+    caller = stream.connection.caller
+    named = None if caller.is_client else dict(stream.head.metadata).get(FOR_CLIENT)
+    if named is None:
+        return caller
+    host, _, name = named.rpartition(" ")
+    return Caller(bytes.fromhex(name).decode(), host, is_client=True)
+
+
+class PdRights:
+    """Goes by this member's replica of PD's rows, so that followers know the rights too."""
+
+    def __init__(self, loop: PdLoop) -> None:
+        self._loop = loop
+        self._table = RightsTable()
+        self._row: bytes | None = None
+
+    @property
+    def rights(self) -> Rights:
+        """The rights in force."""
+        return self._current().rights
+
+    def refusal_of_page(self, caller: Caller, path: str) -> str:
+        """Why a caller may not read an HTTP page about the whole cluster; "" if it may."""
+        return UNSURE if caller.is_client and self._is_unsure() else self._current().refusal_of_page(caller, path)
+
+    def check_collector(self, stream: Stream) -> None:
+        """Errors: CallFailed unless the caller may move the safe point."""
+        if self.own_barriers(stream):
+            self._refuse(stream, "move the safe point of garbage collection")
+
+    def own_barriers(self, stream: Stream) -> bytes:
+        """What the stored names of the caller's barriers begin with; b"" if it may use all. Errors: CallFailed."""
+        caller = _caller_of(stream)
+        if not caller.is_client:
+            return b""
+        if self._is_unsure():
+            raise CallFailed(Status.UNAVAILABLE, UNSURE)
+        access = self._current().access_of(caller)
+        return b"" if access is None or access.may_collect else f"@{quote(access.name, safe='')}:".encode()
+
+    def barrier_name(self, stream: Stream, name: bytes) -> bytes:
+        """The name under which PD keeps a barrier of the caller. Errors: CallFailed."""
+        if name == GC_WORKER:
+            self.check_collector(stream)
+        prefix = self.own_barriers(stream)
+        if prefix and (access := self._table.access_of(_caller_of(stream))) is not None and not access.readable.all:
+            self._refuse(stream, "have barriers")
+        return name and prefix + name
+
+    def _refuse(self, stream: Stream, what: str) -> None:
+        caller = _caller_of(stream)
+        access = self._table.access_of(caller)
+        assert access is not None
+        raise CallFailed(Status.PERMISSION_DENIED, str(self._table.note(caller, access.denied(what))))
+
+    def _is_unsure(self) -> bool:
+        row = self._loop.member.store.engine.get(CF_DEFAULT, POLICIES_UNSURE_KEY)
+        return row is not None and load_record(row, bool)
+
+    def _current(self) -> RightsTable:
+        row = self._loop.member.store.engine.get(CF_DEFAULT, POLICIES_KEY)
+        if row is not None and row != self._row:
+            self._table.take(load_record(row, Policies).get(RIGHTS, NO_POLICY).data)
+            self._row = row
+        return self._table

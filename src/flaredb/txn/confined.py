@@ -1,0 +1,53 @@
+"""Keeps a client that has rights on some keys from ending the transactions of others (ADR 73).
+
+A command names a transaction by its start_ts, which anybody can guess. So the locks that it would touch decide: a
+client may end only those whose transaction, as far as the lock shows, lies in the keys that it may write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container
+
+from flaredb.model.grants import Prefixes
+from flaredb.model.keys import plain_key_from
+from flaredb.txn.answers import LockInfo
+from flaredb.txn.commands import CheckTxnStatus, CollectGarbage, PessimisticLock, Prewrite, ResolveLock, WriteCommand
+from flaredb.txn.decide import keys_of
+from flaredb.txn.rows import decode_lock, encode_key
+from flaredb.txn.span_view import spans_in
+from flaredb.txn.spans import END, Span
+from flaredb.txn.view import View
+
+
+def is_within(lock: LockInfo, keys: Prefixes) -> bool:
+    """True if all keys that the lock names are among ``keys``."""
+    return keys.has(lock.key) and keys.has(lock.primary) and keys.first_missing(lock.secondaries) is None
+
+
+def bounds_of(span: Span) -> tuple[bytes, bytes]:
+    """The users' keys [start, end) of a span."""
+    return plain_key_from(span.start), b"" if span.end == END else plain_key_from(span.end)
+
+
+def foreign_locks(command: WriteCommand, view: View, writable: Prefixes) -> list[LockInfo]:
+    """The locks that ``command`` could change although they reach beyond ``writable``."""
+    txns: Container[int]
+    if isinstance(command, ResolveLock):
+        txns = command.txns
+    elif isinstance(command, CollectGarbage):
+        return []
+    else:
+        txns = (command.lock_ts if isinstance(command, CheckTxnStatus) else command.start_ts,)
+    found = [
+        span.info()
+        for span in spans_in(view).locks()
+        if span.start_ts in txns and not (writable.has(span.primary) and writable.covers(*bounds_of(span)))
+    ]
+    if not isinstance(command, Prewrite | PessimisticLock):
+        keys = keys_of(command)
+        for key, row in zip(keys, view.multi_get("txn-lock", [encode_key(key) for key in keys]), strict=True):
+            if row is not None and (lock := decode_lock(row)).start_ts in txns:
+                info = lock.info(key)
+                if not is_within(info, writable):
+                    found.append(info)
+    return found

@@ -1,0 +1,127 @@
+"""FlareDB's client inside a grant and at its edges, and the commands of operators."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from flaredb.errors import RequestRefusedError
+from flaredb.local.waiting import wait_until
+from flaredb.recipes import Counter, Lock, Queue, RateLimiter
+from flaredb.server.rights.table import LINES_MAX
+from tests.patience import HANG_S
+
+pytestmark = pytest.mark.process
+KINDS = pytest.mark.parametrize("kind", ["raw", "db"])
+
+
+@KINDS
+def test_calls_inside_and_outside(rig, kind):
+    a, b = getattr(rig, kind)("a"), getattr(rig, kind)("b")
+    b.put_many({b"b/1": b"theirs", b"shared/1": b"ours"})
+    a.put_many({b"a/c/%d" % number: b"1" for number in range(5)}, ttl=600)
+    assert a.increment(b"a/c/1") == 2
+    assert (a.count(prefix=b"a/c/"), a.get(b"shared/1")) == (5, b"ours")
+    assert len(list(a.scan(prefix=b"a/c/", reverse=True))) == 5
+    assert [key for key, _ in a.scan(b"a/c/", limit=2)] == [b"a/c/0", b"a/c/1"]
+    for call in (
+        lambda: a.get(b"b/1"),
+        lambda: a.get_many([b"a/c/1", b"b/1"]),
+        lambda: a.put(b"shared/ttl", b"", ttl=5),
+        lambda: a.put_many({b"a/c/9": b"", b"b/1": b""}),
+        lambda: list(a.scan(prefix=b"b/")),
+        lambda: list(a.scan(b"a/c/")),
+        lambda: a.count(b"a/c/", b"c"),
+        lambda: a.delete_range(prefix=b"shared/"),
+        lambda: a.delete_range(everything=True),
+    ):
+        with pytest.raises(RequestRefusedError, match='client "a" may not') as caught:
+            call()
+        assert type(caught.value) is RequestRefusedError
+    a.delete_range(prefix=b"a/c/")
+    assert (a.count(prefix=b"a/c/"), b.get(b"b/1")) == (0, b"theirs")
+
+
+@KINDS
+def test_recipes(rig, kind):
+    db = getattr(rig, kind)("a")
+    with Lock(db, b"a/lock", ttl=60):
+        Counter(db, b"a/counter").add()
+    queue = Queue(db, b"a/queue/")
+    queue.put(b"job")
+    assert queue.claim(timeout=HANG_S) is not None
+    assert RateLimiter(db, b"a/rates/", limit=1, per=60).allow("x")
+
+
+@pytest.mark.parametrize("reads", ["key", "range"])
+def test_a_transaction_that_loses_on_keys_which_it_may_only_read(rig, reads):
+    a, b, attempts = rig.db("a"), rig.db("b"), []
+
+    def work(txn):
+        attempts.append(txn.get(b"shared/rate") if reads == "key" else list(txn.scan(prefix=b"shared/rate")))
+        if len(attempts) < 4:
+            b.increment(b"shared/rate")
+        txn.put(b"a/result", b"done")
+
+    a.run_transaction(work)
+    assert len(attempts) == 4
+
+
+def test_a_refused_lock_releases_those_taken_with_it(rig):
+    a = rig.db("a")
+    with pytest.raises(RequestRefusedError), a.transaction(pessimistic=True) as txn:
+        txn.lock(b"a/taken", b"b/refused")
+    ts = rig.ts()
+    bounds = {"start_key": b"a/taken", "end_key": b"a/takeo", "max_version": ts}
+    assert wait_until(lambda: not rig.call("a", "KvScanLock", **bounds).locks, HANG_S)
+
+
+@KINDS
+def test_revoking_ends_open_connections_and_watches(rig, kind):
+    rig.rights("grant", "guest", "--prefix", "b/w/")
+    guest, b = getattr(rig, kind)("guest"), getattr(rig, kind)("b")
+    watch = guest.watch(prefix=b"b/w/")
+    with ThreadPoolExecutor(1) as pool:
+        b.put(b"b/w/1", b"seen")
+        assert watch.next(HANG_S).value == b"seen"
+        waiting = pool.submit(watch.next, HANG_S)
+        rig.rights("revoke", "guest")
+        with pytest.raises(RequestRefusedError, match='"guest" may not read'):
+            waiting.result()
+    with pytest.raises(RequestRefusedError, match="b/w/1"):
+        guest.get(b"b/w/1")
+
+
+def test_refusals_are_logged_but_not_all(rig):
+    context = rig.context()
+    for _ in range(300):
+        rig.call("flooder", "RawGet", context, key=b"b/wanted")
+    log = rig.cluster.stores[0].child.log_path
+    assert wait_until(lambda: "flooder" in log.read_text(), HANG_S)
+    lines = [line for line in log.read_text().splitlines() if "flooder" in line]
+    assert "b/wanted" in lines[0]
+    assert len(lines) <= 10 * LINES_MAX
+
+
+def test_the_commands(rig):
+    rig.rights("grant", "c", "--prefix", "c/", "--prefix", "hex:ff", "--write", "--gc")
+    rig.rights("grant", "c", "--prefix", "c/")
+    rows = [line.split("\t") for line in rig.rights("show").splitlines() if line.startswith("c\t")]
+    assert [row[2] for row in rows] == ["read", "read, write", "gc"]
+    for words, reason in [
+        (["revoke", "c", "--prefix", "c/x"], "has no grant of the prefix"),
+        (["revoke", "nobody"], "nothing is granted"),
+        (["grant", "c"], "--prefix"),
+        (["grant", "", "--prefix", "c/"], "name must be"),
+        (["grant", "operator", "--prefix", "c/"], "has all rights"),
+    ]:
+        ran = rig.try_rights(*words)
+        assert (ran.code != 0, reason in ran.err) == (True, True), ran
+    rig.rights("revoke", "c", "--prefix", "c/", "--gc")
+    rig.raw("c").put(b"\xff\xff", b"")
+    rig.rights("disable")
+    try:
+        assert rig.raw("c").get(b"b/none") is None
+    finally:
+        rig.rights("enable")
