@@ -24,6 +24,7 @@ MEASUREMENTS = {
     "sick": "time without service while a store or PD is killed, frozen or has a sick disk",
     "slow_disk": "how long writes take while some disks are slower than the others",
     "backup": "a backup under load, against a scan",
+    "continuous_backup": "what a continuous backup costs writers, and how it catches up",
     "tls": "what TLS costs",
     "rights": "what rights by prefix cost",
     "directory": "a database in a directory beside sqlite3, or its start beside another version",
