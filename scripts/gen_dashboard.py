@@ -144,6 +144,12 @@ ROWS: dict[str, list[Panel]] = {
             "1: clocks differ too much, so each read asks a majority.",
             {"{{instance}}": "flaredb_leases_suspended"},
         ),
+        (
+            "A disaster would lose",
+            "s",
+            "The writes of so long a time are in no backup.",
+            {"{{data}}": "max by (data) (flaredb_backup_loss_seconds)"},
+        ),
     ],
 }
 

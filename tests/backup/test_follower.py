@@ -148,6 +148,17 @@ async def test_it_goes_on_through_an_outage_and_with_other_followers(cluster, tm
         assert len(find_windows(scene.place)) == 1
 
 
+async def test_segments_are_joined_while_it_follows(cluster, tmp_path):
+    async with following(cluster, tmp_path, replace(PACE, upkeep_ms=600)) as (scene, db):
+        written = []
+        async with asyncio.timeout(HANG_S):
+            while not any(segment.changes > 1 for segment in list_segments(scene.place)):
+                written.append((b"j", b"%d" % len(written)))
+                await db.put(*written[-1])
+                await scene.saved()
+        assert await scene.logged() == written
+
+
 async def destroy_versions(scene):
     core = txn_core(scene.followers[0][0]._core)
     command = DeleteRange(b"c", b"d")

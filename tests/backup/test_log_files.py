@@ -1,5 +1,6 @@
 """The files of a continuous backup: windows, damage, joining and pruning."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,12 @@ def test_the_first_format_is_read():
     ]
     assert offset_of(storage, window) == Offset(5, 6)
     assert read_manifest(storage, window.bases[0].id).start_key == ""
+
+
+def test_older_versions_take_a_base_for_a_backup_of_another_range_with_the_same_keys(storage):
+    stored = json.loads(storage.get(f"backups/{add_base(storage, ts(1)).id}.json").partition(b"\n")[2])
+    assert stored["start_key"] != ""
+    assert bytes.fromhex(stored["start_key"]) == b""
 
 
 def test_a_window_needs_a_base_of_its_log_and_ends_at_a_hole(storage):
@@ -123,6 +130,8 @@ def test_pruning_keeps_the_window_whole_and_spares_other_clusters(storage):
     assert sorted(spans(storage)) == [(2, 20), (3, 20), (25, 100)]
     restore.remove(pytest.fail)
 
+    assert upkeep(storage, 40).run(LOG, ts(100), ahead_ms=50_000)
+    assert len(spans(storage)) == 3, "a leap of timestamps makes nothing older"
     assert upkeep(storage, 40).run(LOG, ts(100))
     assert len(keep_newest(storage, newest, 1)) == 2
     assert spans(storage) == [(3, 20), (45, 100)]

@@ -228,8 +228,9 @@ class Follower:
             yield Wait(self._pace.upkeep_ms)
             log = self._log
             if log is not None and log.has_base:
+                work = partial(upkeep.run, log.id, log.until, self._core.offset().ms)
                 try:
-                    if not (yield from self._host.call(partial(upkeep.run, log.id, log.until))):
+                    if not (yield from self._host.call(work)):
                         self._damaged = log.id
                 except StorageError as error:
                     yield from self._complain(f"old segments cannot be joined or deleted: {error}")

@@ -59,8 +59,11 @@ class LogUpkeep:
         self._bases = KnownBases(storage)
         self._joined_until = 0
 
-    def run(self, log: str, until: int) -> bool:
-        """Do it once, for a log that has a base and reaches ``until``. False if it is damaged. Errors: StorageError."""
+    def run(self, log: str, until: int, ahead_ms: int = 0) -> bool:
+        """Do it once, for a log that has a base and reaches ``until``. False if it is damaged. Errors: StorageError.
+
+        ``ahead_ms``: how far timestamps have leapt ahead of the clock, which must not shorten the window.
+        """
         cluster = f"{LOGS}{log.partition('-')[0]}-"
         names = [name for name in self._storage.names(LOGS) if name.startswith(cluster)]
         segments = segments_among(names)
@@ -71,7 +74,7 @@ class LogUpkeep:
         # These were joined by an earlier run, so no listing that is under way has missed the joined one.
         for segment in _contained(segments):
             self._storage.delete(segment.name)
-        self._prune(names, windows, until - (self._pace.window_ms << LOGICAL_BITS))
+        self._prune(names, windows, until - ((self._pace.window_ms + ahead_ms) << LOGICAL_BITS))
         try:
             self._join(current, until)
         except BackupDamaged:
