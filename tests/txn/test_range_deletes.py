@@ -312,3 +312,22 @@ def test_random_histories_look_like_deletes_of_each_key(seed, monkeypatch):
     assert (rows.scan_pairs(ts=200 << 18), rows.spans) == (live, None)
     long_values = sum(len(value) > 255 for _, value in live)
     assert sum(stored(rows).values()) == len(live) + long_values
+
+
+@pytest.mark.parametrize(("ts", "found"), [(5, 1000), (MAX_TS, 100)], ids=["older snapshot", "after a refill"])
+def test_scans_do_not_look_up_the_tombstones_for_each_row(ts, found, monkeypatch):
+    rows = filled(1000)
+    delete_range(rows, 10, 11)
+    rows.write(20, 21, {key_of(number): b"new" for number in range(0, 1000, 10)})
+    looked_up = []
+    covering = spans_module.SpanIndex.covering
+    monkeypatch.setattr(spans_module.SpanIndex, "covering", lambda *given: looked_up.append(1) or covering(*given))
+    assert len(rows.scan_pairs(b"k", b"l", 2000, ts)) == found
+    assert len(looked_up) <= 3 * 100  # an older snapshot reads the history of the refilled keys
+
+
+def test_a_scan_that_checks_for_newer_versions_meets_a_later_range_delete():
+    rows = filled()
+    delete_range(rows, 10, 11)
+    answer = rows.read(KvScan(b"k", b"l", 1, 5, isolation=Isolation.RC_CHECK_TS))
+    assert isinstance(answer.pairs[0][1], WriteConflict)

@@ -15,7 +15,7 @@ from flaredb.model.commands import DELETE as DELETE_ROW
 from flaredb.model.commands import PUT as PUT_ROW
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, Operation
 from flaredb.model.keys import whole_key
-from flaredb.txn.commands import Op, ReadCommand, ScanLock
+from flaredb.txn.commands import Isolation, Op, ReadCommand, ScanLock
 from flaredb.txn.rows import (
     DELETE,
     decode_key,
@@ -126,11 +126,13 @@ class SpanView:
 class ReadersView(SpanView):
     """What a read at ``ts`` sees: the locks of range deletes, too. Its scans skip what is known to be deleted."""
 
-    __slots__ = ("_ts",)
+    __slots__ = ("_checks_newer", "_ts")
 
-    def __init__(self, rows: View, spans: Spans, ts: int) -> None:
+    def __init__(self, rows: View, spans: Spans, ts: int, checks_newer: bool) -> None:
+        """``checks_newer``: a version after ``ts`` is an error to the read, so it must see later tombstones too."""
         super().__init__(rows, spans)
         self._ts = ts
+        self._checks_newer = checks_newer
 
     def _shown(self, cf: str, key: bytes, row: bytes | None) -> bytes | None:
         if cf == "txn-lock" and self.spans.deleting.covering(key):
@@ -171,8 +173,25 @@ class ReadersView(SpanView):
             left = None if limit is None else limit - len(rows)
             if left == 0:
                 break
-            rows += super().scan("txn-latest", low, None if high == END else high, reverse=reverse, limit=left)
+            real = self.rows.scan("txn-latest", low, None if high == END else high, reverse=reverse, limit=left)
+            rows += self._under_tombstones(list(real))
         return rows
+
+    def _under_tombstones(self, rows: list[Row]) -> list[Row]:
+        """What the read sees of neighbouring rows. Nearly always one tombstone, or none, decides about all of them."""
+        if not rows:
+            return rows
+        first, last = sorted((rows[0][0], rows[-1][0]))
+        near = self.spans.tombstones.overlapping(first, last + b"\x00")
+        near = [span for span in near if span.commit_ts <= self._ts or self._checks_newer]
+        if not near:
+            return rows
+        newest = max(near, key=lambda span: span.commit_ts)
+        if newest.commit_ts <= self._ts and newest.start <= first and last < newest.end:
+            deletion = encode_version(DELETE, newest.commit_ts, newest.start_ts, newest.commit_ts)
+            commit_ts = deletion[1:9]
+            return [(key, deletion if row[1:9] < commit_ts else row) for key, row in rows]
+        return [(key, deletion_of(self.spans, key, row) or row) for key, row in rows]
 
 
 class PrewrittenView(SpanView):
@@ -199,4 +218,4 @@ def for_readers(rows: View, spans: Spans | None, command: ReadCommand) -> View:
     """The view for a read."""
     if spans is None or isinstance(command, ScanLock):
         return with_spans(rows, spans)
-    return ReadersView(rows, spans, command.version)
+    return ReadersView(rows, spans, command.version, command.isolation is Isolation.RC_CHECK_TS)
