@@ -271,6 +271,61 @@ def test_a_rewrite_from_an_old_class_renames_a_field(db):
     assert b"title" not in db[pack(("table", "issues", "row", "web", 1))]
 
 
+def test_a_rewrite_from_an_old_class_keeps_what_newer_programs_have_written(db):
+    before = make_dataclass("Before", [("name", str, "")], bases=(Short,))
+    after = make_dataclass("After", [("title", str, ""), ("votes", int, 0)], bases=(Short,))
+    declare(db, {}, before).put_many(before("web", number, "old") for number in range(3))
+    new = declare(db, {}, after)
+    new.update(("web", 1), lambda found: replace(found, votes=7))  # this stores the default title
+    new.put_many([after("web", 2, "edited"), after("web", 3, "added")])
+    new.rewrite("title", lambda found: after(found.project, found.number, found.name), old=before)
+    assert [(found.title, found.votes) for found in new.scan()] == [("old", 0), ("old", 7), ("edited", 0), ("added", 0)]
+
+
+def test_a_rewrite_does_not_choose_between_an_old_value_and_one_that_a_factory_may_have_made(db):
+    before = make_dataclass("Before", [("name", str)], bases=(Short,))
+    title = ("title", str, field(default_factory=lambda: "made up"))
+    after = make_dataclass("After", [title], bases=(Short,))
+    declare(db, {}, before).put(before("web", 1, "old"))
+    new = declare(db, {}, after)
+    new.update(("web", 1), lambda found: found)
+
+    def rename(found):
+        return after(found.project, found.number, found.name)
+
+    with pytest.raises(CodecError, match="give Before the field title"):
+        new.rewrite("title", rename, old=before)
+    new.rewrite("title", rename, old=make_dataclass("Both", [title], bases=(before,)))
+    assert new.get(("web", 1)).title == "old"
+
+
+def test_a_rewrite_keeps_a_newer_required_field_and_does_not_overwrite_one_of_a_nested_object(db):
+    owner, newer = (make_dataclass("Owner", [(name, str, "")]) for name in ("name", "login"))
+    before = make_dataclass("Before", [("name", str), ("owner", owner)], bases=(Short,))
+    after = make_dataclass("After", [("title", str), ("owner", newer)], bases=(Short,))
+    declare(db, {}, before).put_many(before("web", number, "old", owner("ann")) for number in (1, 2))
+    new = declare(db, {}, after)
+    new.put_many([after("web", 1, "edited", newer("ann")), after("web", 2, "old", newer("bob"))])
+    with pytest.raises(CodecError, match=r"give Before the field owner\.login"):
+        new.rewrite("names", lambda it: after("web", it.number, it.name, newer(it.owner.name)), old=before, batch=1)
+    assert [(found.title, found.owner.login) for found in new.scan()] == [("edited", "ann"), ("old", "bob")]
+
+
+def test_rows_that_outlive_the_definition_are_indexed_before_an_index_is_used(db):
+    tenant = db.view("tenant/")
+    issues = declare(tenant, SLUG)
+    issues.put(issue(1))
+    with db.transaction(isolation="snapshot") as txn:
+        txn.delete_range(prefix=tenant.prefix)
+        issues.put(issue(2))
+    issues.put(issue(3))
+    with pytest.raises(IndexNotReadyError):
+        issues.index("slug").get("s2")
+    issues.build_indexes()
+    assert numbers(issues.index("slug").scan()) == [2, 3]
+    assert issues.check()
+
+
 def test_a_check_names_what_is_wrong(db):
     issues = declare(db, BY_STATE)
     issues.put_many(map(issue, range(5)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import make_dataclass
-from datetime import UTC, date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
 from enum import Enum, IntEnum
 from typing import Annotated, Any, Literal
@@ -125,3 +125,82 @@ def test_what_pydantic_would_not_read_back_is_refused(db):
             things.put(wrong)
     things.put(kind())
     assert things.get(NOON) == kind()
+
+
+def test_what_pydantic_leaves_out_of_its_json_is_refused(db):
+    pydantic = pytest.importorskip("pydantic")
+    login = pydantic.create_model("Login", digest=(str, pydantic.Field("", exclude=True)))
+    masked = Annotated[str, pydantic.PlainSerializer(lambda text: "*" * len(text))]
+    kind = pydantic.create_model("User", __base__=login, id=(int, 1), logins=(list[login], []), card=(masked, ""))
+    longer = pydantic.create_model("Longer", __base__=login, host=(str, ...))
+    users = db.table("users", kind, key="id")
+    for name, value in [
+        ("digest", "x"),
+        ("logins", [login(digest="x")]),
+        ("logins", [longer(host="x")]),
+        ("card", "1"),
+    ]:
+        with pytest.raises(CodecError, match=f"another value of {name}"):
+            users.put(kind(**{name: value}))
+    users.put(kind(logins=[login()]))
+    assert users.get(1) == kind(logins=[login()])
+
+
+class Autumn(tzinfo):
+    """A zone in the hour that it repeats. Python finds such a time unequal to all times of other zones."""
+
+    def utcoffset(self, moment):
+        return timedelta(hours=2 - moment.fold)
+
+    def dst(self, _moment):
+        return None
+
+
+@pytest.mark.parametrize("make", [make_dataclass, pydantic_model])
+def test_a_time_in_a_repeated_hour_is_stored(db, make):
+    kind = make("Thing", [("id", datetime)])
+    things = db.table("things", kind, key="id")
+    things.put_many(kind(id=NOON.replace(tzinfo=Autumn(), fold=fold)) for fold in (0, 1))
+    assert [thing.id for thing in things.scan()] == [NOON - timedelta(hours=2), NOON - timedelta(hours=1)]
+
+
+def test_a_record_is_refused_that_would_be_read_with_another_key_or_indexed_value(db):
+    def renumber(thing):
+        thing.id += 1
+
+    counting = make_dataclass("Thing", [("id", int)], namespace={"__post_init__": renumber})
+    with pytest.raises(CodecError, match="another value of id"):
+        db.table("counting", counting, key="id").put(counting(1))
+    kind = make_dataclass("Thing", [("id", UUID), ("times", list[datetime])])
+    things = db.table("things", kind, key="id", indexes={"times": flaredb.Each("times")})
+    with pytest.raises(CodecError, match="another value of times"):  # JSON has no seconds in an offset
+        things.put(kind(UUID(int=1), [NOON.replace(tzinfo=timezone(timedelta(minutes=19, seconds=32)))]))
+    things.put(kind(str(UUID(int=1)), (NOON,)))
+    assert things.get(UUID(int=1)) == kind(UUID(int=1), [NOON])
+
+
+def test_text_is_no_value_of_a_field_of_bytes(db):
+    with pytest.raises(TypeError, match="does not fit the field id: bytes"):
+        db.table("things", make_dataclass("Thing", [("id", bytes)]), key="id").delete("abcd")
+
+
+def test_an_earlier_field_that_a_validator_reads_does_not_undo_a_write(db):
+    pydantic = pytest.importorskip("pydantic")
+
+    class Named(pydantic.BaseModel):
+        id: int
+        title: str
+
+        @pydantic.model_validator(mode="before")
+        @classmethod
+        def renamed(cls, data):
+            return data | {"title": data["name"]} if "name" in data else data
+
+    before = make_dataclass("Before", [("id", int), ("name", str), ("other", int)])
+    db.table("things", before, key="id").put(before(1, "old", 7))
+    things = db.table("things", Named, key="id")
+    things.put(Named(id=1, title="new"))
+    assert things.get(1).title == "new"
+    strict = pydantic.create_model("Strict", __config__={"extra": "forbid"}, id=(int, ...), title=(str, ...))
+    db.table("things", strict, key="id").put(strict(id=1, title="newer"))
+    assert msgspec.json.decode(db[pack(("table", "things", "row", 1))]) == {"id": 1, "title": "newer", "other": 7}

@@ -149,6 +149,21 @@ def test_a_scan_does_not_meet_the_rows_again_that_its_transaction_moves(db):
     assert {found.state for found in issues.scan()} == {"zopen"}
 
 
+@pytest.mark.parametrize("limit", [None, 4])
+def test_a_scan_returns_each_row_once_that_its_transaction_moves_within_the_range(db, monkeypatch, limit):
+    monkeypatch.setattr("flaredb.client.tables.sync_reads.ROWS_AT_ONCE", 1)
+    issues = declare(db)
+    issues.put_many(
+        [issue(0, labels=["b", "c"]), issue(1, labels=["d"]), issue(2, labels=["e"]), issue(3, labels=["f"])]
+    )
+    with db.transaction() as txn:
+        mine = issues.within(txn)
+        scan = mine.index("by_label").scan("web", limit=limit)
+        first = next(scan)
+        mine.put_many([issue(0, labels=["c"]), issue(1, labels=["z"]), issue(2, labels=["a", "e"])])
+        assert sorted(numbers([first, *scan])) == [0, 1, 2, 3]
+
+
 def test_entries_expire_with_their_row():
     now = [1_800_000_000.0]
     with MemoryDatabase(MemoryStore(lambda: now[0])) as db:

@@ -111,15 +111,17 @@ class Query(Generic[R]):
                 yield name, name[len(layout.rows) :], data
             return
         size = limit
+        # A row may have several entries. A transaction may also change them while it scans, so it remembers the rows.
+        remembers, returned = isinstance(reader, Transaction) and after is None, set()
         while True:
             read = 0
             async for entries in _chunks(reader.scan(low, high, start_after=after, reverse=reverse, limit=size)):
                 found = await reader.get_many([layout.rows + key for _, key in entries])
                 for (entry, key), row in zip(entries, found, strict=True):
-                    # A row may have several entries, and a transaction may have changed it since its scan began.
                     own = [] if row is None else layout.entries_if_any(index, key, layout.row(key, row))
                     matching = sorted((each for each in own if low <= each < high), reverse=reverse)
-                    if row is not None and matching[:1] == [entry]:
+                    if row is not None and matching and (key not in returned if remembers else matching[0] == entry):
+                        returned.update([key] * remembers)
                         yield entry, key, row
                         if (limit := limit and limit - 1) == 0:
                             return

@@ -19,7 +19,7 @@ from flaredb.client.core.errors import (
 )
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import RecordType
-from flaredb.client.tables.stored import Definition, Row, StoredIndex, shown_key
+from flaredb.client.tables.stored import Definition, Row, StoredIndex, shown_key, span
 from flaredb.client.txn.aio_transaction import Transaction
 
 R = TypeVar("R")
@@ -71,7 +71,8 @@ class Rows(Generic[R]):
         await txn.lock(*names)
         stored, *found = await txn.get_many([layout.definition, *names])
         if stored is None:
-            stored = msgspec.json.encode(self._declared.new_definition(txn.start_ts))
+            is_empty = not await txn.count(*span(layout.rows))  # a delete of a range around it may have left rows
+            stored = msgspec.json.encode(self._declared.new_definition(txn.start_ts, is_empty))
             await txn.put(layout.definition, stored)
         self.definition = self._declared.definition(stored)
         self._guard = txn.join().add(layout.definition, _Guard(layout.definition, stored))
@@ -105,6 +106,8 @@ class Rows(Generic[R]):
             if (record := function(before)) is None:
                 raise TypeError("the function must return the changed record, but has returned None")
             row = source.keeping_unknown(change.old, declared.records.row(record))
+            if source is not declared.records:
+                row = declared.records.keeping_newer(source, change.old, row)
             made.append((declared.key_of(row), row, change.ttl, record))
             change.new = None
         if moved := [key for key, *_ in made if key not in self.changes]:

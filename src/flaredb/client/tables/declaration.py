@@ -65,9 +65,10 @@ class Declaration(Generic[R]):
             raise ValueError(f"{what} can have each field once, and at most one Each")
         return columns
 
-    def new_definition(self, version: int) -> Definition:
-        """The definition of a table that has no rows yet."""
-        return Definition(FORMAT, self.key, tuple(replace(index, version=version) for index in self.indexes.values()))
+    def new_definition(self, version: int, is_empty: bool = True) -> Definition:
+        """The definition of a table that has none. Without rows, its indexes are complete."""
+        indexes = tuple(replace(index, version=version, ready=is_empty) for index in self.indexes.values())
+        return Definition(FORMAT, self.key, indexes)
 
     def definition(self, data: bytes | None) -> Definition:
         """The stored definition, or that of an empty table. Errors: TableError if it has another key."""
@@ -134,6 +135,9 @@ def packed(columns: tuple[Column, ...], values: tuple[Any, ...], is_whole: bool 
     """The bytes for values of the first columns, or of all. Errors: TypeError, ValueError."""
     if len(values) > len(columns) or (is_whole and len(values) < len(columns)):
         raise ValueError(f"{values!r:.200} does not have a value for each of {described(columns)}, in a tuple")
+    for column, value in zip(columns, values, strict=False):
+        if column.type == "bytes" and isinstance(value, str):  # it would be taken for base64, as in a row
+            raise TypeError(f"{value!r:.80} does not fit the field {column}")
     return pack(tuple(map(Column.part, columns, values)))
 
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, is_dataclass
+from datetime import datetime
 from difflib import get_close_matches
+from enum import Enum
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -13,10 +16,11 @@ from msgspec import NODEFAULT, UNSET, inspect
 from flaredb import codecs
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import TYPES, Column, Row
+from flaredb.tuples import pack
 
 R = TypeVar("R")
 
-_LISTS = (list, tuple, set, frozenset)
+_COLLECTIONS = (list, tuple, set, frozenset, dict)
 _NAMES = {
     inspect.StrType: "str",
     inspect.IntType: "int",
@@ -53,6 +57,7 @@ class RecordType(Generic[R]):
             each.name: _Field(each.encode_name, each.type, each.default, each.default_factory) for each in info.fields
         }
         self._codec = codecs.json(kind)
+        self._columns: dict[str, Column] = {}
 
     def decode(self, data: bytes) -> R:
         """The record of a stored row. Errors: whatever the class raises."""
@@ -75,7 +80,11 @@ class RecordType(Generic[R]):
 
     def _checked_row(self, record: R) -> Row:
         data = self._codec.encode_value(record)
-        self.decode(data)
+        read = self.decode(data)
+        for name, column in self._columns.items():
+            given, found = getattr(record, name, UNSET), getattr(read, name, UNSET)
+            if given != found and _packed(column, given) != _packed(column, found):
+                raise ValueError(f"its JSON gives another value of {name}")
         row: Row = msgspec.json.decode(data)
         for name, field in self._fields.items():
             if field.stored_name not in row and (omitted := getattr(record, name, UNSET)) is not UNSET:
@@ -84,15 +93,35 @@ class RecordType(Generic[R]):
 
     def keeping_unknown(self, old: Row, new: Row) -> Row:
         """``new`` with the fields of ``old`` that this class does not know. Errors: CodecError if that is ambiguous."""
-        try:
-            seen = self.row(self.decode(msgspec.json.encode(old)))
-        except Exception:  # a row that does not decode can still be replaced
-            seen = {field.stored_name: None for field in self._fields.values()}
-        merged: Row = self._merged(old, seen, new, "")
+        merged: Row = self._merged(old, self._seen(old), new, "")
         return merged
 
+    def keeping_newer(self, source: RecordType[Any], old: Row, new: Row) -> Row:
+        """``new``, which a function has made of ``old`` as a ``source``, with the values that it could not see.
+
+        A default is no such value, since every write stores it. Errors: CodecError where one cannot tell.
+        """
+        fields, kept = {field.stored_name: field for field in self._fields.values()}, {}
+        for path in _replaced_unseen(old, source._seen(old), new):
+            field = fields.get(path[0]) if len(path) == 1 else None
+            if field and old[path[0]] == self._default(field):
+                continue
+            if not field or (callable(field.factory) and field.factory not in _COLLECTIONS and old.keys() - new.keys()):
+                raise CodecError(
+                    "this rewrite would replace a value that a newer program may have written: give "
+                    f"{source.kind.__name__} the field {'.'.join(path)}, so that the function can choose"
+                )
+            kept[path[0]] = old[path[0]]
+        return new | kept
+
+    def _seen(self, old: Row) -> Row:
+        """What is left of a row after this class has read and written it."""
+        try:
+            return self.row(self.decode(msgspec.json.encode(old)))
+        except Exception:  # a row that does not decode can still be replaced
+            return {field.stored_name: None for field in self._fields.values()}
+
     def _merged(self, old: Any, seen: Any, new: Any, path: str) -> Any:
-        """``seen``: what is left of ``old`` after this class has read and written it."""
         if not _has_more(old, seen) or type(new) is not type(old):
             return new
         if isinstance(old, list):
@@ -124,9 +153,13 @@ class RecordType(Generic[R]):
                 f"{where} cannot be part of a key: it needs exactly one of the types {', '.join(TYPES)}, or an enum "
                 "of one, and may also be None"
             )
-        default = [] if field.factory in _LISTS else field.default
-        is_constant = default is not NODEFAULT and default is not UNSET
-        return Column(field.stored_name, names.pop(), each, self._plain(default) if is_constant else UNSET)
+        self._columns[name] = Column(field.stored_name, names.pop(), each, self._default(field))
+        return self._columns[name]
+
+    def _default(self, field: _Field) -> Any:
+        """As it is in a row; UNSET if the field has no constant one."""
+        default = field.factory() if field.factory in _COLLECTIONS else field.default
+        return UNSET if default is NODEFAULT or default is UNSET else self._plain(default)
 
     def _type_names(self, info: inspect.Type) -> set[str]:
         if isinstance(info, inspect.EnumType):
@@ -147,6 +180,7 @@ class _PydanticType(RecordType[R]):
 
         self.kind = kind
         self._adapter: Any = TypeAdapter(kind)
+        self._columns = {}
         self._fields = {
             name: _Field(
                 name,
@@ -161,11 +195,28 @@ class _PydanticType(RecordType[R]):
         record: R = self._adapter.validate_json(data, by_alias=False, by_name=True)
         return record
 
+    def keeping_unknown(self, old: Row, new: Row) -> Row:
+        """A validator may read a field that the model lacks, such as an earlier name. That one is not kept."""
+        merged = super().keeping_unknown(old, new)
+        if merged == new or not self._differ(new, merged):
+            return merged
+        kept = {name: value for name, value in merged.items() if not self._differ(new, new | {name: value})}
+        if names := [name for name in new if name not in kept]:
+            raise CodecError(f"stored fields in {', '.join(names)} would undo this write: remove them by a rewrite")
+        return kept
+
+    def _differ(self, one: Row, other: Row) -> bool:
+        """True if both rows are records, but not the same."""
+        try:
+            first, second = (_comparable(self.decode(msgspec.json.encode(row))) for row in (one, other))
+        except Exception:
+            return False
+        return bool(first != second)
+
     def _checked_row(self, record: R) -> Row:
-        options = {"by_alias": False, "round_trip": True, "warnings": False}
-        data = self._adapter.dump_json(record, **options)
-        given, read = (self._adapter.dump_python(each, **options) for each in (record, self.decode(data)))
-        if changed := [name for name in given if given[name] != read.get(name)]:  # as a SecretStr or infinity does
+        data = self._adapter.dump_json(record, by_alias=False, round_trip=True, warnings=False)
+        given, read = _comparable(record), _comparable(self.decode(data))
+        if changed := [name for name in given if given[name] != read.get(name)]:  # as a SecretStr or exclude=True does
             raise ValueError(f"its JSON gives another value of {', '.join(changed)}")
         row: Row = msgspec.json.decode(data)
         return row
@@ -183,7 +234,7 @@ class _PydanticType(RecordType[R]):
     def _plain(self, value: Any) -> Any:
         from pydantic_core import to_jsonable_python
 
-        return to_jsonable_python(value)
+        return to_jsonable_python(value, by_alias=False)
 
 
 def record_type(kind: type[R]) -> RecordType[R]:
@@ -208,6 +259,36 @@ def _alternatives(info: inspect.Type) -> list[inspect.Type]:
     if isinstance(info, inspect.UnionType):
         return [found for each in info.types for found in _alternatives(each)]
     return [] if isinstance(info, inspect.NoneType) else [info]
+
+
+def _packed(column: Column, value: Any) -> set[bytes]:
+    return {pack((column.part(item),)) for item in ((value or ()) if column.each else [value])}
+
+
+def _comparable(value: Any) -> Any:
+    """The content of a record, whatever its serializers make of it. Objects that cannot be compared count by type."""
+    if names := getattr(type(value), "__pydantic_fields__", None) or getattr(type(value), "__dataclass_fields__", None):
+        value = {name: getattr(value, name, None) for name in names} | (getattr(value, "model_extra", None) or {})
+    if isinstance(value, Mapping):
+        return {name: _comparable(item) for name, item in value.items()}
+    if isinstance(value, list | tuple | deque):
+        return [_comparable(item) for item in value]
+    if isinstance(value, datetime):  # in an hour that its zone repeats, it equals no time of another zone
+        return pack((value,))
+    if isinstance(value, Enum):
+        return _comparable(value.value)
+    has_value = isinstance(value, Hashable) and type(value).__eq__ is not object.__eq__
+    return value if has_value or isinstance(value, set) else type(value)
+
+
+def _replaced_unseen(old: Any, seen: Any, new: Any) -> Iterator[tuple[str, ...]]:
+    """The paths of the fields that ``seen`` lacks, and that differ between ``old`` and ``new``."""
+    if isinstance(old, dict) and isinstance(seen, dict) and isinstance(new, dict):
+        for name in old:
+            if name in seen:
+                yield from ((name, *path) for path in _replaced_unseen(old[name], seen[name], new.get(name)))
+            elif name in new and new[name] != old[name]:
+                yield (name,)
 
 
 def _has_more(old: Any, seen: Any) -> bool:
