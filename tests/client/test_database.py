@@ -272,3 +272,11 @@ def test_errors_lead_to_the_same_kind_of_data():
 def test_open_says_what_a_location_is(location):
     with pytest.raises(TypeError, match="a path or a URL"):
         flaredb.open(location)
+
+
+def test_a_snapshot_that_has_ended_says_so():
+    with MemoryDatabase() as db:
+        with db.snapshot() as snapshot:
+            pass
+        with pytest.raises(ClosedError, match="this snapshot has ended"):
+            snapshot.get(b"k")

@@ -15,6 +15,7 @@ READS = {
     "ttl": lambda on: on.ttl(b"k2"),
     "scan": lambda on: list(on.scan(prefix=b"k")),
     "count": lambda on: on.count(prefix=b"k"),
+    "page": lambda on: on.page(b"k").records,
     "items": lambda on: list(on.items(b"k")),
     "in": lambda on: b"k2" in on,
 }

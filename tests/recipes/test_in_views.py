@@ -3,7 +3,7 @@
 import math
 import threading
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pytest
 
@@ -134,6 +134,22 @@ def test_an_impossible_delay_is_refused(rig, delay):
     with pytest.raises(ValueError, match="delay must be"):
         Queue(rig.db, b"q/").put(b"job", delay=delay)
     assert rig.db.count() == 0
+
+
+@pytest.mark.parametrize("time", [datetime(2030, 1, 1), "60", None])
+def test_a_time_of_another_type_is_named(time):
+    with MemoryDatabase() as db:
+        for call in (lambda: Queue(db, b"q/").put(b"job", delay=time), lambda: Lock(db, b"lock", ttl=time)):
+            with pytest.raises(TypeError, match=f"seconds or a timedelta, not {type(time).__name__}"):
+                call()
+
+
+def test_a_tuple_is_refused_as_the_prefix_of_a_view_or_recipe():
+    with MemoryDatabase() as db:
+        view = db.view("t/", codecs.tuple_keys())
+        for call in (view.view, lambda key: Queue(view, key)):
+            with pytest.raises(TypeError, match="must be text or bytes, also where keys are tuples"):
+                call(("web",))
 
 
 async def test_an_asyncio_worker_in_a_view_wakes_for_a_delayed_job():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from typing import SupportsFloat
 
 
 def check_at_least(minimum: int, **arguments: float) -> None:
@@ -13,5 +14,7 @@ def check_at_least(minimum: int, **arguments: float) -> None:
 
 
 def seconds_of(time: float | timedelta) -> float:
-    """A time that was given in seconds or as a timedelta."""
+    """A time that was given in seconds or as a timedelta. Errors: TypeError."""
+    if not isinstance(time, timedelta | SupportsFloat):
+        raise TypeError(f"a time must be a number of seconds or a timedelta, not {type(time).__name__}")
     return time.total_seconds() if isinstance(time, timedelta) else time

@@ -84,7 +84,7 @@ class Snapshot(_Reads):
         await self._run(self._operations.roll_back())
 
 
-class UncheckedReads(AsyncReads, AsyncDictReads):
+class UncheckedReads(AsyncReads, Paging, AsyncDictReads):
     """A transaction's reads that cause no conflicts, by ``txn.unchecked``."""
 
     def __init__(self, txn: Transaction) -> None:

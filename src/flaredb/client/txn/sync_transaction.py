@@ -82,7 +82,7 @@ class Snapshot(_Reads):
         self._run(self._operations.roll_back())
 
 
-class UncheckedReads(SyncReads, DictReads):
+class UncheckedReads(SyncReads, Paging, DictReads):
     """A transaction's reads that cause no conflicts, by ``txn.unchecked``."""
 
     def __init__(self, txn: Transaction) -> None:

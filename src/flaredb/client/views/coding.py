@@ -58,6 +58,8 @@ class Coding(Generic[K, V]):
 
     def below(self, prefix: Buffer | str, codec: Name | Codec[Any, Any] | None) -> Coding[Any, Any]:
         """The coding of a view inside this one. Errors: TypeError, ValueError."""
+        if isinstance(prefix, tuple):
+            raise TypeError("the prefix of a view or recipe must be text or bytes, also where keys are tuples")
         stem = prefix.encode() if isinstance(prefix, str) else as_bytes(prefix, "the prefix")
         return Coding(self.codec if codec is None else codec_of(codec), self.prefix + stem)
 

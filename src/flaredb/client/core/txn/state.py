@@ -203,6 +203,8 @@ class TxnState:
     def check_open(self) -> None:
         """Errors: ClosedError if the transaction has ended."""
         if self.phase is not Phase.OPEN:
+            if self.is_snapshot and self.phase is Phase.ROLLED_BACK:
+                raise ClosedError("this snapshot has ended with its block; take another")
             raise ClosedError(f"this transaction {self.phase.value}; begin another")
 
     def deadline_ms(self, now_ms: int, timeout_ms: int | None = None) -> int:
