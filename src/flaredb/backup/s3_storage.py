@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import urlsplit
 
+from flaredb.backup.manifest import CHUNKS
 from flaredb.backup.storage import FileMissing, StorageError, retried
 from flaredb.model.errors import ConfigError
 
@@ -32,7 +33,7 @@ class S3Storage:
         self._bucket = bucket
         self._prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
         self._written_s: dict[str, float] = {}
-        """When the listed objects were written."""
+        """When the listed chunks were written."""
 
     @classmethod
     def open(cls, url: str) -> S3Storage:
@@ -79,7 +80,7 @@ class S3Storage:
                     raise StorageError(f"s3://{self._bucket}/{self._prefix}{prefix} cannot be listed to its end")
                 for item in page.get("Contents", ()):
                     name = item["Key"].removeprefix(self._prefix)
-                    if "LastModified" in item:
+                    if "LastModified" in item and name.startswith(CHUNKS):
                         self._written_s[name] = item["LastModified"].timestamp()
                     yield name
         except (BotoCoreError, ClientError) as error:
