@@ -262,3 +262,35 @@ def test_a_mistake_is_named(db, call, error, text):
     with pytest.raises(error, match=text):
         call(db)
     assert db.count() == 0
+
+
+def test_get_takes_a_default(db):
+    issues = declare(db)
+    issues.put(issue(1))
+    assert (issues.get(("web", 1), "none"), issues.get(("web", 2), "none")) == (issue(1), "none")
+    assert (issues.index("slug").get("s1", "none"), issues.index("slug").get("s2", "none")) == (issue(1), "none")
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_unchecked_reads_of_a_table_cause_no_conflict(db, mode):
+    issues = declare(db)
+    issues.put(issue(1))
+    with db.transaction(**mode) as txn:
+        issues.within(txn).put(issue(2))
+        unchecked = issues.within(txn.unchecked)
+        for later in (3, 4):
+            by_state = unchecked.index("by_state")
+            assert numbers(by_state.scan("web")) == numbers(by_state.page("web").records) == [1, 2]
+            assert (unchecked.count(), unchecked.get(("web", 1)), unchecked.get(("web", 3))) == (2, issue(1), None)
+            issues.put_many([issue(later), issue(1, votes=later)])
+    assert issues.count() == 4
+
+
+async def test_a_progress_that_would_never_be_called_is_refused():
+    async def report(_progress):
+        pass
+
+    async with AsyncMemoryDatabase() as db:
+        for progress in (report, True):
+            with pytest.raises(TypeError, match="progress must be a function, and not an async one"):
+                await declare(db).rewrite("all", lambda record: record, progress=progress)

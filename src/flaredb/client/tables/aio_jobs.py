@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from inspect import iscoroutinefunction
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -58,6 +59,8 @@ class Jobs(Generic[R]):
     ) -> None:
         if isinstance(batch, bool) or not isinstance(batch, int) or batch < 1:
             raise ValueError(f"batch must be a number of rows from 1 on, not {batch!r}")
+        if progress is not None and (not callable(progress) or iscoroutinefunction(progress)):
+            raise TypeError(f"progress must be a function, and not an async one: {progress!r}")
         self._db = db
         self._declared = declared
         self._layout = declared.layout

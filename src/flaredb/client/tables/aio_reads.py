@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
 from contextlib import nullcontext
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, overload
 
 from flaredb.client.pages import Page, PageQuery
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.declaration import Declaration, as_tuple, bounds, packed
 from flaredb.client.tables.stored import StoredIndex
-from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.joining import client_of
 
 R = TypeVar("R")
+T = TypeVar("T")
+
+Reader = Transaction | Snapshot | UncheckedReads
 
 ROWS_AT_ONCE = 256
 
@@ -28,9 +31,7 @@ class Query(Generic[R]):
     class; TableError if the table is stored with another key or index; IndexNotReadyError; those of the database.
     """
 
-    def __init__(
-        self, source: Source | Transaction | Snapshot, declared: Declaration[R], index: str | None = None
-    ) -> None:
+    def __init__(self, source: Source | Reader, declared: Declaration[R], index: str | None = None) -> None:
         self._source = source
         self._declared = declared
         self._index = index
@@ -76,9 +77,7 @@ class Query(Generic[R]):
             return rows
 
     def _moment(self) -> Any:
-        return (
-            nullcontext(self._source) if isinstance(self._source, Transaction | Snapshot) else self._source.snapshot()
-        )
+        return nullcontext(self._source) if isinstance(self._source, Reader) else self._source.snapshot()
 
     async def _range(self, reader: Any, wanted: tuple[bytes, bytes]) -> tuple[StoredIndex | None, bytes, bytes]:
         layout = self._declared.layout
@@ -89,14 +88,14 @@ class Query(Generic[R]):
 
     async def _scan(self, wanted: tuple[bytes, bytes], reverse: bool, limit: int | None) -> AsyncIterator[R]:
         # Without "with": an iterator may be dropped half way, and the snapshot ends when it is collected.
-        reader = self._source if isinstance(self._source, Transaction | Snapshot) else self._source.snapshot()
+        reader = self._source if isinstance(self._source, Reader) else self._source.snapshot()
         index, low, high = await self._range(reader, wanted)
         async for _, key, data in self._rows(reader, index, low, high, reverse, limit):
             yield self._declared.decode(key, data)
 
     async def _rows(
         self,
-        reader: Transaction | Snapshot,
+        reader: Reader,
         index: StoredIndex | None,
         low: bytes,
         high: bytes,
@@ -112,7 +111,7 @@ class Query(Generic[R]):
             return
         size = limit
         # A row may have several entries. A transaction may also change them while it scans, so it remembers the rows.
-        remembers, returned = isinstance(reader, Transaction) and after is None, set()
+        remembers, returned = not isinstance(reader, Snapshot) and after is None, set()
         while True:
             read = 0
             async for entries in _chunks(reader.scan(low, high, start_after=after, reverse=reverse, limit=size)):
@@ -134,13 +133,17 @@ class Query(Generic[R]):
 class Index(Query[R]):
     """An index of a table, by ``table.index(name)``. Records with equal values are in the order of their keys."""
 
-    async def get(self, values: Any) -> R | None:
-        """The record that has these values in a unique index; None if there is none."""
+    @overload
+    async def get(self, values: Any) -> R | None: ...
+    @overload
+    async def get(self, values: Any, default: T) -> R | T: ...
+    async def get(self, values: Any, default: Any = None) -> Any:
+        """The record that has these values in a unique index; ``default`` if there is none."""
         assert self._index is not None
         if not self._declared.index(self._index).unique or None in as_tuple(values):
             raise ValueError(f"index {self._index!r} may have several records with {values!r:.200}: use scan or page")
         packed(self._columns, as_tuple(values), is_whole=True)
-        return next(iter((await self.page(values, limit=1)).records), None)
+        return next(iter((await self.page(values, limit=1)).records), default)
 
 
 class TableReads(Query[R]):
@@ -150,12 +153,16 @@ class TableReads(Query[R]):
         """A declared index. Does no I/O. Errors: ValueError for another name."""
         return Index(self._source, self._declared, self._declared.index(name).name)
 
-    async def get(self, key: Any) -> R | None:
-        """The record of a key; None if there is none."""
+    @overload
+    async def get(self, key: Any) -> R | None: ...
+    @overload
+    async def get(self, key: Any, default: T) -> R | T: ...
+    async def get(self, key: Any, default: Any = None) -> Any:
+        """The record of a key; ``default`` if there is none."""
         wanted = self._declared.packed_key(key)
         await self._confirm_key()
         data = await self._source.get(self._declared.layout.rows + wanted)
-        return None if data is None else self._declared.decode(wanted, data)
+        return default if data is None else self._declared.decode(wanted, data)
 
     async def get_many(self, keys: Iterable[Any]) -> list[R | None]:
         """The records of many keys, in the order of ``keys``; None for a key without one."""

@@ -14,7 +14,7 @@ from flaredb.client.tables.declaration import Declaration, bounds
 from flaredb.client.tables.records import record_type
 from flaredb.client.tables.results import Progress, TableCheck
 from flaredb.client.tables.stored import values_of
-from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
 from flaredb.client.views.aio_watch import TypedWatch
 from flaredb.client.views.coding import Coding
@@ -52,10 +52,13 @@ class Table(TableWrites[R]):
     @overload
     def within(self, txn: Transaction | TypedTransaction[Any, Any]) -> TableWrites[R]: ...
     @overload
-    def within(self, txn: Snapshot | TypedSnapshot[Any, Any]) -> TableReads[R]: ...
+    def within(self, txn: Snapshot | TypedSnapshot[Any, Any] | UncheckedReads) -> TableReads[R]: ...
     def within(self, txn: Any) -> TableReads[R]:
-        """This table as a part of a transaction or snapshot. Errors: ValueError if that is of another database."""
-        found = joined(self._source, txn, (Transaction, Snapshot))
+        """This table as a part of a transaction or snapshot, or its reads in ``txn.unchecked``.
+
+        Errors: ValueError if that is of another database.
+        """
+        found = joined(self._source, txn, (Transaction, Snapshot, UncheckedReads))
         if isinstance(found, Transaction):
             return TableWrites(found, self._declared)
         return TableReads(found, self._declared)

@@ -14,7 +14,7 @@ from flaredb.client.tables.sync_jobs import BATCH_ROWS, Jobs
 from flaredb.client.tables.sync_reads import TableReads
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.tables.sync_writes import TableWrites
-from flaredb.client.txn.sync_transaction import Snapshot, Transaction
+from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import client_of, joined
 from flaredb.client.views.sync_transaction import TypedSnapshot, TypedTransaction
@@ -52,10 +52,13 @@ class Table(TableWrites[R]):
     @overload
     def within(self, txn: Transaction | TypedTransaction[Any, Any]) -> TableWrites[R]: ...
     @overload
-    def within(self, txn: Snapshot | TypedSnapshot[Any, Any]) -> TableReads[R]: ...
+    def within(self, txn: Snapshot | TypedSnapshot[Any, Any] | UncheckedReads) -> TableReads[R]: ...
     def within(self, txn: Any) -> TableReads[R]:
-        """This table as a part of a transaction or snapshot. Errors: ValueError if that is of another database."""
-        found = joined(self._source, txn, (Transaction, Snapshot))
+        """This table as a part of a transaction or snapshot, or its reads in ``txn.unchecked``.
+
+        Errors: ValueError if that is of another database.
+        """
+        found = joined(self._source, txn, (Transaction, Snapshot, UncheckedReads))
         if isinstance(found, Transaction):
             return TableWrites(found, self._declared)
         return TableReads(found, self._declared)
