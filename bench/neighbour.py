@@ -3,6 +3,7 @@
 One client does a get and a put after the other. Meanwhile another process asks the same store for the worst that one
 client can ask for (disturb.py), or the store sends a snapshot, or splits a region. The table has p50, p99 and the
 longest in milliseconds, and the p99 as a multiple of the calm one, measured just before.
+For a flood (flood.py) it also has the calls per second of the flood, and their share of those without the neighbour.
 The store has a core for itself, and run as root the neighbour goes first on the others: what is measured is the store,
 not who gets a core. Puts wait for the disk: --data-dir /dev/shm leaves it out.
 """
@@ -23,6 +24,7 @@ from typing import Any
 
 from bench.demo import await_true, pause
 from bench.disturb import LARGE, QUEUE, SMALL
+from bench.flood import FLOODS
 from bench.move_rig import SETTLE_SECONDS_MAX, MoveRig, rss_bytes
 
 import flaredb
@@ -48,6 +50,7 @@ WORK = {
     "load": "puts 500,000 small rows, 10,000 in each call",
     "split": "a region splits",
     "snapshot": "a snapshot leaves for a new store",
+    **FLOODS,
     "delete": "deletes the small rows as a range, counts again",
     "huge": "puts 50 values of 5 MB",
 }
@@ -72,7 +75,7 @@ def latency_of(seconds: list[float]) -> Latency:
 # ---------------------------------------------------------------- the neighbour's process
 
 
-def be_neighbour(pd_address: str) -> None:
+def be_neighbour(pd_address: str, is_transactional: bool) -> None:
     """Get and put without pause; for every line of standard input print what was measured since the last."""
     _go_first()
     asked, ended = threading.Event(), threading.Event()
@@ -85,7 +88,8 @@ def be_neighbour(pd_address: str) -> None:
     threading.Thread(target=listen, daemon=True).start()
     gets: list[float] = []
     puts: list[float] = []
-    with flaredb.connect(pd_address, timeout=60) as client:
+    connect: Any = flaredb.open if is_transactional else flaredb.connect
+    with connect(pd_address, timeout=60) as client:
         client.put(b"neighbour", b"value")
         while not ended.is_set():
             began = time.perf_counter()
@@ -104,8 +108,9 @@ def be_neighbour(pd_address: str) -> None:
 class Neighbour:
     """The process that runs ``be_neighbour``, as a context manager."""
 
-    def __init__(self, pd_address: str) -> None:
+    def __init__(self, pd_address: str, is_transactional: bool) -> None:
         command = [sys.executable, "-m", "bench.neighbour", "--be-neighbour", pd_address]
+        command += ["--transactional"] * is_transactional
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def __enter__(self) -> Neighbour:
@@ -156,6 +161,11 @@ def disturb(rig: MoveRig, name: str) -> None:
         subprocess.run([sys.executable, "-m", "bench.disturb", name, rig.pd_address], check=True)
 
 
+def flood(rig: MoveRig, name: str) -> float:
+    """Until it is over. Returns its calls per second."""
+    return float(subprocess.check_output([sys.executable, "-m", "bench.flood", name, rig.pd_address]))
+
+
 def _first_region(rig: MoveRig) -> int:
     """One with small rows."""
     return max((region.meta.start_key, region.id) for region in rig.regions() if region.meta.start_key <= A_ROW)[1]
@@ -192,15 +202,18 @@ def _go_first() -> None:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
 
 
-def measure(names: list[str], mib: int, jobs: int, data_dir: str | None) -> None:
+def measure(names: list[str], mib: int, jobs: int, data_dir: str | None, is_transactional: bool) -> None:
     """Print the table, a row as soon as it is known."""
     with MoveRig(1, (), data_dir, CONFIG) as rig:
         rig.hold_still()
         fill(rig, mib, jobs)
         pid = rig.local.stores[0].child.pid
         print(f"{'meanwhile':52}{'get p50':>8}{'p99':>7}{'longest':>8}{'x calm':>7}", end="")
-        print(f"{'put p50':>9}{'p99':>7}{'longest':>8}{'x calm':>7}{'seconds':>9}{'+MiB':>6}")
-        with Cores(pid) as cores, Neighbour(rig.pd_address) as neighbour:
+        print(f"{'put p50':>9}{'p99':>7}{'longest':>8}{'x calm':>7}{'seconds':>9}{'+MiB':>6}", end="")
+        print(f"{'calls/s':>9}{'kept':>6}")
+        with Cores(pid):
+            alone = {name: flood(rig, name) for name in names if name in FLOODS}
+        with Cores(pid) as cores, Neighbour(rig.pd_address, is_transactional) as neighbour:
             pause(CALM_SECONDS)
             for name in names:
                 if name == "snapshot":
@@ -209,10 +222,15 @@ def measure(names: list[str], mib: int, jobs: int, data_dir: str | None) -> None
                 pause(CALM_SECONDS)
                 calm = neighbour.take()
                 before_bytes, began = rss_bytes(pid), time.monotonic()
-                disturb(rig, name)
+                kept = ""
+                if name in FLOODS:
+                    per_s = flood(rig, name)
+                    kept = f"{per_s:>9.0f}{per_s / alone[name]:>6.0%}"
+                else:
+                    disturb(rig, name)
                 took_s = time.monotonic() - began
                 _print_row(WORK[name].format(mib=mib, jobs=jobs), neighbour.take(), calm, took_s, end="")
-                print(f"{(rss_bytes(pid) - before_bytes) // MIB:>6}", flush=True)
+                print(f"{(rss_bytes(pid) - before_bytes) // MIB:>6}{kept}", flush=True)
 
 
 def _print_row(
@@ -228,19 +246,21 @@ def _print_row(
 def main(argv: list[str] | None = None) -> None:
     """Print every row asked for."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--only", default=",".join(WORK), help="with commas between")
+    parser.add_argument("--only", default=",".join(WORK), help='with commas between; "floods" stands for all of those')
     parser.add_argument("--mib", type=int, default=1024, help="small rows")
     parser.add_argument("--jobs", type=int, default=500_000, help="finished jobs of the queue")
     parser.add_argument("--data-dir", default=None, help="on the disk to measure")
+    parser.add_argument("--transactional", action="store_true", help="the neighbour uses a database, not raw calls")
     parser.add_argument("--be-neighbour", metavar="PD", help=argparse.SUPPRESS)
     arguments = parser.parse_args(argv)
     if arguments.be_neighbour:
-        be_neighbour(arguments.be_neighbour)
+        be_neighbour(arguments.be_neighbour, arguments.transactional)
         return
-    names = arguments.only.split(",")
+    names = arguments.only.replace("floods", ",".join(FLOODS)).split(",")
     if not set(names) <= set(WORK):
         parser.error(f"--only takes some of {','.join(WORK)}")
-    measure([name for name in WORK if name in names], arguments.mib, arguments.jobs, arguments.data_dir)
+    chosen = [name for name in WORK if name in names]
+    measure(chosen, arguments.mib, arguments.jobs, arguments.data_dir, arguments.transactional)
 
 
 if __name__ == "__main__":

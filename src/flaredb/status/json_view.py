@@ -54,11 +54,12 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
 
 
 def json_of_view(view: View) -> dict[str, Any]:
-    """The view in the form of ``flaredb status -o json``, plus each store's rates; null if not known."""
+    """The view in the form of ``flaredb status -o json``, plus each store's rates (or null) and the busiest clients."""
     found = json_view(view.facts, view.verdict)
     for store in found["stores"]:
         known = view.rates.get(store["id"])
         store["rates"] = None if known is None else rates_json(known)
+    found["clients"] = [asdict(load) for load in view.clients]
     found["at"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(view.at_s))
     return found
 

@@ -7,6 +7,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from flaredb.status.clients import ClientLoad, busiest_clients
 from flaredb.status.facts import ClusterFacts
 from flaredb.status.gather import facts_of, held_regions, list_regions, list_stores, reaches, status_addresses
 from flaredb.status.pd_answers import (
@@ -41,6 +42,9 @@ class View:
     at_s: float = 0.0
     """Unix seconds."""
 
+    clients: tuple[ClientLoad, ...] = ()
+    """The busiest first."""
+
 
 class Poller:
     """Collects the state of a cluster on each ``poll``. Not thread-safe."""
@@ -73,20 +77,21 @@ class Poller:
                 if known is not None:
                     found[store_id] = known
         self._samples = samples
+        answering = {store_id: addresses[store_id] for store_id in samples}
+        clients = busiest_clients(ask_stores(answering, "/clients", self._pd.tls).values())
         if not failure:
             try:
                 began_s = time.monotonic()
                 regions = list_regions(self._pd)
                 self.listing_s = time.monotonic() - began_s
                 reach = reaches(self._listed, pages, self._pd.hosts)
-                answering = {store_id: addresses[store_id] for store_id in samples}
                 held = held_regions(ask_stores(answering, "/regions?sound", self._pd.tls))
                 self._facts = facts_of(self._pd, self._listed, reach, regions, held)
                 self._regions = tuple(regions)
             except (PdUnreachable, PdRefused) as error:
                 failure = str(error)
         verdict = judge(self._facts) if self._facts is not None and not failure else unreachable(failure)
-        return View(verdict, self._facts, found, self._regions, time.time())
+        return View(verdict, self._facts, found, self._regions, time.time(), clients)
 
 
 class PollingThread:

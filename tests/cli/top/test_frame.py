@@ -9,6 +9,7 @@ from rich.console import Console
 
 from flaredb.cli.top.command import SORT_NAMES
 from flaredb.cli.top.frame import SORTS, frame, frame_json, store_rows
+from flaredb.status.clients import ClientLoad
 from flaredb.status.facts import ClusterFacts, Reach
 from flaredb.status.pd_answers import (
     Region,
@@ -53,6 +54,14 @@ def test_picture_of_a_healthy_cluster() -> None:
     assert found[5].split()[:10] == ["1", "Up", "0", "2", "0", "1,234", "56", "3.34M", "19.5K", "12.3"]
     assert found[7].split()[-11:-3] == ["-"] * 8, "the third store was asked once only"
     assert found[-1] == "q ends"
+
+
+def test_the_busiest_clients_are_shown_as_plain_text() -> None:
+    loads = (ClientLoad("[/b]\x1b[2J", 9, 1234, 0, 2048, 3, 7, True), *(ClientLoad(f"app{n}") for n in range(9)))
+    found = lines(view(count=50, clients=loads), height=30)
+    assert ["[/b]\\x1b[2J", "1,234", "0", "2K", "3", "7", "yes"] in [line.split() for line in found]
+    assert len(found) <= 30
+    assert frame_json(view(clients=loads))["clients"][1]["client"] == "app0"
 
 
 def test_a_store_that_is_down_is_shown_as_such() -> None:

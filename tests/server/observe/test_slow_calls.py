@@ -48,7 +48,7 @@ def test_slow_requests_are_logged_but_few_of_each_minute(caplog: pytest.LogCaptu
     with caplog.at_level(logging.WARNING):
         calls.note(5, SlowCall(0.9, int(time.time()), "raw_get", 7, 1))
         assert not caplog.records
-        calls.note(5, SlowCall(1.5, int(time.time()), "raw_put", 7, 3, steps_s=0.1, disk_s=1.2))
+        calls.note(5, SlowCall(1.5, int(time.time()), "raw_put", 7, 3, steps_s=0.1, disk_s=1.2, client="a"))
     (record,) = caplog.records
     assert record.getMessage() == "slow request"
     assert record.__dict__["fields"] == {
@@ -58,6 +58,8 @@ def test_slow_requests_are_logged_but_few_of_each_minute(caplog: pytest.LogCaptu
         "took_ms": 1500,
         "steps_ms": 100,
         "disk_ms": 1200,
+        "client": "a",
+        "busiest_client": "",
     }
     for _ in range(KEPT_PER_MINUTE):
         calls.note(6, SlowCall(2, int(time.time()), "raw_put", 7, 1))

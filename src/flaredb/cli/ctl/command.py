@@ -20,6 +20,7 @@ _HERE = "flaredb.cli.ctl"
         "scheduler": (f"{_HERE}.scheduler:scheduler", "who orders moves: show, add, remove, pause"),
         "config": (f"{_HERE}.config:config", "settings: show, set"),
         "rights": (f"{_HERE}.rights:rights", "rights by prefix: show, grant, revoke, enable"),
+        "client": (f"{_HERE}.client:client", "clients: show the busiest, limit, unlimit"),
         "why": (f"{_HERE}.why:why", "why something is or is not happening"),
         "compact": (f"{_HERE}.compact:compact", "give back the disk space of deleted rows now"),
         "unsafe": (f"{_HERE}.unsafe:unsafe", "give up stores that are lost for good, and what only they had"),

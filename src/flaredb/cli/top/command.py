@@ -36,7 +36,8 @@ POLLS_MAX = 3
 @pass_session
 def top(session: Session, once: bool, sort: str, interval: float) -> int:
     """Watch a cluster: its verdict, what every store does (calls and bytes a second from its metrics, as of the last
-    interval), what moves, and the busiest regions (keys read and written as of their last report to PD).
+    interval), what moves, the busiest clients, and the busiest regions (keys read and written as of their last report
+    to PD).
 
     Press q to end, s or S to sort the stores differently, and space to hold the picture. The exit status of --once is
     that of flaredb status; otherwise 0.

@@ -11,6 +11,7 @@ from flaredb.cli.output import Column
 from flaredb.cli.output import Table as Rows
 from flaredb.cli.status.view import LEVEL_STYLES, size
 from flaredb.model.keys import format_bounds
+from flaredb.status.clients import printable
 from flaredb.status.facts import StoreFacts
 from flaredb.status.json_view import json_of_view, rates_json
 from flaredb.status.pd_answers import (
@@ -30,6 +31,7 @@ FIXED_LINES = 14
 """Number of lines of a frame without its table rows."""
 
 MOVES_MAX = 6
+CLIENTS_MAX = 5
 REGIONS_MIN = 3
 
 StoreKey = Callable[[StoreFacts, Rates | None], float]
@@ -64,6 +66,10 @@ def frame(view: View, sort: str, height: int, width: int, keys: str = "") -> Ren
         if moves:
             parts += [_move_table(view, moves), Text()]
         room = height - FIXED_LINES - stores - (moves + 2 if moves else 0)
+        if view.clients:
+            clients = min(len(view.clients), CLIENTS_MAX, max(room - REGIONS_MIN - 2, 1))
+            parts += [_client_table(view, clients), Text()]
+            room -= clients + 2
         parts.append(_region_table(view, max(REGIONS_MIN, room)))
     if keys:
         parts.append(Text(keys, style="dim"))
@@ -176,6 +182,24 @@ def _move_table(view: View, most: int) -> Table:
         table.add_row(f"region {move.region_id}", f"{move.name}: {move.brief}", f"{move.step}/{move.steps}", move.now)
     if len(view.facts.moves) > most:
         table.add_row(f"and {len(view.facts.moves) - most:,} more", "", "", "")
+    return table
+
+
+def _client_table(view: View, most: int) -> Table:
+    from rich.text import Text
+
+    numbers = ("requests/s", "read B/s", "written B/s", "conns", "waiting")
+    table = _table([("client", False), *((text, True) for text in numbers), ("limited", False)])
+    for load in view.clients[:most]:
+        table.add_row(
+            Text(printable(load.client)),
+            f"{load.requests_per_s:,.0f}",
+            _short(load.bytes_read_per_s),
+            _short(load.bytes_written_per_s),
+            f"{load.connections:,}",
+            f"{load.waiting:,}",
+            "yes" if load.limited else "",
+        )
     return table
 
 

@@ -37,6 +37,8 @@ class Sender:
         self.peer_frame_bytes_max = f.DEFAULT_FRAME_BYTES_MAX
         self.unsent_bytes = 0
         self.sent_frames = 0
+        self.uncounted_bytes = 0
+        """Output that is not yet in the client's account (server/turns/)."""
         self._waiting: deque[Stream] = deque()
         """Streams with unsent bytes. They take turns, one frame each."""
         self._is_writing_paused = False
@@ -49,7 +51,9 @@ class Sender:
         """Return the bytes to write now. If ``unsent_bytes`` remain, ``pump`` may produce more."""
         out, self._out = self._out, []
         self._output_room = self._output_bytes_max
-        return b"".join(out)
+        data = b"".join(out)
+        self.uncounted_bytes += len(data)
+        return data
 
     @property
     def has_output(self) -> bool:

@@ -80,8 +80,8 @@ class BatchStream:
     Frames that arrive while a limit of the settings is reached wait here; the client's HTTP/2 window bounds them.
 
     Invariants: every request id is answered at most once, and exactly once while the stream is open. No frame is taken
-    while a limit is reached, so unanswered requests are bounded by the limits plus one frame. After each flush the
-    store's results are counted and ``_answered`` is empty.
+    while a limit is reached, so unanswered requests are bounded by the limits plus one frame, and those that a client's
+    limit delays (server/turns/). After each flush the store's results are counted and ``_answered`` is empty.
     """
 
     def __init__(self, context: ServiceContext, stream: Stream) -> None:
@@ -141,11 +141,15 @@ class BatchStream:
 
     def _has_room(self) -> bool:
         settings = self._context.settings
-        return (
-            self._unanswered < settings.stream_requests_max
-            and self._unanswered_bytes < settings.stream_bytes_max
-            and self._stream.unsent_bytes < settings.stream_unwritten_bytes_max
-        )
+        if self._stream.unsent_bytes >= settings.stream_unwritten_bytes_max:
+            return False
+        over = self._unanswered - settings.stream_requests_max
+        over_bytes = self._unanswered_bytes - settings.stream_bytes_max
+        if over < 0 and over_bytes < 0:
+            return True
+        # What a client's limit delays does not count: commits must get past it.
+        delayed, delayed_bytes = self._context.counts.clients.delayed_of(self._stream.connection)
+        return over < delayed and over_bytes < delayed_bytes
 
     def _set_window(self) -> None:
         stream = self._stream
@@ -202,7 +206,7 @@ class BatchStream:
             request_id, kind, region_id = self._answered.pop()
             self._unanswered -= 1
             self._unanswered_bytes -= kind.share_bytes
-            self._context.counts.answered(kind.call.name, kind.arrived_s, 1, region_id)
+            self._context.counts.answered(kind.call.name, kind.arrived_s, 1, region_id, self._stream.connection)
             if not self._closed:
                 self._request_ids.append(request_id)
             return
@@ -213,7 +217,7 @@ class BatchStream:
         for kind, times in ((kinds[0], count),) if is_one_kind else Counter(kinds).items():
             self._unanswered_bytes -= times * kind.share_bytes
             region_id = region_ids[kinds.index(kind)]
-            self._context.counts.answered(kind.call.name, kind.arrived_s, times, region_id)
+            self._context.counts.answered(kind.call.name, kind.arrived_s, times, region_id, self._stream.connection)
         self._unanswered -= count
         if not self._closed:
             self._request_ids += ids

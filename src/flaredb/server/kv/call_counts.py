@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from time import perf_counter, time
+from typing import Any
 
 from flaredb.model.errors import RegionError
+from flaredb.security.rights import NOBODY
 from flaredb.server.observe.counters import Counters, add, call_type, durations
 from flaredb.server.observe.slow_calls import SlowCall
 from flaredb.wire.txn_calls import DATA_CALLS
@@ -16,18 +18,23 @@ class CallCounts:
 
     def __init__(self, counters: Counters, now_s: Callable[[], float] = perf_counter) -> None:
         self.now_s = now_s
+        self.clients = counters.clients
         self._counters = counters
         self._durations = {name: durations(counters.calls, call_type(name)) for name in DATA_CALLS}
 
-    def answered(self, name: str, arrived_s: float, times: int = 1, region_id: int = 0) -> None:
-        """Count ``times`` answered requests of this method that arrived together, the first for this region."""
+    def answered(self, name: str, arrived_s: float, times: int = 1, region_id: int = 0, client: Any = None) -> None:
+        """Count ``times`` answered requests of this method that arrived together, the first for this region.
+
+        ``client`` is their Connection.
+        """
         now_s, slow = self.now_s(), self._counters.slow
         took_s = now_s - arrived_s
         self._durations[name].observe(took_s, times)
         if took_s > slow.least_s or now_s > slow.until_s:
             steps_s = self._counters.step.spent_s(arrived_s, now_s)
             disk_s = self._counters.append_log.spent_s(arrived_s, now_s)
-            slow.note(now_s, SlowCall(took_s, int(time()), call_type(name), region_id, times, steps_s, disk_s))
+            names = getattr(client, "caller", NOBODY).label, self.clients.busiest
+            slow.note(now_s, SlowCall(took_s, int(time()), call_type(name), region_id, times, steps_s, disk_s, *names))
 
     def failed(self, name: str) -> None:
         """Count a call of this method that ended in a gRPC status or an error text."""

@@ -138,7 +138,7 @@ class UnaryCalls:
             encode_long(rows, reply.answer)
         else:
             reply.answer(call.answer(result))
-        self._context.counts.answered(call.name, arrived_s, 1, self._region_id)
+        self._context.counts.answered(call.name, arrived_s, 1, self._region_id, reply.client)
 
     def _finish_rounded_scan(
         self, call: RawCall, scan: Scan, route: Route, reply: Reply, result: Any, arrived_s: float

@@ -14,6 +14,7 @@ from flaredb.server.observe.histogram import Histogram as Histogram
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.observe.peer_counters import PeerCounters, SnapshotCounters
 from flaredb.server.observe.slow_calls import SlowCalls
+from flaredb.server.turns.accounts import Accounts
 
 RAFT_MESSAGE_TYPES = (
     "hup",
@@ -56,6 +57,8 @@ class Counters:
 
     slow: SlowCalls = field(default_factory=SlowCalls)
     """The slowest of them."""
+    clients: Accounts = field(default_factory=Accounts)
+    """Who has made them lately. No metric shows it."""
 
     failures: dict[str, int] = field(default_factory=dict)
     """Calls that ended in a gRPC status or an error text, by type. Without region errors, and without calls to methods

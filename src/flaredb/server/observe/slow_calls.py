@@ -32,6 +32,10 @@ class SlowCall(NamedTuple):
     disk_s: float = 0.0
     """Time that syncs of the disk took meanwhile. The rest was spent on other stores, locks or in a queue."""
 
+    client: str = ""
+    busiest_client: str = ""
+    """The client that caused the store the most work in the seconds before."""
+
 
 class SlowCalls:
     """Keeps at most MINUTES * KEPT_PER_MINUTE calls.
@@ -63,7 +67,8 @@ class SlowCalls:
         if call.took_s >= self._log_from_s:
             shown = dict(zip(_TIMES, _milliseconds(call), strict=True))
             fields = {"method": call.type, "region_id": call.region_id, "count": call.requests}
-            log_event(log, logging.WARNING, "slow request", **fields, **shown)
+            clients = {"client": call.client, "busiest_client": call.busiest_client}
+            log_event(log, logging.WARNING, "slow request", **fields, **shown, **clients)
 
     def recent(self) -> list[dict[str, Any]]:
         """The calls of the last MINUTES, slowest first."""
@@ -76,6 +81,8 @@ class SlowCalls:
                 **dict(zip(_TIMES, _milliseconds(call), strict=True)),
                 "region_id": call.region_id,
                 "requests": call.requests,
+                "client": call.client,
+                "busiest_client": call.busiest_client,
             }
             for call in calls
         ]

@@ -22,6 +22,7 @@ from flaredb.engine.base import Engine
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.address import Address
+from flaredb.model.client_limits import CLIENT_LIMITS, ClientLimits
 from flaredb.model.cluster import StoreMeta, StoreStats
 from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
@@ -74,6 +75,7 @@ from flaredb.server.store.status_port import CONNECTIONS_MAX as STATUS_CONNECTIO
 from flaredb.server.store.status_port import open_status_port
 from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_seconds
+from flaredb.server.turns.gate import Gate
 from flaredb.store.admission import refusal_of_write
 from flaredb.store.health.report import health_of
 from flaredb.store.messages import (
@@ -95,6 +97,7 @@ from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
+from flaredb.wire.records import load_record
 
 EXIT_EXPELLED = 1
 """Exit status if PD refuses this process, for example because its data directory is a copy."""
@@ -281,8 +284,10 @@ class StoreNode:
         )
         referrals = Referrals(self.loop.submit, self._pd_client, self._security.outgoing)
         self._closers.append(referrals.stop)
+        gate = Gate(self._prefetcher.submit, self.counters.clients, asyncio.get_running_loop())
+        self.policies.follow(CLIENT_LIMITS, lambda data: gate.set_limits(load_record(data, ClientLimits).by_name))
         service = KvService(
-            self._prefetcher.submit,
+            gate.submit,
             cluster_id,
             self.store_id,
             service_settings,
@@ -295,6 +300,7 @@ class StoreNode:
         health = HealthService("tikvpb.Tikv")
         address = read_address(settings.server.addr, "server.addr")
         port = await self._serve_clients(service, health, address, referrals)
+        self._closers.append(gate.close)
         self.address = settings.server.advertise_addr or str(address._replace(port=port))
 
     def _take_rights(self, service: KvService, data: bytes) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any
@@ -29,6 +30,7 @@ _LACKS = {
 """What is missing, by the name of the condition in ``Sources.ready``."""
 
 BODY_BYTES_MAX = 4096
+CLIENTS_MAX = 50
 _REGIONS_NAMED_MAX = 20
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -53,6 +55,7 @@ def make_app(
             web.get("/regions", pages.regions),
             web.get("/region/{id}", pages.region),
             web.get("/slow", pages.slow),
+            web.get("/clients", pages.clients),
             web.get("/engine_type", pages.engine_type),
             web.put("/log-level", pages.set_log_level),
         ]
@@ -106,6 +109,10 @@ class StatusPages:
     async def slow(self, _request: web.Request) -> web.Response:
         """The slowest requests of the last minutes."""
         return _json(self._sources.counters.slow.recent())
+
+    async def clients(self, _request: web.Request) -> web.Response:
+        """The busiest clients of the last seconds."""
+        return _json(self._sources.counters.clients.report(CLIENTS_MAX, asyncio.get_running_loop().time()))
 
     async def engine_type(self, _request: web.Request) -> web.Response:
         """TiKV's name for this kind of storage."""

@@ -56,7 +56,8 @@ def open_status_port(
     advertised: str = "",
     refusal_of_page: PageRefusal = refuse_no_page,
 ) -> PortMux:
-    """Serve GET /metrics, /status, /ready, /config, /regions, /region/{id}, /slow, /engine_type and PUT /log-level.
+    """Serve GET /metrics, /status, /ready, /config, /regions, /region/{id}, /slow, /clients and /engine_type,
+    and PUT /log-level.
 
     ``address`` is host:port to bind, port 0 any free one. ``advertised`` is the address that others use, if it differs.
     Errors: ConfigError naming address and setting if that is not possible.

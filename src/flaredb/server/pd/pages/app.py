@@ -19,6 +19,7 @@ from flaredb.server.pd.loop import LeadershipLost
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, refusal, refused_by_core
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import BadRequest
+from flaredb.server.pd.pages.client_limits import ClientLimitPages
 from flaredb.server.pd.pages.gc import GcPages
 from flaredb.server.pd.pages.members import MemberPages
 from flaredb.server.pd.pages.orders import ConfigPages, OperatorPages, RegionOrderPages, SchedulerPages
@@ -68,6 +69,7 @@ def make_app(
         TrafficPages(api),
         GcPages(ask),
         RightsPages(api.loop, policies, security),
+        ClientLimitPages(api.loop, policies),
         MemberPages(ask, api.loop, security.outgoing),
     ):
         app.add_routes(pages.routes())

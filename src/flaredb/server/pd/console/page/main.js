@@ -1,5 +1,6 @@
 // Starts the console: asks PD regularly how the cluster is, and hands the answer to the parts of the page.
 
+import { showClients } from "./clients.js";
 import { ask } from "./data.js";
 import { showMoves, startEnded } from "./moves.js";
 import { byId, clock, element } from "./show.js";
@@ -17,6 +18,7 @@ async function look() {
     heardAt = Date.now();
     showVerdict(view);
     showStores(view.stores);
+    showClients(view.clients);
     showMoves(view.moving);
     setStores(view.stores, view.moving.regions);
     byId("trouble").hidden = true;

@@ -17,6 +17,7 @@ export async function startSlow() {
 function makeRow(call) {
   const many = call.requests > 1 ? ` × ${call.requests}` : "";
   const region = `region ${call.region_id}`;
+  const busiest = call.busiest_client ? `The busiest client was ${call.busiest_client}` : "";
   const where = element("button", { title: region, onclick: () => find(region) }, call.start || "lowest key");
   return element(
     "tr",
@@ -28,5 +29,6 @@ function makeRow(call) {
     element("td", {}, clock(call.at)),
     element("td", { className: "key-cell" }, where),
     element("td", { className: "number spare" }, String(call.store_id)),
+    element("td", { className: "key-cell spare", title: busiest }, call.client ?? ""),
   );
 }

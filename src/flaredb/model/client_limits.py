@@ -1,0 +1,23 @@
+"""The rates to which an operator has limited clients (ADR 74)."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+CLIENT_LIMITS = "client-limits"
+"""The name of the policy (wire/policies.py) whose data is a ClientLimits."""
+
+
+class ClientLimit(Struct, frozen=True):
+    """What one client gets from each store. 0: no limit."""
+
+    requests_per_s: int = 0
+    bytes_per_s: int = 0
+    """Of its writes and its answers together."""
+
+
+class ClientLimits(Struct, frozen=True):
+    """All limits."""
+
+    by_name: dict[str, ClientLimit] = {}
+    """By the name in a certificate, or the IP address of a client without one."""

@@ -1,0 +1,82 @@
+"""Pages that show and change the limits of clients (ADR 74). None of them is in PD."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from aiohttp import web
+from msgspec.structs import asdict
+
+from flaredb.model.client_limits import CLIENT_LIMITS, ClientLimit, ClientLimits
+from flaredb.pd.cluster.messages import PdError, PdErrorKind
+from flaredb.server.pd.loop import PdLoop
+from flaredb.server.pd.pages import bodies
+from flaredb.server.pd.pages.answers import API, json_answer
+from flaredb.server.pd.pages.rights import NAME_CHARACTERS_MAX
+from flaredb.server.pd.policy_service import PolicyService
+from flaredb.wire.policies import NO_POLICY
+from flaredb.wire.records import dump_record, load_record
+
+RATE_MAX = 1 << 53
+_RATES = ClientLimit.__struct_fields__
+
+Limits = dict[str, ClientLimit]
+
+
+class ClientLimitPages:
+    """One method per page. A change answers {"unconfirmed_stores": [...]}: the stores that do not have it yet."""
+
+    def __init__(self, loop: PdLoop, policies: PolicyService) -> None:
+        self._loop = loop
+        self._policies = policies
+
+    def routes(self) -> Iterator[web.RouteDef]:
+        """All routes."""
+        yield web.get(f"{API}/client-limits", self.show)
+        yield web.post(f"{API}/client-limits/set", self.set)
+        yield web.post(f"{API}/client-limits/lift", self.lift)
+
+    async def show(self, _request: web.Request) -> web.Response:
+        """All limits. A rate of 0 is not limited."""
+        limits = _read(self._loop.core.policies.get(CLIENT_LIMITS, NO_POLICY).data)
+        return json_answer([{"client": name, **asdict(limit)} for name, limit in sorted(limits.items())])
+
+    async def set(self, request: web.Request) -> web.Response:
+        """Limit a client at each store: {"client": "app", "requests_per_s": 100, "bytes_per_s": 0}."""
+        body = await bodies.read_object(request)
+        name = _name_in(body, _RATES)
+        rates = [body.get(field, 0) for field in _RATES]
+        if any(type(rate) is not int or not 0 <= rate < RATE_MAX for rate in rates) or not any(rates):
+            raise bodies.BadRequest(f"{' or '.join(_RATES)} must be a whole number from 1 to {RATE_MAX - 1}")
+        return await self._change(lambda limits: limits | {name: ClientLimit(*rates)})
+
+    async def lift(self, request: web.Request) -> web.Response:
+        """End a limit: {"client": "app"}."""
+        name = _name_in(await bodies.read_object(request), ())
+
+        def change(limits: Limits) -> Limits:
+            if name not in limits:
+                raise PdError(PdErrorKind.INVALID_VALUE, f'"{name}" has no limit')
+            return {other: limit for other, limit in limits.items() if other != name}
+
+        return await self._change(change)
+
+    async def _change(self, change: Callable[[Limits], Limits]) -> web.Response:
+        late = await self._policies.change(CLIENT_LIMITS, lambda data: dump_record(ClientLimits(change(_read(data)))))
+        return json_answer({"unconfirmed_stores": late})
+
+
+def _read(data: bytes) -> Limits:
+    return load_record(data, ClientLimits).by_name if data else {}
+
+
+def _name_in(body: dict[str, Any], other_fields: tuple[str, ...]) -> str:
+    if unknown := body.keys() - {"client", *other_fields}:
+        raise bodies.BadRequest(f'there is no field "{min(unknown)}": write {", ".join(("client", *other_fields))}')
+    name = body.get("client")
+    if not isinstance(name, str) or not 0 < len(name) <= NAME_CHARACTERS_MAX or not name.isprintable():
+        raise bodies.BadRequest(
+            f"client must be a certificate's name or an IP address, with 1 to {NAME_CHARACTERS_MAX} characters"
+        )
+    return name

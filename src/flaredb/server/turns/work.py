@@ -1,0 +1,63 @@
+"""Estimates the work of a command before it runs. The unit is the work of writing one byte."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from flaredb.model.commands import BatchGet, BatchScan, Checksum, LongWrite, Scan, TxnRead, TxnWrite, Write
+from flaredb.model.limits import KIB, MIB
+from flaredb.txn import commands as txn
+
+REQUEST_WORK = 512
+ROW_WORK = KIB
+READ_WORK_MAX = MIB
+"""A read counts as no more than this, because long ones run in slices, and most end before their limit."""
+
+_ENDINGS = frozenset(
+    (
+        *(txn.Commit, txn.BatchRollback, txn.PessimisticRollback, txn.TxnHeartBeat),
+        *(txn.Cleanup, txn.CheckTxnStatus, txn.CheckSecondaryLocks, txn.ResolveLock),
+    )
+)
+
+
+def written_bytes(command: Any) -> int:
+    """The size of a write; 0 for other commands."""
+    return command.size_bytes if type(command) in (Write, TxnWrite, LongWrite) else 0
+
+
+def work_of(command: Any) -> int:
+    """The work that a command is sure to cause, without that of sending its answer."""
+    kind = type(command)
+    if kind is Write:
+        return REQUEST_WORK * len(command.operations) + int(command.size_bytes)
+    if kind is LongWrite:
+        return REQUEST_WORK * int(command.count) + int(command.size_bytes)
+    if kind is TxnWrite:
+        keys = getattr(command.command, "mutations", None) or getattr(command.command, "keys", ())
+        return REQUEST_WORK + ROW_WORK * len(keys) + int(command.size_bytes)
+    if kind is TxnRead:
+        return work_of(command.command)
+    if kind is BatchGet or kind is txn.KvBatchGet:
+        return min(ROW_WORK * len(command.keys), READ_WORK_MAX)
+    return READ_WORK_MAX if kind is Checksum or (kind is txn.KvScan and command.tally) else REQUEST_WORK
+
+
+def scan_work(command: Any) -> int:
+    """The further work of a scan if it finds as many rows as it asks for; 0 for other commands."""
+    kind = type(command)
+    if kind is TxnRead:
+        return scan_work(command.command)
+    if kind is Scan or (kind is txn.KvScan and not command.tally):
+        return min(ROW_WORK * int(command.limit), READ_WORK_MAX)
+    return min(sum(map(scan_work, command.scans)), READ_WORK_MAX) if kind is BatchScan else 0
+
+
+def ends_locks(command: Any) -> bool:
+    """True for the commands by which locks are committed, released, kept alive or examined."""
+    return type(command) in (TxnWrite, TxnRead) and type(command.command) in _ENDINGS
+
+
+def transaction_of(command: Any) -> int:
+    """The start_ts of the transaction whose locks a command changes; 0 if there is none."""
+    return getattr(command.command, "start_ts", 0) if type(command) is TxnWrite else 0
