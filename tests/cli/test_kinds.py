@@ -30,6 +30,19 @@ def stored(rig):
         return dict(rig.db.scan()), dict(snapshot.scan())
 
 
+def test_only_what_is_missing_comes_back(rig, tmp_path):
+    file = str(tmp_path / "all.jsonl")
+    rig.done("export", file, "--all-kinds", "--expiry")
+    rig.done("delete", "--all", "--all-kinds", "--yes")
+    rig.done("put", "a", "newer")
+    rig.done("put", "--txn", "b", "")
+    told = rig.done("import", file, "--if-absent")
+    assert (told.startswith("imported 3 pairs"), "2 had a value already" in told) == (True, True)
+    assert stored(rig) == (PLAIN | {b"a": b"newer"}, TXN | {b"b": b""})
+    assert rig.db.ttl(b"s") <= 9_001
+    assert rig.done("import", file, "--if-absent").startswith("imported 0 pairs")
+
+
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_everything_comes_back(form, rig, tmp_path, monkeypatch):
     monkeypatch.setattr(single_calls, "BATCH_KEYS", 2)

@@ -102,6 +102,7 @@ def _encoding(_context: click.Context, _option: click.Parameter, name: str | Non
 )
 @click.option("--no-expiry", is_flag=True, help="ignore the file's expiry times: all pairs stay")
 @click.option("--no-quotes", is_flag=True, help="quotes in the csv are text, as in the output of `kv scan`")
+@click.option("--if-absent", is_flag=True, help="write only the keys that have no value now")
 async def import_(
     call: Call,
     name: str,
@@ -116,6 +117,7 @@ async def import_(
     is_txn: bool | None,
     no_expiry: bool,
     no_quotes: bool,
+    if_absent: bool,
 ) -> int | None:
     """Write the pairs of a csv or jsonl file; "-" is standard input.
 
@@ -146,7 +148,7 @@ async def import_(
         source = Lines(file, encoding, skip, LINE_BYTES_MAX)
         verb = "read" if dry_run else "imported"
         with Progress(verb, "pair", size_bytes) as progress:
-            writing = _Writing(call, dry_run, skip)
+            writing = _Writing(call, dry_run, skip, if_absent)
             try:
                 entries = (
                     read_entries(source, chosen, plain, skip, delimiter, note, not no_quotes)
@@ -178,7 +180,8 @@ async def import_(
                     _tell(f"not imported: {left_out}; --no-expiry imports all")
         call.session.show(
             {"pairs": writing.written, "lines": source.lines_read, "seconds": round(progress.took_s, 3)},
-            progress.summary(writing.written),
+            progress.summary(writing.written)
+            + (f"; {writing.present:,} had a value already" if writing.present else ""),
         )
     return None
 
@@ -233,6 +236,9 @@ def _tell(sentence: str) -> None:
     echo(f"flaredb: {sentence}", err=True)
 
 
+_ByTime = dict[int | None, dict[bytes, bytes]]
+"""Pairs by their ttl, or by the time at which they expire."""
+
 _Place = tuple[bool, bytes]
 """Whether a key is transactional, and the key."""
 
@@ -242,7 +248,7 @@ class _Batch:
     last_line: int
     count: int
     keys: set[_Place]
-    task: asyncio.Task[int]
+    task: asyncio.Task[tuple[int, int]]
 
 
 @dataclass(slots=True)
@@ -258,6 +264,8 @@ class _Writing:
     line_done: int
     """Every pair up to this line is written."""
 
+    if_absent: bool = False
+    present: int = 0
     written: int = 0
     taken: int = 0
     expired: int = 0
@@ -332,12 +340,13 @@ class _Writing:
     def _pop_oldest(self) -> None:
         batch = self._batches.popleft()
         self.line_done = batch.last_line
-        expired = batch.task.result()
+        expired, present = batch.task.result()
         self.expired += expired
-        self.written += batch.count - expired
+        self.present += present
+        self.written += batch.count - expired - present
 
-    async def _write(self, entries: dict[_Place, Entry]) -> int:
-        """Returns how many pairs were left out, because they have expired."""
+    async def _write(self, entries: dict[_Place, Entry]) -> tuple[int, int]:
+        """Returns how many pairs were left out because they have expired, and because their keys have a value."""
         in_txn: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
         by_ttl: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
         now_s = time.time()
@@ -346,7 +355,9 @@ class _Writing:
             (in_txn[expires_ms] if kind == TXN and ttl_s != 0 else by_ttl[ttl_s])[key] = value
         expired = len(by_ttl.pop(0, ()))
         if self.dry_run:
-            return expired
+            return expired, 0
+        if self.if_absent:
+            return expired, await self._write_absent(by_ttl, in_txn)
         put, options = self.call.db.put_many, {"idempotent": True, **self.call.options}
         if None in by_ttl:
             await put(by_ttl.pop(None), **options)
@@ -355,7 +366,27 @@ class _Writing:
             await asyncio.gather(*(put(pairs, ttl=ttl, **options) for ttl, pairs in groups[at : at + TTLS_AT_ONCE]))
         if in_txn:
             await self.call.commit(partial(_put_timed, in_txn))
-        return expired
+        return expired, 0
+
+    async def _write_absent(self, by_ttl: _ByTime, in_txn: _ByTime) -> int:
+        """Returns how many keys have a value."""
+        plain = [(key, value, ttl) for ttl, pairs in by_ttl.items() for key, value in pairs.items()]
+        put, options, written = self.call.db.put_if_absent, self.call.options, 0
+        for at in range(0, len(plain), TTLS_AT_ONCE):
+            some = plain[at : at + TTLS_AT_ONCE]
+            written += sum(await asyncio.gather(*(put(key, value, ttl=ttl, **options) for key, value, ttl in some)))
+        keys, absent = [key for pairs in in_txn.values() for key in pairs], set[bytes]()
+
+        async def put_absent(txn: Any) -> None:
+            nonlocal absent
+            absent = {key for key, value in zip(keys, await txn.get_many(keys), strict=True) if value is None}
+            await _put_timed(
+                {ms: {key: pairs[key] for key in pairs.keys() & absent} for ms, pairs in in_txn.items()}, txn
+            )
+
+        if keys:
+            await self.call.commit(put_absent)
+        return len(plain) - written + len(keys) - len(absent)
 
 
 async def _put_timed(by_expiry: dict[int | None, dict[bytes, bytes]], txn: Any) -> None:
