@@ -12,11 +12,12 @@ import flaredb
 from flaredb.backup import last_changes
 from flaredb.backup.as_of import timestamp_of
 from flaredb.backup.choice import Moment, choose, span_of
+from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.last_changes import LastChanges
 from flaredb.backup.manifest import Manifest, find_backup, write_manifest
 from flaredb.backup.restore import CannotRestore
 from flaredb.backup.segments import Segment, list_segments, write_segment
-from flaredb.backup.storage import DirectoryStorage
+from flaredb.backup.storage import DirectoryStorage, StorageError
 from flaredb.backup.windows import find_windows
 from flaredb.errors import WatchLostError
 from flaredb.local.waiting import wait_until
@@ -115,12 +116,30 @@ def test_nothing_is_deleted_unless_the_log_can_be_read(shop, db, tmp_path, monke
     assert "Nothing was changed" in shop.backup("restore", tmp_path, "--as-of", late, "--replace", code=65)
     last.unlink()
     assert "The nearest that it has" in shop.backup("restore", tmp_path, "--as-of", late, "--replace", code=1)
+    write_segment(log.storage, Segment("one", late, late + 1, 0), [])
+    assert "are missing behind" in shop.backup("restore", tmp_path, "--as-of", "latest", "--replace", code=65)
     assert with_times(shop) == pairs
     with db.watch() as watch:
         shop.backup("restore", tmp_path, "--as-of", early, "--replace")
         with pytest.raises(WatchLostError):
             next(iter(watch))
     assert shop.committed() == {b"order/1": b"1"}
+
+
+@process
+def test_an_interrupted_restore_is_repeated(shop, db, tmp_path, monkeypatch):
+    async def write(self, rows, true=ClusterRows.write):
+        await true(self, rows[:1])
+        raise StorageError("the end")
+
+    log = Log(shop, db, tmp_path)
+    db.put_many({b"order/1": b"1", b"order/2": LONG})
+    words = ("restore", tmp_path, "--as-of", log.save()[0], *PREFIX, "--into-prefix", "then/")
+    with monkeypatch.context() as patch:
+        patch.setattr(ClusterRows, "write", write)
+        assert "incomplete: [b'then/', b'then0')" in shop.backup(*words, code=1)
+    shop.backup(*words, "--replace")
+    assert dict(db.scan(prefix=b"then/")) == {b"then/1": b"1", b"then/2": LONG}
 
 
 @process

@@ -10,8 +10,9 @@ from typing import Literal, NamedTuple
 from flaredb.backup.manifest import BackupDamaged, Manifest, backup_ids, find_backup, read_manifest
 from flaredb.backup.replay import Replay
 from flaredb.backup.restore import CannotRestore
+from flaredb.backup.segments import list_segments
 from flaredb.backup.storage import FileMissing, Storage
-from flaredb.backup.windows import Window, find_windows, offset_of
+from flaredb.backup.windows import Window, find_windows, offset_of, unbroken
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, SMALL_OFFSET_MS, Offset
 
 
@@ -63,6 +64,11 @@ def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster
         raise CannotRestore(_outside(storage, windows, moment, cluster_id))
     _check_one_cluster([each.manifest.cluster_id for each in found], "that moment")
     return found[-1]
+
+
+def ends_at_hole(storage: Storage, window: Window) -> bool:
+    """True if its log goes on behind missing segments. Errors: StorageError."""
+    return any(series[0].since > window.until for series in unbroken(list_segments(storage, window.log)))
 
 
 def span_of(storage: Storage, window: Window) -> tuple[str, str]:

@@ -10,9 +10,9 @@ from typing import Any, Literal
 import click
 
 from flaredb.backup.as_of import timestamp_of
-from flaredb.backup.choice import Choice, Moment, choose, exact_time, span_of
+from flaredb.backup.choice import Choice, Moment, choose, ends_at_hole, exact_time, span_of
 from flaredb.backup.live_rows import KINDS, other_backup
-from flaredb.backup.manifest import Manifest
+from flaredb.backup.manifest import BackupDamaged, Manifest
 from flaredb.backup.new_prefix import NewPrefix
 from flaredb.backup.outcomes import holds
 from flaredb.backup.restore import CannotRestore, Options, Told, restore_backup
@@ -100,6 +100,11 @@ def restore(
     manifest, as_of_ts, replay = choice = choose(storage, as_of, backup_id, cluster or 0)
     if as_of is None and not backup_id:
         _tell_of_window(storage, manifest)
+    if replay and not as_of_ts and ends_at_hole(storage, replay.window):
+        hole = f"segments of log/{replay.window.log} are missing behind {exact_time(replay.ts, replay.offset)}"
+        if replace:
+            raise BackupDamaged(f"{hole}, so nothing was changed. To go back there, write --as-of {replay.ts}")
+        warn(f"{hole}: later changes cannot be restored")
     if replace and manifest.is_empty and not replay:
         other = other_backup(storage, low, high, KINDS, as_of_ts, time.time_ns() // 1_000_000)
         raise CannotRestore(f"backup {manifest.id} is empty: --replace would only delete. {other}")
