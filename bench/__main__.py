@@ -25,6 +25,7 @@ MEASUREMENTS = {
     "slow_disk": "how long writes take while some disks are slower than the others",
     "backup": "a backup under load, against a scan",
     "continuous_backup": "what a continuous backup costs writers, and how it catches up",
+    "replay": "a restore from a continuous backup, against the time that writing took",
     "tls": "what TLS costs",
     "rights": "what rights by prefix cost",
     "directory": "a database in a directory beside sqlite3, or its start beside another version",
