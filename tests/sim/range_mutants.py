@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from flaredb.sim import backups
+from flaredb.sim import backups, meetings
 from flaredb.sim.options import Workload
 from flaredb.store import applier
 from flaredb.store.snapshots import outgoing
@@ -21,7 +21,7 @@ from .shapes import with_faults
 
 def _shape(faults=None, **workload):
     def shape(options):
-        load = Workload(**{"writers": 1, "once": 0, "pinned": 0, "think_ms": 40, "ranges": 4} | workload)
+        load = Workload(**{"writers": 0, "once": 0, "pinned": 0, "think_ms": 60, "ranges": 6} | workload)
         pd = replace(options.pd, schedule=structs.replace(options.pd.schedule, gc_life_time_ms=500))
         calm = replace(options, weather=type(options.weather)(), disk=type(options.disk)(), pd=pd, workload=load)
         store = options.store.changed(region_split_size_bytes=0, region_max_size_bytes=0)
@@ -33,10 +33,10 @@ def _shape(faults=None, **workload):
 
 RANGES = _shape()
 MOVED = _shape({"merge_ms": 100, "order_ms": 200})
-COLLECTED = _shape(collects_garbage=True, think_ms=100, database_watchers=2)
-WATCHED = _shape(database_watchers=3)
+COLLECTED = _shape(collects_garbage=True, think_ms=100)
+WATCHED = _shape(collects_garbage=True, think_ms=100, database_watchers=2)
 EVERYTHING = _shape({"merge_ms": 200, "order_ms": 300, "crash_ms": 3_000}, collects_garbage=True, client_deaths=0.05)
-MET = _shape(ranges=0, meetings=8)
+MET = _shape(ranges=0, meetings=8, think_ms=200)
 
 
 def _split_drops_left_part():
@@ -107,7 +107,8 @@ def _never_collected():
 
 
 def _rollbacks_trusted():
-    return [(doubts, "PrewrittenView", SpanView)]
+    often = [(meetings, "WHO", ("cleanup", "status")), (meetings, "PAUSE_MS_MAX", 50)]
+    return [(doubts, "PrewrittenView", SpanView), *often]
 
 
 def _backup_of_stored_rows():
@@ -117,25 +118,25 @@ def _backup_of_stored_rows():
 
 
 RANGE_MUTANTS = tuple(
-    Mutant(name, patches, 10, told, shape, seconds=3)
+    Mutant(name, patches, 20, told, shape, seconds=3)
     for name, patches, told, shape in [
-        ("a split that drops the spans of the left part", _split_drops_left_part, "", RANGES),
-        ("a split that does not cut spans", _split_does_not_cut, "", RANGES),
-        ("a merge that drops a span", _merge_drops_spans, "", MOVED),
-        ("a snapshot without spans", _snapshot_without_spans, "", MOVED),
-        ("spans that are not stored", _not_stored, "", RANGES),
-        ("writes that a tombstone does not note", _written_not_noted, "", RANGES),
-        ("a range delete without a fence", _no_fence, "", RANGES),
-        ("a range delete that ignores locks on keys", _key_locks_ignored, "", RANGES),
-        ("writers that ignore range locks", _writers_pass, "", RANGES),
-        ("readers that ignore a prewritten range delete", _readers_pass, "", RANGES),
-        ("a write that loses the row under a tombstone", _hidden_row_lost, "", WATCHED),
-        ("a watch that a range lock does not hold", _watch_not_held, "", WATCHED),
-        ("a watch that misses a range delete", _watch_not_told, "", WATCHED),
-        ("a tombstone that is collected too early", _collected_early, "", COLLECTED),
-        ("a tombstone that is collected without its rows", _hidden_rows_stay, "", COLLECTED),
-        ("a tombstone that is never collected", _never_collected, "", COLLECTED),
-        ("a range delete that any client can roll back", _rollbacks_trusted, "", MET),
-        ("a backup that overlooks spans", _backup_of_stored_rows, "", RANGES),
+        ("a split that drops the spans of the left part", _split_drops_left_part, "ranges: ", RANGES),
+        ("a split that does not cut spans", _split_does_not_cut, "lies outside", RANGES),
+        ("a merge that drops a span", _merge_drops_spans, "ranges: ", MOVED),
+        ("a snapshot without spans", _snapshot_without_spans, "spans", MOVED),
+        ("spans that are not stored", _not_stored, "on disk", RANGES),
+        ("writes that a tombstone does not note", _written_not_noted, "ranges: ", RANGES),
+        ("a range delete without a fence", _no_fence, "ranges: ", RANGES),
+        ("a range delete that ignores locks on keys", _key_locks_ignored, "ranges: ", RANGES),
+        ("writers that ignore range locks", _writers_pass, "ranges: ", RANGES),
+        ("readers that ignore a prewritten range delete", _readers_pass, "ranges: ", RANGES),
+        ("a write that loses the row under a tombstone", _hidden_row_lost, "the watch of", WATCHED),
+        ("a watch that a range lock does not hold", _watch_not_held, "the watch of", WATCHED),
+        ("a watch that misses a range delete", _watch_not_told, "the watch of", WATCHED),
+        ("a tombstone that is collected too early", _collected_early, "the watch of", WATCHED),
+        ("a tombstone that is collected without its rows", _hidden_rows_stay, "ranges: ", COLLECTED),
+        ("a tombstone that is never collected", _never_collected, "stays for", COLLECTED),
+        ("a range delete that any client can roll back", _rollbacks_trusted, "is torn", MET),
+        ("a backup that overlooks spans", _backup_of_stored_rows, "a restore gives", RANGES),
     ]
 )

@@ -17,12 +17,13 @@ from .feature_mutants import FEATURE_MUTANTS
 from .link_mutants import LINK_MUTANTS
 from .merge_mutants import MERGE_MUTANTS
 from .mutants import MUTANTS, Mutant
+from .range_mutants import RANGE_MUTANTS
 from .shapes import Shape
 from .txn_mutants import TXN_MUTANTS
 from .watch_mutants import WATCH_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
-ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS
+ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS
 CONTROL_SECONDS = 10
 """Length of a run without the bug. The fresh seeds, which are longer, also run without it."""
 

@@ -14,9 +14,9 @@ A, B = b"a", b"b"
 ALL = (b"a", b"z")
 
 
-def txn(ts, *steps, outcome=Outcome.DONE, during=None):
+def txn(ts, *steps, outcome=Outcome.DONE, during=None, began=1):
     writes = any(not isinstance(step, Seen) for step in steps) and outcome is Outcome.DONE
-    return Attempt(ts, *during or (ts, ts + 1), outcome, ts - 1, ts * writes, (ts,), list(steps))
+    return Attempt(ts, *during or (ts, ts + 1), outcome, ts - began, ts * writes, ts - began, (ts,), list(steps))
 
 
 FILL = txn(10, Put(A, b"1"), Put(B, b"2"))
@@ -33,6 +33,7 @@ UNKNOWN = txn(20, Clear(*ALL), outcome=Outcome.UNKNOWN)
         ([txn(20, Clear(*ALL)), txn(30, Seen(A, B, {A: b"1"}), Put(B, b"3"))], "not serializable"),
         ([txn(20, Clear(*ALL)), txn(20, Put(A, b"3")), txn(30, Seen(*ALL, {A: b"3"}))], "read b'3'"),
         ([txn(20, Clear(*ALL)), txn(15, Seen(*ALL, 2), during=(25, 26))], "had been reported"),
+        ([txn(20, Clear(*ALL)), txn(30, Put(A, b"3"), began=15)], "no conflict"),
         ([UNKNOWN, txn(30, Seen(*ALL, 0))], None),
         ([UNKNOWN, txn(30, Put(A, b"3")), txn(40, Seen(*ALL, {}))], "read None"),
     ],

@@ -14,8 +14,8 @@ def test_ordinary_seeds_have_upgrades():
 
 
 def test_every_feature_comes_on_after_the_upgrade():
-    options = UPGRADES(draw(1, 12))
+    options = UPGRADES(draw(1, 8))
     report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
     assert not report.failure, report.where
-    unused = {"ROUNDED_IDS", "COUNTS", "RANGE_LOCKS", "POLICIES"}  # only gRPC servers round ids and keep policies
+    unused = {"ROUNDED_IDS", "COUNTS", "POLICIES"}  # only gRPC servers round ids and keep policies
     assert set(Feature.__members__) - set(report.features) == unused

@@ -67,7 +67,7 @@ class SimBackups:
                 restored = self._restore(Selection(sections, range_clients.FIRST_KEY, cut))
                 restored |= self._restore(Selection(sections, cut, range_clients.END_KEY))
                 for flaw in replay.flaws_of_backup(moment, restored):
-                    raise Violation(flaw)
+                    raise Violation(f"ranges: {flaw}")
 
     def _copy(self) -> list[Section]:
         """The rows of all regions; [] unless each certainly has a leader with everything that clients were told."""

@@ -95,9 +95,10 @@ class _Round:
         self._who = rng.choice(WHO)
         self._prefixes = [b"%b/%b/%d/" % (first, name.encode(), number) for first in (b"d", b"x")]
         near, far = self._prefixes
-        self._keys = [near + b"b", near + b"c", *([far + b"b", far + b"c"] if rng.random() < 0.8 else [])]
         self._cleared = [prefix + b"r/" for prefix in self._prefixes] if rng.random() < 0.4 else []
         """The prefixes that the transaction deletes."""
+        is_far = rng.random() < (0.4 if self._cleared else 0.8)
+        self._keys = [near + b"b", near + b"c", *([far + b"b", far + b"c"] if is_far else [])]
         self._old_keys = [prefix + name for prefix in self._cleared for name in (b"1", b"2")]
         self._told = Outcome.OPEN
         self._doomed: list[bytes] = []

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.old_locks import finish_old_locks
@@ -37,6 +37,7 @@ RECEIPTS = (b"d/receipts/%d", b"x/receipts/%d")
 
 STEPS_TO_DEATH = 50
 THINK_MS_MAX = 150
+SLOW_MS_MAX = 300
 SPLIT_MS = 1_500
 LOOK_US = SECOND // 4
 
@@ -71,7 +72,7 @@ class RangeClients:
         if not self._cluster.drift.missed_us:
             self.replay = Replay(KEYS, [self._completed(*each) for each in self._attempts])
             for violation in self.replay.violations:
-                raise Violation(violation)
+                raise Violation(f"ranges: {violation}")
 
     def check_collected(self) -> None:
         """No range stays locked, and garbage collection removes all spans and changes no row. Errors: Violation."""
@@ -116,6 +117,7 @@ class RangeClients:
     def _completed(self, record: Attempt, txn: TxnState, receipt: bytes) -> Attempt:
         """Add the timestamps, and what the receipt tells."""
         record.start_ts, record.commit_ts = txn.start_ts, txn.commit_ts
+        record.locked_ts = max(txn.start_ts, txn.for_update_ts, *(lock.for_update_ts for lock in txn.locks.values()))
         record.read_ts = (max(txn.start_ts, txn.for_update_ts), *([txn.view.ts] if txn.view is not None else ()))
         if record.outcome is Outcome.OPEN and txn.phase in (Phase.COMMITTING, Phase.UNKNOWN) and txn.start_ts:
             record.outcome = Outcome.UNKNOWN
@@ -231,7 +233,7 @@ class RangeClients:
                 low, high = self._range()
                 record.steps.append(Seen(low, high, (yield from txn.count(low, high, None))))
             elif dice < 0.45:
-                value = yield from rng.choice((txn.get, txn.get, txn.get_for_update))(key)
+                value = yield from rng.choice((txn.get, txn.get_for_update))(key)
                 record.steps.append(Seen(key, key + b"\x00", {} if value is None else {key: value}))
             elif dice < 0.65:
                 yield from self._delete(txn, record)
@@ -243,6 +245,8 @@ class RangeClients:
                 yield from txn.delete(key)
             else:
                 yield from self._put(txn, record, rng.choice(OTHERS))
+            if rng.random() < 0.1:  # whole range deletes can pass its snapshot, or meet its locks
+                yield Wait(rng.randrange(1, SLOW_MS_MAX))
 
     def _range(self) -> Range:
         first = self._rng.randrange(-2, len(KEYS))

@@ -63,6 +63,8 @@ class Attempt:
     """DONE: the client has heard of the commit."""
     start_ts: int = 0
     commit_ts: int = 0
+    locked_ts: int = 0
+    """Its start, or its last lock: no range delete may commit on a key that it writes between this and its commit."""
     read_ts: tuple[int, ...] = ()
     """If it commits nothing, its reads hold at one of these."""
     steps: list[Step] = field(default_factory=list)
@@ -93,7 +95,7 @@ class Replay:
         self._times = [0]
         self._states: list[_State] = [dict.fromkeys(keys, _Cell())]
         self._writers = [each for each in attempts if each.commit_ts or each.outcome is Outcome.UNKNOWN]
-        self.violations = [*self._write(), *self._read(attempts)]
+        self.violations = [*self._write(), *self._read(attempts), *self._missed_conflicts()]
 
     def _write(self) -> Iterator[str]:
         def place(attempt: Attempt) -> int:
@@ -123,6 +125,15 @@ class Replay:
                 yield f"R{each.number} comes before the commit at {floor_ts}, which had been reported when it began"
             elif not each.commit_ts and all(found := [self._only_reads(each, ts) for ts in times]):
                 yield f"R{each.number}, at {times[0]}, is not serializable: it {found[0]}"
+
+    def _missed_conflicts(self) -> Iterator[str]:
+        steps = ((each, step) for each in self._writers if each.commit_ts for step in each.steps)
+        blind = sorted((each.commit_ts, step) for each, step in steps if isinstance(step, Clear) and step.is_blind)
+        for each in self._writers:
+            keys = [step.key for step in each.steps if isinstance(step, Put)]
+            for ts, clear in blind[bisect_left(blind, (each.locked_ts + 1,)) : bisect_left(blind, (each.commit_ts,))]:
+                if any(clear.low <= key < clear.high for key in keys):
+                    yield f"R{each.number} is not serializable: it had no conflict with {clear}, committed at {ts}"
 
     def _only_reads(self, attempt: Attempt, ts: int) -> str:
         before = self._states[bisect_right(self._times, ts) - 1]
