@@ -19,7 +19,15 @@ from flaredb.server.rights.sealing import unseal, without_foreign_keys
 from flaredb.server.rights.table import RightsTable
 from flaredb.store.messages import Input, RequestsReceived
 from flaredb.txn.answers import CleanupAnswer, Locked, LockInfo, PairsAnswer, TxnStatusAnswer
-from flaredb.txn.commands import CheckTxnStatus, Cleanup, KvScan, PessimisticLock, PessimisticRollback, ResolveLock
+from flaredb.txn.commands import (
+    CheckTxnStatus,
+    Cleanup,
+    KvGet,
+    KvScan,
+    PessimisticLock,
+    PessimisticRollback,
+    ResolveLock,
+)
 from flaredb.txn.confined import is_within
 from flaredb.txn.doubts import InDoubt
 
@@ -98,6 +106,9 @@ class Guard:
         """True if the request goes to the store, perhaps changed. Otherwise it is answered here."""
         asked = request.command
         command = _inner(asked)
+        if type(command) is KvGet and command.key.startswith(access.readable.all):
+            request.token = (self, (request.token, asked, caller, access, None))
+            return True
         if type(command) in (CheckTxnStatus, Cleanup):
             lock = unseal(*_subject(command), self._table.rights.secret)
             if lock is not None and access.readable.all:
@@ -130,7 +141,9 @@ class Guard:
     def answer(self, slot: Passed, result: Any) -> None:
         """Pass a result of the store on, as far as its client may see it."""
         token, asked, caller, access, if_short = slot
-        if type(result) is InDoubt:
+        if (result is None or type(result) is bytes) and self._table.access_of(caller) is access:
+            pass  # it names no key, and the rights are those that were checked
+        elif type(result) is InDoubt:
             if result.is_foreign or any(not is_within(lock, access.writable) for lock in result.locks):
                 self._settle(result, slot)
                 return

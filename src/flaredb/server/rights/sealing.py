@@ -19,6 +19,7 @@ from flaredb.txn.answers import (
     Locked,
     LockInfo,
     PairsAnswer,
+    PrewriteAnswer,
     PrimaryMismatch,
     ScanLockAnswer,
     SecondaryLocksAnswer,
@@ -72,6 +73,9 @@ def _cipher(data: bytes, tag: bytes, secret: bytes) -> bytes:
 
 def without_foreign_keys(answer: Any, access: Access, secret: bytes) -> Any:
     """The answer to a command of a transaction, as this client may see it."""
+
+    if type(answer) is PrewriteAnswer and not answer.errors:
+        return answer
 
     def lock_of(lock: LockInfo) -> LockInfo:
         if is_within(lock, access.writable):
