@@ -12,13 +12,17 @@ import boto3
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
+from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.manifest import find_backup
+from flaredb.backup.segments import list_segments
 from flaredb.backup.storage import Storage, StorageError, open_storage
 from flaredb.backup.upkeep import keep_newest, verify
+from flaredb.backup.windows import find_windows
 from flaredb.local.ports import HOST, PortPicker
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import ConfigError
 from flaredb.testing import Cluster
+from tests.backup import logs
 from tests.backup.test_places import ROWS, add_backup, add_chunk
 from tests.integration.test_backup import flaredb
 from tests.patience import HANG_S
@@ -115,3 +119,15 @@ def test_pd_makes_backups_in_a_bucket(bucket: str) -> None:
         db.put(b"key", b"value")
         flaredb(cluster, "ctl", "config", "set", "backup-place", f"{bucket}/by-pd")
         assert wait_until(lambda: "\teverything\t1\t" in flaredb(cluster, "backup", "list", f"{bucket}/by-pd"), HANG_S)
+
+
+def test_a_log_is_joined_and_pruned_in_a_bucket(bucket):
+    storage = open_storage(f"{bucket}/log")
+    logs.add_segments(storage, 0, 32, step=2)
+    for second in (1, 13):
+        logs.add_base(storage, logs.ts(second))
+    upkeep = LogUpkeep(storage, Pace(upkeep_ms=10_000, window_ms=15_000))
+    assert upkeep.run(logs.LOG, logs.ts(32))
+    assert upkeep.run(logs.LOG, logs.ts(32))
+    assert len(list_segments(storage)) == 4
+    assert logs.all_changes(storage, *find_windows(storage)) == logs.changes_of(13, 32)
