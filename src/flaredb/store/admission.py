@@ -135,7 +135,7 @@ def _has_room_for_write(store: StoreState, request: Request, size_bytes: int) ->
             f"raftstore.max-unsynced-size = {config.raftstore.max_unsynced_size_bytes}"
         )
         _refuse_busy(store, request, "disk", reason)
-    elif not store.space.is_full and store.flow.refuses(store.now_ms):  # a full disk has no room to compact
+    elif not store.space.is_full and store.flow.refuses(store.now_ms, size_bytes):  # a full disk cannot compact
         reason = f"the engine of store {store.store_id} is behind: {store.flow.reason} (storage.flow-control)"
         _refuse_busy(store, request, "engine", reason, store.flow.backoff_ms)
     else:

@@ -68,6 +68,19 @@ def rigged_stream(store: ToyStore, counters: Counters) -> tuple[BatchStream, Fak
     return BatchStream(service, stream), stream, clock
 
 
+def test_requests_that_a_limit_delays_leave_room_for_later_frames() -> None:
+    given: list[Any] = []
+    counters = Counters()
+    settings = KvServiceSettings(stream_requests_max=2)
+    stream: Any = FakeStream()
+    stream.pause_reading = lambda _stream: None
+    batches = BatchStream(ServiceContext(given.append, CLUSTER_ID, STORE_ID, settings, lambda: 1, counters), stream)
+    counters.clients.delayed_of = lambda _connection: (2, 0)
+    for _ in range(5):
+        batches.on_message(frame("RawGet"))
+    assert len(given) == 4
+
+
 async def test_unary_calls_are_counted_by_type_with_their_time() -> None:
     counters = Counters()
     async with serve(counters=counters) as rig:

@@ -64,6 +64,18 @@ def test_the_share_is_spread_evenly(memtables: int, refused: int) -> None:
         assert all(2 <= sum(outcomes[at : at + 5]) <= 4 for at in range(0, 100, 5)), "no long run of either"
 
 
+def test_large_writes_do_not_get_small_ones_refused_unless_all_are() -> None:
+    engine = MemoryEngine()
+    engine.backlog = Pressure(8)
+    flow = FlowControl(LIMITS, engine, 0)
+    assert 5 <= sum(flow.refuses(0, 1 << 20) for _ in range(10)) <= 7
+    assert not any(flow.refuses(0, 100) for _ in range(1000))
+    assert any(flow.refuses(0, 100) for _ in range(1000))
+    assert not all(flow.refuses(0, 1 << 20) for _ in range(10))
+    engine.backlog = Pressure(10)
+    assert flow.refuses(LOOK_INTERVAL_MS, 100)
+
+
 def test_the_engine_is_asked_now_and_then_and_only_for_writes() -> None:
     engine = MemoryEngine()
     flow = FlowControl(LIMITS, engine, 0)

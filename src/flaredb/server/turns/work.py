@@ -34,7 +34,7 @@ def work_of(command: Any) -> int:
     if kind is LongWrite:
         return REQUEST_WORK * int(command.count) + int(command.size_bytes)
     if kind is TxnWrite:
-        keys = getattr(command.command, "mutations", None) or getattr(command.command, "keys", ())
+        keys: Any = getattr(command.command, "mutations", ()) or getattr(command.command, "keys", ())
         return REQUEST_WORK + ROW_WORK * len(keys) + int(command.size_bytes)
     if kind is TxnRead:
         return work_of(command.command)

@@ -10,11 +10,19 @@ entries of other leaders.
 from __future__ import annotations
 
 from flaredb.engine.base import Engine, Pressure
+from flaredb.model.limits import KIB, MIB
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.settings import FlowControlConfig
 
 LOOK_INTERVAL_MS = 100
 """How often the engine is asked for its state, at most. It is only asked when there are writes."""
+
+SMALL_BYTES = 16 * KIB
+WRITE_BYTES = 256
+SPARED_BYTES_MAX = MIB
+SPARED_DIVISOR = 8
+"""Large writes must not get the small ones of other clients refused. So an admitted large write spares small ones of an
+eighth of its size, unless all writes are refused. Each of them counts WRITE_BYTES more than its size."""
 
 
 def admitted_share(limits: FlowControlConfig, pressure: Pressure) -> tuple[float, str]:
@@ -54,31 +62,36 @@ def admitted_share(limits: FlowControlConfig, pressure: Pressure) -> tuple[float
 class FlowControl:
     """Admits a share of the writes, evenly distributed.
 
-    Invariant: of n successive writes at a constant share, share * n are admitted, plus or minus one.
+    Invariant: of n successive writes that are not spared, at a constant share, share * n are admitted, give or take 1.
     """
 
-    __slots__ = ("_credit", "_engine", "_limits", "_look_ms", "reason", "share")
+    __slots__ = ("_credit", "_engine", "_limits", "_look_ms", "_spared_bytes", "reason", "share")
 
     def __init__(self, limits: FlowControlConfig, engine: Engine, now_ms: int) -> None:
         self._limits = limits
         self._engine = engine
         self._look_ms = now_ms
         self._credit = 0.0
+        self._spared_bytes = 0
         self.share = 1.0
         """The share of writes that is admitted, as of the last look at the engine."""
         self.reason = ""
 
-    def refuses(self, now_ms: int) -> bool:
+    def refuses(self, now_ms: int, size_bytes: int = 0) -> bool:
         """True if the next write is to be refused; ``reason`` says why. Errors: EngineFailed."""
         if now_ms >= self._look_ms:
             self._look_ms = now_ms + LOOK_INTERVAL_MS
             self.share, self.reason = admitted_share(self._limits, self._engine.pressure())
-        if self.share >= 1.0:
-            return False
-        self._credit += self.share
-        if self._credit < 1.0:
-            return True
-        self._credit -= 1.0
+        if self.share < 1.0:
+            if self.share and size_bytes < SMALL_BYTES and size_bytes + WRITE_BYTES <= self._spared_bytes:
+                self._spared_bytes -= size_bytes + WRITE_BYTES
+                return False
+            self._credit += self.share
+            if self._credit < 1.0:
+                return True
+            self._credit -= 1.0
+        if size_bytes >= SMALL_BYTES:
+            self._spared_bytes = min(self._spared_bytes + size_bytes // SPARED_DIVISOR, SPARED_BYTES_MAX)
         return False
 
     @property
