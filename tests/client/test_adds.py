@@ -343,3 +343,17 @@ def test_threads_count_in_two_regions_in_any_order(shared_cluster):
             list(pool.map(count, range(48)))
             assert [int(watch.next(timeout=HANG_S).value) for _ in range(48)] == list(range(1, 49))
         assert db.get_many(counters) == [b"48"] * 3
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_scan_with_a_limit_takes_only_the_adds_that_it_can_reach(db, reverse):
+    keys = [b"c/%03d" % number for number in range(200)]
+    with db.transaction() as txn:
+        for key in keys[1:-1]:
+            txn.add(key)
+        assert txn.count(prefix=b"c/") == 198
+        first, second, third, *_ = reversed(keys) if reverse else keys
+        txn.add(first, 5)
+        txn.delete(second)
+        assert list(txn.scan(prefix=b"c/", limit=2, reverse=reverse)) == [(first, b"5"), (third, b"1")]
+        assert list(txn._operations.txn.adds_between(b"c/", b"", reverse, 2)) == [first, third]

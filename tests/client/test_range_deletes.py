@@ -13,7 +13,17 @@ from flaredb.model.outcomes import ResponseLost
 from flaredb.testing import MemoryClient, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.txn.answers import Abort, GetAnswer, PessimisticLockAnswer
-from flaredb.txn.commands import Commit, KvGet, KvScan, LockRange, Mutation, Op, Prewrite, RangeMode
+from flaredb.txn.commands import (
+    Commit,
+    KvGet,
+    KvScan,
+    LockRange,
+    Mutation,
+    Op,
+    PessimisticRollback,
+    Prewrite,
+    RangeMode,
+)
 from tests.client.test_txn_contention import locks_in
 from tests.client.test_txn_dead_clients import Clock, Dies, run_until
 from tests.client.test_txn_plans import Interrupted
@@ -231,3 +241,49 @@ def test_without_range_locks_the_keys_are_deleted_one_by_one(when):
     assert len(refused) == (2 if when == "at the commit" else 0)
     assert not locks_in(db.store)
     assert list(db.keys()) == [b"a", b"z"]
+
+
+@pytest.mark.parametrize("pessimistic", [False, True])
+def test_with_snapshot_isolation_a_scan_that_begins_during_the_call_loses_no_update(pessimistic):
+    db = filled(isolation="snapshot")
+    txn, scans = db.transaction(pessimistic=pessimistic), []
+    txn.get(b"a")
+    db.put(b"r/05", b"2")
+
+    def begin_scan(command):
+        if isinstance(command, KvGet) and command.asks_version and not scans:
+            scans.append(txn.scan(prefix=b"r/"))
+
+    db.store.before = begin_scan
+
+    def move_sum():
+        txn.delete_range(prefix=b"r/")
+        txn.put(b"sum", b"%d" % sum(int(value) for _, value in scans[0]))
+
+    with pytest.raises(ConflictError), txn:
+        move_sum()
+    assert not locks_in(db.store)
+
+
+def test_over_many_regions_it_begins_with_its_turn(monkeypatch):
+    monkeypatch.setattr("flaredb.client.core.txn.repeats.REGIONS_BEFORE_TURN", 0)
+    db = filled()
+    commands = recorded(db)
+    db.delete_range(prefix=b"r/")
+    assert [each.mode for each in commands if isinstance(each, LockRange)] == [RangeMode.EXCLUSIVE, RangeMode.DELETE]
+    assert not any(isinstance(each, PessimisticRollback) for each in commands)
+    assert not locks_in(db.store)
+    assert db.count() == 2
+
+
+def test_a_long_transaction_remembers_a_bounded_number_of_scans(monkeypatch):
+    monkeypatch.setattr("flaredb.client.core.txn.state.READ_RANGES_MAX", 4)
+    db = filled(isolation="snapshot")
+    txn = db.transaction()
+    for number in range(20):
+        txn.count(prefix=b"r/%02d" % number)
+    assert len(txn._operations.txn.scanned) <= 4
+    txn.delete_range(b"r/00", b"r/09")
+    db.delete(b"r/05")
+    with pytest.raises(ConflictError):
+        txn.commit()

@@ -59,7 +59,10 @@ def beside(*calls):
             each.result()
 
 
-def test_a_range_delete_is_atomic_beside_writers_over_several_regions(db):
+@pytest.mark.parametrize("regions_before_turn", [2, 16])
+def test_a_range_delete_is_atomic_beside_writers_over_several_regions(db, monkeypatch, regions_before_turn):
+    monkeypatch.setattr("flaredb.client.core.txn.repeats.REGIONS_BEFORE_TURN", regions_before_turn)
+
     def write_pair(number):
         db.put_many({b"1/pair/%06d" % number: b"", b"4/pair/%06d" % number: b""})
 

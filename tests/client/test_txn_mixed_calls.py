@@ -12,13 +12,14 @@ from flaredb.errors import ConflictError, KeyExistsError
 from flaredb.model.outcomes import ResponseLost
 from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory import MemoryStore
-from flaredb.txn.commands import Commit, Prewrite
+from flaredb.txn.commands import Commit, PessimisticRollback, Prewrite
 from tests.client.test_txn_contention import locks_in
 from tests.client.test_txn_dead_clients import Clock
 from tests.client.test_txn_plans import Interrupted
 
 KEYS = [b"%02d" % number for number in range(16)]
-CALLS = "put delete add increment insert get get_many get_for_update lock pop count scan delete_range unchecked".split()
+CALLS = ["put", "delete", "add", "increment", "insert", "pop", "delete_range"]
+CALLS += ["get", "get_many", "get_for_update", "lock", "count", "scan", "unchecked"]
 SEEDS = range(40)
 
 
@@ -141,3 +142,18 @@ def test_a_write_without_an_answer_is_not_repeated_after_a_range_delete(write, w
     WRITES[write](db)
     assert dict(db.items()) == later
     assert not locks_in(db.store)
+
+
+@pytest.mark.parametrize("is_in_deleted_range", [False, True])
+def test_a_commit_does_not_give_up_a_key_that_it_is_about_to_lock(is_in_deleted_range):
+    db = MemoryDatabase(Interrupted())
+    db.put_many(dict.fromkeys(KEYS, b"7"))
+    commands = []
+    with db.transaction(pessimistic=True) as txn:
+        if is_in_deleted_range:
+            txn.delete_range(b"0", b"1")
+        txn._operations.txn.asked.add(b"05")  # as a cancelled get_for_update leaves it
+        txn.add(b"05", 1)
+        db.store.before = commands.append
+    assert not any(isinstance(each, PessimisticRollback) and b"05" in each.keys for each in commands)
+    assert db.get(b"05") == (b"1" if is_in_deleted_range else b"8")

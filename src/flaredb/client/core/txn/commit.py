@@ -158,7 +158,7 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
         yield from _end(core, txn, Phase.ROLLED_BACK)
         raise ConflictError(f"a scan has read key {shown(key)} under a lock that was then given up: {AGAIN}", key=key)
     if txn.adds:
-        txn.adds = txn.adds_between()
+        txn.adds = txn.adds_between(b"", b"")
     if not txn.writes and not txn.adds:
         try:
             check_unexpired(txn, txn.for_update_ts)
@@ -179,8 +179,9 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
 def _commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     core.commits += 1
     try:
-        if txn.asked:
-            yield Background(release(core, txn, list(txn.asked), is_final=True))
+        if txn.asked:  # but not those that the commit will lock
+            unused = [key for key in txn.asked if key not in txn.adds and key not in txn.writes]
+            yield Background(release(core, txn, unused, is_final=True))
         yield from _repeat_commit(core, txn, deadline_ms)
     finally:
         core.commits -= 1
@@ -215,6 +216,8 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
     """``repeats``: the earlier attempts of a transaction that has read nothing."""
     txn.phase, held = Phase.COMMITTING, len(txn.locks)
     try:
+        if repeats is not None and txn.deleted and txn.size_bytes < LARGE_BYTES:
+            yield from repeats.expect_writers(txn, TTL_MS_MIN)
         if repeats is not None and repeats.needs_turn:
             yield from repeats.take_turn(txn)
         if (txn.locks or txn.adds or txn.for_update_ts) and not txn.is_pessimistic:
@@ -235,7 +238,8 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
         txn.primary = job.primary
         yield from keep_alive(core, txn)
     try:
-        yield from _first_phase(core, job)
+        keys = run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), deadline_ms)
+        yield from (_with_deletes(core, job, keys) if txn.deleted else keys)
         if not job.committed_ts and job.is_async and not job.is_declined:
             job.committed_ts = job.chosen_ts
             yield Background(_commit_rest(core, txn, job.committed_ts, job.items()))
@@ -263,8 +267,8 @@ def _end_ranges(core: TxnCore, txn: TxnState, commit_ts: int | None) -> Plan[Non
     if txn.deleted and commit_ts is not None:
         core.note_outcome(txn.start_ts, commit_ts)
         yield Background(finish_deletes(core, txn, commit_ts))
-    if txn.asked_ranges:
-        yield Background(release_ranges(core, txn))
+    if txn.asked_ranges:  # the commit of a range delete ends the other range locks in its regions
+        yield Background(release_ranges(core, txn, txn.deleted if commit_ts else NO_RANGES))
 
 
 def roll_back(core: TxnCore, txn: TxnState) -> Plan[None]:
@@ -333,12 +337,9 @@ def _prepare(core: TxnCore, txn: TxnState, has_locked: bool, deadline_ms: int) -
     return job
 
 
-def _first_phase(core: TxnCore, job: _Job) -> Plan[None]:
+def _with_deletes(core: TxnCore, job: _Job, keys: Plan[object]) -> Plan[None]:
+    """Prewrite the range deletes together with the keys."""
     txn = job.txn
-    keys = run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), job.deadline_ms)
-    if not txn.deleted:
-        yield from keys
-        return
     txn.primary = job.primary
     yield prolong(core, txn, TTL_MS_MIN, lambda: txn.phase is Phase.COMMITTING)
     ranges = prewrite_deletes(core, txn, job.primary, TTL_MS_MIN, partial(_give_way, core, txn), job.deadline_ms)

@@ -206,7 +206,7 @@ class TxnOperations:
         self.txn.note_scan(low, high)
         cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())
         cursor.deleted = self.txn.deleted
-        if self.txn.adds and (adds := self.txn.adds_between(low, high)):
+        if self.txn.adds and (adds := self.txn.adds_between(low, high, reverse, limit)):
             cursor.adds = ScannedAdds(adds, reverse, keys_only, limit)
         return cursor
 

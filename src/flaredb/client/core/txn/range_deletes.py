@@ -43,7 +43,8 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadl
     is_large = len(rows) > core.small_range_keys and (yield from _may_skip_keys(core, txn, wanted, deadline_ms()))
     txn.check_open()
     if is_large:
-        yield from _delete_whole(core, txn, wanted, deadline_ms)
+        if not (yield from _delete_whole(core, txn, wanted, deadline_ms)):
+            yield from delete_range(core, txn, wanted, deadline_ms)
         return
     if txn.protects_scans and cursor.is_over:
         txn.size_with(dict.fromkeys(key for key, _ in rows))  # what is too large takes no lock
@@ -71,14 +72,20 @@ def _keys_of(txn: TxnState, wanted: Range, view: ReadView) -> reads.TxnCursor:
 
 def _may_skip_keys(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: int) -> Plan[bool]:
     """Whether the range may be deleted without knowing its keys."""
-    if txn.reads is None and txn.has_read_in(wanted):
-        return False  # with snapshot isolation only the delete of each key finds out that it has changed since
+    if _needs_keys(txn, wanted):
+        return False
     if core.features.has(Feature.RANGE_LOCKS):
         yield from ask_features(core, wanted[0], deadline_ms)  # a store may have gone back, and the commit would fail
     return (yield from can_lock_ranges(core, wanted[0], deadline_ms))
 
 
-def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadline) -> Plan[None]:
+def _needs_keys(txn: TxnState, wanted: Range) -> bool:
+    """With snapshot isolation only the delete of each key finds out that it has changed since it was read."""
+    return txn.reads is None and txn.has_read_in(wanted)
+
+
+def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadline) -> Plan[bool]:
+    """Result: False if a scan has begun meanwhile, so that the range must be deleted key by key after all."""
     own = dict.fromkeys(key for key, _ in txn.own_rows().between(*wanted))
     own.update(dict.fromkeys(key for key in txn.checked if holds(wanted, key)))
     if not txn.writes and not own:
@@ -87,9 +94,12 @@ def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Dead
     if txn.is_pessimistic:
         yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline_ms())
         yield from lock_keys(core, txn, list(own), False, deadline_ms())
+    if _needs_keys(txn, wanted):
+        return False
     txn.write_all(own)
-    txn.adds = {key: add for key, add in txn.adds.items() if not holds(wanted, key)}
+    txn.adds, txn.add_order = {key: add for key, add in txn.adds.items() if not holds(wanted, key)}, None
     txn.deleted = txn.deleted.plus([wanted])
+    return True
 
 
 def _delete_keys(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flaredb.client.core.steps import Background, Plan
-from flaredb.client.core.txn.key_ranges import Range
+from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range
 from flaredb.client.core.txn.locks import CLEANUP_MS
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_first_region, ask_region, run_by_range, run_by_region
 from flaredb.client.core.txn.state import TxnState
@@ -32,7 +32,7 @@ def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]
         yield from run_by_region(core, [(key,) for key in sorted(set(keys))], ask, deadline_ms)
 
 
-def release_ranges(core: TxnCore, txn: TxnState) -> Plan[None]:
+def release_ranges(core: TxnCore, txn: TxnState, left_out: KeyRanges = NO_RANGES) -> Plan[None]:
     """Remove the locks by which a transaction that has ended protected ranges. For the background."""
     start_ts, deadline_ms = txn.start_ts, core.now_ms() + CLEANUP_MS
 
@@ -42,7 +42,7 @@ def release_ranges(core: TxnCore, txn: TxnState) -> Plan[None]:
     def ask(part: Range) -> Plan[bytes]:
         return (yield from ask_first_region(core, part, make, deadline_ms))[1]
 
-    return run_by_range(core, txn.asked_ranges, ask, deadline_ms)
+    return run_by_range(core, [part for each in txn.asked_ranges for part in left_out.outside(*each)], ask, deadline_ms)
 
 
 def release_all(core: TxnCore, txn: TxnState) -> list[Background]:

@@ -21,13 +21,16 @@ from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.range_locks import can_lock_ranges, protect
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.regions import TxnCore, cut_range
 from flaredb.client.core.txn.state import LOCK_TTL_MS, TxnState
 from flaredb.client.core.txn.view import ReadView
 from flaredb.txn.commands import RangeMode
 
 CONFLICTS_BEFORE_TURN = 2
 """One is enough for a transaction that deletes a whole range, or has time for only a few attempts."""
+
+REGIONS_BEFORE_TURN = 16
+"""A commit that has read nothing, and deletes ranges in more regions, takes its turn at once."""
 
 SLOW_ATTEMPTS = 4
 """With time for fewer attempts than this, the next one locks all that the last one has used."""
@@ -114,6 +117,15 @@ class Repeats:
             used += map(_alone, _keys_of(txn) if wants_all else ())
         self._wanted = _fewer(self._wanted.plus(sorted(used)))
         return not had_turn or (is_new and self._conflicts <= TURN_KEYS_MAX)
+
+    def expect_writers(self, txn: TxnState, turn_ms: int) -> Plan[None]:
+        """Let a wide range delete begin with its turn: one writer anywhere would undo its work in all regions."""
+        regions = 1
+        for each in txn.deleted:
+            regions += len((yield from cut_range(self._core, *each, self.until_ms))) - 1
+        if regions > REGIONS_BEFORE_TURN and not self.needs_turn:
+            self._conflicts, self._deletes_ranges, self._turn_ms = CONFLICTS_BEFORE_TURN, True, turn_ms
+            self._wanted = _fewer(txn.deleted)
 
     def take_turn(self, txn: TxnState) -> Plan[None]:
         """Lock what earlier attempts have lost on. Pre: ``txn`` has not begun. Errors: those of lock_keys."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from enum import Enum
+from itertools import islice
 
 from flaredb.client.core.errors import ClosedError, ConflictError, TransactionTooLargeError, shown
 from flaredb.client.core.limits import ClientOptions
@@ -19,6 +21,7 @@ from flaredb.lazy_dataclasses import dataclass
 PAIR_OVERHEAD_BYTES = 64
 COUNTER_BYTES = 20
 READ_KEYS_MAX = 100_000
+READ_RANGES_MAX = 10_000
 LOCK_TTL_MS = 20_000
 """How long the locks of a pessimistic transaction outlive its client."""
 
@@ -102,6 +105,9 @@ class TxnState:
 
     adds: dict[bytes, Add] = field(default_factory=dict)
     """What it adds to counters. Those of keys in ``writes`` are void until the commit writes the sums there."""
+
+    add_order: list[bytes] | None = None
+    """The keys of ``adds`` in order, once a scan has needed that."""
 
     deleted: KeyRanges = NO_RANGES
     """Ranges that its commit empties, but for ``writes``. Then it has at least one of these."""
@@ -220,7 +226,10 @@ class TxnState:
         """Buffer all of these writes or, after TransactionTooLargeError, none."""
         self.size_bytes = self.size_with(pairs)
         self.writes.update(pairs)
-        self._note_own(pairs)
+        if self.ordered is None:
+            self.version += 1
+        else:
+            self._note_own(pairs)
         for key, value in pairs.items() if expiry is not None or self.expiries else ():
             if expiry is not None and value is not None:
                 self.expiries[key] = expiry
@@ -238,15 +247,23 @@ class TxnState:
         else:
             self.size_bytes = self.size_with({key: bytes(COUNTER_BYTES)})
             self.adds[key] = Add(amount, expiry, summing)
+            if self.add_order is not None:
+                insort(self.add_order, key)
 
     def add_to(self, key: bytes) -> Add | None:
         """What is to be added to the value that the cluster has for a key."""
         return None if key in self.writes else self.adds.get(key)
 
-    def adds_between(self, low: bytes = b"", high: bytes = b"") -> dict[bytes, Add]:
-        """The same for a range. An empty ``high`` means no bound."""
-        adds = self.adds.copy().items()  # in one step: another thread may be adding
-        return {key: add for key, add in adds if low <= key and (not high or key < high) and key not in self.writes}
+    def adds_between(
+        self, low: bytes, high: bytes, reverse: bool = False, limit: int | None = None
+    ) -> dict[bytes, Add]:
+        """The same for a range, as far as a scan can get. An empty ``high`` means no bound."""
+        adds, order = self.adds, self.add_order
+        if order is None or len(order) != len(adds):  # another thread may have added while they were sorted
+            order = self.add_order = sorted(adds)
+        keys = order[bisect_left(order, low) : bisect_left(order, high) if high else None]
+        wanted = (key for key in (reversed(keys) if reverse else keys) if key in adds and key not in self.writes)
+        return {key: adds[key] for key in islice(wanted, limit)}
 
     def size_with(self, pairs: Changes) -> int:
         """What ``size_bytes`` would be after these writes. Errors: TransactionTooLargeError."""
@@ -345,6 +362,8 @@ class TxnState:
             self.read_ranges.append((low, high))
         if self.reads is None and not self.is_snapshot:
             self.scanned.append((low, high))
+            if len(self.scanned) > READ_RANGES_MAX:
+                self.scanned = [(b"", b"")]
 
     def has_read_in(self, wanted: Range) -> bool:
         """With snapshot isolation: whether it may have read a key of the range that it has not deleted since."""
