@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from flaredb.backup import outcomes, selection
+from flaredb.backup import follower, outcomes, replay, selection, windows
 from flaredb.sim.disk import DiskSpeed
 from flaredb.sim.network import Weather
 from flaredb.sim.options import Workload
@@ -37,6 +37,34 @@ def LEFT_LOCKS(options):
     )
 
 
+def CONTINUOUS(options):
+    """The same with a continuous backup, and values that expire."""
+    shaped = LEFT_LOCKS(options)
+    load = replace(shaped.workload, continuous_backup=True, database_watchers=1, collects_garbage=False)
+    return replace(shaped, workload=load)
+
+
+def _log_read_from_the_backups_own_timestamp():
+    def base_of(manifest, true=windows.base_of):
+        return true(structs.replace(manifest, log_since=0))
+
+    return [(windows, "base_of", base_of)]
+
+
+def _expiry_not_replayed():
+    return [(replay, "_rows_of", lambda change, now_ts, true=replay._rows_of: true((*change[:4], 0), now_ts))]
+
+
+def _segment_without_its_last_commit():
+    return [
+        (follower._Pending, "cut", lambda self, until, true=follower._Pending.cut: _without_last(*true(self, until)))
+    ]
+
+
+def _without_last(count, pieces, changes):
+    return count, pieces, [each for each in changes if each[0] < changes[-1][0]]
+
+
 def _locks_restored():
     return [(selection, "_settled", lambda rows, _outcomes: rows)]
 
@@ -48,4 +76,12 @@ def _locks_dropped():
 BACKUP_MUTANTS = (
     Mutant("a range restored with its locks", _locks_restored, 6, "a restore", LEFT_LOCKS, seconds=10),
     Mutant("a restore that rolls back all locks", _locks_dropped, 6, "a restore lacks", LEFT_LOCKS, seconds=10),
+    *(
+        Mutant(name, patches, seeds, "the continuous backup restores", CONTINUOUS, seconds=10, is_slow=is_slow)
+        for name, patches, seeds, is_slow in (
+            ("a replay without expiry times", _expiry_not_replayed, 4, True),
+            ("a segment without its last commit", _segment_without_its_last_commit, 4, False),
+            ("a log read from its base's own timestamp", _log_read_from_the_backups_own_timestamp, 20, False),
+        )
+    ),
 )

@@ -65,6 +65,7 @@ class Mutant:
         """The options of a seed that looks for this bug."""
         options = draw(seed, self.seconds)
         options.faults.fill_ms, options.disk_spread, options.full_disks = 0, 1, False
+        options.workload.continuous_backup = False
         return self.shape(replace(options, zones=0, zone_outage=False))
 
     @contextmanager

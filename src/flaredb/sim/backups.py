@@ -48,7 +48,7 @@ class SimBackups:
         workload = self._cluster.options.workload
         if not (workload.transactional or workload.ranges) or self._cluster.is_healing:
             return
-        if sections := self._copy():
+        if sections := self.copy():
             self._backups.append((self._world.moment(), sections))
         if len(self._backups) < BACKUPS_MAX:
             self._world.after(INTERVAL_MS * MS, self.start)
@@ -69,7 +69,7 @@ class SimBackups:
                 for flaw in replay.flaws_of_backup(moment, restored):
                     raise Violation(f"ranges: {flaw}")
 
-    def _copy(self) -> list[Section]:
+    def copy(self) -> list[Section]:
         """The rows of all regions; [] unless each certainly has a leader with everything that clients were told."""
         if any(node.store is None for node in self._cluster.stores):
             return []

@@ -197,6 +197,9 @@ class Workload:
     ranges: int = 0
     """Clients of a database that delete and protect ranges (range_clients.py)."""
 
+    continuous_backup: bool = False
+    """The database is backed up continuously, and random moments are restored (continuous_backup.py)."""
+
 
 @dataclass(slots=True)
 class SimOptions:
@@ -407,6 +410,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.database_watchers = rng.choice((0, 1, 2))
         workload.long_lived = rng.random() < 0.5
         workload.ranges = rng.choice((2, 3, 5))
+        workload.continuous_backup = rng.random() < 1 / 3
 
 
 def _collect_garbage(rng: Random, options: SimOptions) -> None:

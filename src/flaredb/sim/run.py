@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from flaredb.model.region import PeerRole
 from flaredb.sim.backups import SimBackups
 from flaredb.sim.cluster import SimCluster
+from flaredb.sim.continuous_backup import ContinuousBackup
 from flaredb.sim.convergence import Convergence
 from flaredb.sim.full_disks import FullRun
 from flaredb.sim.history import Outcome
@@ -152,6 +153,8 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     cluster.add_clients()
     backups = SimBackups(cluster)
     backups.start()
+    continuous_backup = ContinuousBackup(cluster, backups.copy)
+    continuous_backup.start()
     nemesis.start()
     world.run_until(world.now_us + options.seconds * SECOND)
     nemesis.stop()
@@ -164,6 +167,7 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     cluster.zones.await_placement()
     cluster.database_clients.check()
     cluster.database_watchers.check()
+    continuous_backup.check()
     check_transactions(cluster)
     cluster.range_clients.check()
     backups.check()
