@@ -10,7 +10,7 @@ from flaredb.store import applier
 from flaredb.store.snapshots import outgoing
 from flaredb.store.watches import applying
 from flaredb.store.watches.feeds import RegionFeeds
-from flaredb.txn import doubts, range_garbage, range_locking, ranges, span_changes, span_view
+from flaredb.txn import doubts, range_garbage, range_locking, ranges, span_changes, span_view, spans
 from flaredb.txn.feed import Feed
 from flaredb.txn.span_view import SpanView
 from flaredb.txn.spans import Span, Spans
@@ -49,7 +49,7 @@ def _split_does_not_cut():
 
 
 def _merge_drops_spans():
-    return [(applying, "Spans", lambda spans: Spans(spans[1:]))]
+    return [(applying, "Spans", lambda both: Spans(both[1:]))]
 
 
 def _snapshot_without_spans():
@@ -57,7 +57,7 @@ def _snapshot_without_spans():
 
 
 def _not_stored():
-    return [(applying, "stage_spans", lambda _region_id, spans, _batch: spans)]
+    return [(applying, "stage_spans", lambda _region_id, new, _batch: new)]
 
 
 def _written_not_noted():
@@ -99,7 +99,7 @@ def _collected_early():
 
 
 def _hidden_rows_stay():
-    return [(range_garbage, "as_key_rows", lambda *_: [])]
+    return [(range_garbage, "as_key_rows", lambda *_: []), (spans, "WRITTEN_MAX", 1)]
 
 
 def _never_collected():

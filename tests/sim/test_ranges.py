@@ -7,6 +7,7 @@ from flaredb.sim.options import draw
 from flaredb.sim.replay import Add, Attempt, Clear, Put, Replay, Seen
 from flaredb.sim.run import run
 from flaredb.sim.snapshot_isolation import Version
+from flaredb.txn import spans
 
 from .range_mutants import EVERYTHING
 
@@ -56,7 +57,8 @@ def test_all_seeds_with_transactions_have_ranges():
 
 
 @pytest.mark.thorough
-def test_all_that_can_happen_to_a_range_does():
+def test_all_that_can_happen_to_a_range_does(monkeypatch):
+    monkeypatch.setattr(spans, "WRITTEN_MAX", 2)  # the clients have too few keys to exceed the real limit
     missing = {
         "range deletes",
         "turns on ranges",

@@ -138,10 +138,12 @@ class _Round:
             self._driver.start(self._meet(), met)
 
         if self._old_keys:
-            old = dict.fromkeys(self._old_keys, b"old")
-            self._driver.start(single_calls.once(self._core, lambda txn: txn.put_many(old), None), begin)
+            self._driver.start(self._fill(), begin)
         else:
             begin(None)
+
+    def _fill(self) -> Plan[None]:
+        yield from single_calls.once(self._core, lambda txn: txn.put_many(dict.fromkeys(self._old_keys, b"old")), None)
 
     def _write(self) -> Plan[None]:
         for prefix in self._cleared:

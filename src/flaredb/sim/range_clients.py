@@ -197,11 +197,20 @@ class RangeClients:
         driver.steps_left = rng.randrange(1, STEPS_TO_DEATH) if dies else NEVER
         if dies:
             world.after(SECOND // 2, bury)
-        if rng.random() < 0.25:
-            txn = TxnOperations(core, True, None, is_serializable=True)
-            driver.start(_to_its_end(txn, call(txn)), ended)
-        else:
-            driver.start(single_calls.repeated(core, call, None, then_locks=rng.random() < 0.2), ended)
+        driver.start(self._run(core, call), ended)
+
+    def _run(self, core: TxnCore, call: single_calls.Call[None]) -> Plan[None]:
+        """The inner plans are made after this one: Python closes a dead client's generators oldest first."""
+        if self._rng.random() >= 0.25:
+            yield from single_calls.repeated(core, call, None, then_locks=self._rng.random() < 0.2)
+            return
+        txn = TxnOperations(core, True, None, is_serializable=True)
+        try:
+            yield from call(txn)
+            yield from txn.commit()
+        except ClientError:
+            yield from txn.roll_back()
+            raise
 
     def _count(self, txn: TxnState) -> None:
         self.counts["range deletes"] += bool(txn.deleted)
@@ -271,15 +280,6 @@ def _then_put(txn: TxnOperations, work: Plan[None], receipt: bytes) -> Plan[None
     yield from work
     if receipt:
         yield from txn.put(receipt, b"1")
-
-
-def _to_its_end(txn: TxnOperations, work: Plan[None]) -> Plan[None]:
-    try:
-        yield from work
-        yield from txn.commit()
-    except ClientError:
-        yield from txn.roll_back()
-        raise
 
 
 def _finish_others(core: TxnCore) -> Plan[int]:
