@@ -22,5 +22,5 @@ def test_every_row_of_the_table(
     neighbour.main(["--mib", "3", "--jobs", "1000", "--data-dir", str(tmp_path)])
     rows = capsys.readouterr().out.splitlines()[1:]
     assert [row[:52].strip() for row in rows] == [text.format(mib=3, jobs=1000) for text in neighbour.WORK.values()]
-    for row in rows:
-        assert len(row[52:].split()) == 10, row
+    for name, row in zip(neighbour.WORK, rows, strict=True):
+        assert len(row[52:].split()) == (12 if name in neighbour.FLOODS else 10), row

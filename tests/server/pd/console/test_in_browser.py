@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from flaredb import aio
 from flaredb.testing import Cluster
+from tests.patience import HANG_S
 from tests.server.pd.console.browser import CHROMIUM, Browser, running_browser
 
 pytestmark = [
@@ -37,6 +39,13 @@ async def page(tmp_path: Path) -> AsyncIterator[Browser]:
             assert browser.errors == []
     finally:
         await asyncio.to_thread(cluster.close)
+
+
+@pytest.mark.thorough
+async def test_the_busiest_client_is_named(page: Browser) -> None:
+    async with aio.connect(await page.run("location.host")) as client, asyncio.timeout(HANG_S):
+        while await page.run("document.querySelector('#clients td')?.textContent ?? ''") != "127.0.0.1":
+            await client.get(b"zebra 1")
 
 
 async def test_a_region_is_found_explained_and_split(page: Browser) -> None:
