@@ -27,7 +27,7 @@ from flaredb.txn.rows import (
     version_key,
     versions_end,
 )
-from flaredb.txn.span_view import spans_in
+from flaredb.txn.span_view import SpanView, deletion_of, spans_in
 from flaredb.txn.spans import interval_of
 from flaredb.txn.versions import lock_on, value_of, version_row
 from flaredb.txn.view import View
@@ -100,9 +100,14 @@ class Feed:
                 self.note_lock(decode_key(encoded), decode_lock(row))
             if len(rows) == SCAN_ROWS:
                 yield
-        left = SCAN_ROWS
+        left, spans = SCAN_ROWS, spans_in(view)
+        if isinstance(view, SpanView):
+            view = view.rows  # so that only keys with newer real rows cost a seek
         for rows in _pages(view, "txn-latest", low, high):
             since = self.since[0].to_bytes(8, "big")
+            for encoded, row in rows if spans.tombstones else ():
+                if (deletion := deletion_of(spans, encoded, row)) is not None and deletion[1:9] >= since:
+                    self.note_version(decode_key(encoded), deletion)
             for encoded, row in [each for each in rows if each[1][1:9] >= since or each[1][0] >= PUT_EXPIRING]:
                 key = decode_key(encoded)
                 self.note_version(key, row)
@@ -267,6 +272,12 @@ def change_at(view: View, position: Position, with_old: bool) -> Change | None:
     """What happened at a position; None if no read can tell, as after the deletion of a key without a value."""
     ts, start_ts, key = position
     encoded = encode_key(key)
+    if start_ts and isinstance(view, SpanView):  # the keys of a range delete, which may be millions, need no seek
+        hidden = view.rows.get("txn-latest", encoded)
+        deletion = deletion_of(view.spans, encoded, hidden)
+        if deletion is not None and decode_version(deletion)[1:3] == (ts, start_ts):
+            old = value_of(view, encoded, hidden) if with_old and has_value(hidden, ts) else None
+            return (position, None, old, False, 0) if has_value(hidden, ts) else None
     latest = view.get("txn-latest", encoded)
     if not start_ts:
         row = version_row(view, encoded, latest, ts - 1)
