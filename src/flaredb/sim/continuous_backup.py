@@ -29,6 +29,7 @@ from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.commands import PUT
 from flaredb.pd.cluster.backup_log import after_report
+from flaredb.pd.cluster.messages import GcBarrier, UpdateServiceSafePoint
 from flaredb.sim.backups import END_KEY, FIRST_KEY
 from flaredb.sim.client import raise_error
 from flaredb.sim.history import Outcome
@@ -49,6 +50,7 @@ SNAPSHOT_MS_MAX = 1_500
 BASE_MS_MAX = 4_000
 LIFE_MS_MAX = 15_000
 OUTAGE_MS_MAX = 3_000
+BARRIER_MS = 8_000
 CHECK_MS = 5_000
 SETTLE_SECONDS = 120
 COMMITS_CHECKED = 15
@@ -140,7 +142,7 @@ class ContinuousBackup:
         world, self._is_ending = self._world, True
         world.run_until(world.now_us + SETTLE_SECONDS * SECOND, self._has_caught_up)
         for driver in self._followers:
-            driver.steps_left = 0
+            self._kill(driver)
         if not self._has_caught_up():
             self._fail(f"has no window with the last snapshot {SETTLE_SECONDS} s after healing")
         self._restore_some()
@@ -179,11 +181,24 @@ class ContinuousBackup:
         core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
         return core, TxnDriver(self._cluster, name, core)
 
+    def _kill(self, driver: TxnDriver) -> None:
+        """Its GC barrier ends sooner than a real one, which would outlast the run."""
+
+        def end_barrier(answer: object = None) -> None:
+            assert isinstance(driver.core, TxnCore)
+            if driver.core.barrier.name and not isinstance(answer, GcBarrier):
+                call = UpdateServiceSafePoint(driver.core.barrier.name.encode(), 0, 0)
+                self._world.after(BARRIER_MS * MS, lambda: self._cluster.pd.call("b-end", call, end_barrier, CALL_MS))
+
+        if driver.steps_left:
+            driver.steps_left = 0
+            end_barrier()
+
     def _change_followers(self) -> None:
         """Start another one. The last may go on beside it, as that of a former leader of PD does."""
         rng = self._rng
         for driver in self._followers[: len(self._followers) - (rng.random() < 0.4 and not self._cluster.is_healing)]:
-            driver.steps_left = 0
+            self._kill(driver)
         if rng.random() < 0.5:
             self._outage_until_us = self._world.now_us + rng.randrange(OUTAGE_MS_MAX) * MS
         core, driver = self._connect(f"b{len(self._followers)}")
