@@ -59,7 +59,13 @@ class OldReader(TxnDriver):
         self._ask(UpdateGcSafePoint(1), lambda _: self._ask(GetGcState(), rely))
 
     def _hand_back(self) -> None:
-        self._ask(DeleteGcBarrier(GC_WORKER), lambda answer: self._hand_back() if isinstance(answer, str) else None)
+        def again(answer: Any) -> None:
+            if isinstance(answer, str):
+                self._hand_back()
+            elif answer is None and self._was_hindered:  # the request that begins the turn may still arrive
+                self._cluster.world.after(5_000 * MS, self._hand_back)
+
+        self._ask(DeleteGcBarrier(GC_WORKER), again)
 
     def _rely(self, ts: int, who: str, then: Callable[[], None]) -> None:
         def check(state: Any) -> None:
