@@ -19,7 +19,7 @@ from flaredb.client.txn.cores import txn_core
 from flaredb.pd.cluster.backup_log import after_report
 from flaredb.testing import Cluster
 from flaredb.txn.commands import DeleteRange
-from flaredb.wire.pd_states import LogRecord
+from flaredb.wire.pd_states import LogRecord, LogReport
 from tests.backup.logs import add_base, all_changes
 from tests.backup.shop import die
 from tests.patience import HANG_S
@@ -148,6 +148,22 @@ async def test_it_goes_on_through_an_outage_and_with_other_followers(cluster, tm
         assert len(find_windows(scene.place)) == 1
 
 
+async def test_a_new_follower_does_not_take_the_last_one_for_a_copy_of_the_cluster(cluster, tmp_path):
+    async with following(cluster, tmp_path) as (scene, _):
+        await scene.stop()
+        record, names = scene.record, scene.place.names
+
+        def after_one_more_segment(prefix):
+            if prefix.startswith("log/") and scene.record == record:
+                scene.record = after_report(record, LogReport(record.log, record.log, record.claimed_ts + 1))
+                write_segment(scene.place, Segment(record.log, record.written_ts, record.claimed_ts + 1, 0), [])
+            return names(prefix)
+
+        scene.place.names = after_one_more_segment
+        scene.start()
+        assert (await scene.saved()).log == record.log
+
+
 async def test_segments_are_joined_while_it_follows(cluster, tmp_path):
     async with following(cluster, tmp_path, replace(PACE, upkeep_ms=600)) as (scene, db):
         written = []
@@ -196,3 +212,4 @@ async def test_a_log_that_cannot_go_on_is_followed_by_another(cluster, tmp_path,
         assert await scene.logged() == [(b"c", b"2")]
         *earlier, last = find_windows(scene.place)
         assert all(window.until < last.since for window in earlier)
+        assert bool(scene.record.earlier_ts) == (mishap is not lose_the_bases), "PD tells only of what is there"

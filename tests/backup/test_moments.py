@@ -268,6 +268,42 @@ def test_a_time_is_converted_by_the_offset_that_it_had(tmp_path):
     assert choose(storage, Moment("time", at("12:00"))).as_of == at("13:00")
 
 
+@pytest.mark.parametrize("last", [NO_OFFSET, Offset(5_000, at("17:30") >> LOGICAL_BITS)])
+def test_an_offset_that_is_gone_still_converts_its_times(tmp_path, last):
+    storage = DirectoryStorage(tmp_path)
+    offset = Offset(10_000, at("12:00") >> LOGICAL_BITS)
+    add_window(storage, 7, ["10:00", "17:00"], "11:00")
+    for since, until, then in (("11:00", "14:00", offset), ("14:00", "17:00", NO_OFFSET), ("17:00", "18:00", last)):
+        write_segment(storage, Segment("7-1000", at(since), at(until), 0), [], then)
+    for clock, ahead_ms in (("11:30", 0), ("12:00", 10_000), ("13:00", 6_400), ("16:00", 0)):
+        assert choose(storage, Moment("time", at(clock))).as_of == at(clock) + (ahead_ms << LOGICAL_BITS)
+
+
+def test_a_cluster_is_not_confused_with_its_copy(tmp_path):
+    storage = DirectoryStorage(tmp_path)
+    add_window(storage, 7, ["10:00"], "13:00")
+    add_window(storage, 7, ["12:00"], "14:00")
+    assert choose(storage, Moment("time", at("11:00"))).manifest.id == "10:00-7"
+    for moment in (Moment("latest"), Moment("time", at("12:30"))):
+        with pytest.raises(CannotRestore, match=r"a copy of it.*10:00-7 or 12:00-7"):
+            choose(storage, moment)
+        assert choose(storage, moment, "10:00-7").replay.window.log == "7-1000"
+
+
+def test_latest_without_a_window_is_the_last_backup_of_all_data_of_one_cluster(tmp_path):
+    def add(clock, cluster_id, start=""):
+        write_manifest(storage, Manifest(clock, cluster_id, "", "", start, "", at(clock), 0, [], []))
+
+    storage = DirectoryStorage(tmp_path)
+    add("11:00", 7, "61")
+    assert choose(storage, Moment("latest")).manifest.id == "11:00"
+    add("10:00", 7)
+    assert choose(storage, Moment("latest")).manifest.id == "10:00"
+    add("12:00", 8)
+    with pytest.raises(CannotRestore, match="--cluster 7 or --cluster 8"):
+        choose(storage, Moment("latest"))
+
+
 def test_sorting_keeps_the_last_change_of_each_key_in_few_files(monkeypatch):
     monkeypatch.setattr(last_changes, "MEMORY_BYTES", 2_000)
     monkeypatch.setattr(last_changes, "BLOCK_BYTES", 1_000)

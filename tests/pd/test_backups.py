@@ -79,6 +79,17 @@ def test_a_new_log_gets_one_base_at_once():
     assert driver.core.backups.log.saved_ts == 8, "a log without a base saves nothing"
 
 
+def test_a_backup_that_has_not_become_a_base_is_repeated():
+    driver = scheduled("2026-12-23T18:00", window="7d")
+    driver.ask(ReportLog(LogReport("one", "", 5, 5)))
+    driver.ask(EndBackup(PLACE, "", "one"))
+    driver.wall_ms += 3 * BASE_RETRY_MS
+    assert next_at(driver) == "Thu 24 03:00", "the log may only be behind"
+    ts = driver.wall_ms << 18
+    driver.ask(ReportLog(LogReport("one", "one", ts, ts)))
+    assert next_at(driver) == "now"
+
+
 def test_a_late_follower_does_not_take_the_log_back():
     driver = scheduled("2026-12-23T18:00", window="7d")
     driver.ask(ReportLog(LogReport("one", "", 9, 8, has_base=True)))

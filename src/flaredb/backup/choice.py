@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Literal, NamedTuple
@@ -10,10 +11,13 @@ from typing import Literal, NamedTuple
 from flaredb.backup.manifest import BackupDamaged, Manifest, backup_ids, find_backup, read_manifest
 from flaredb.backup.replay import Replay
 from flaredb.backup.restore import CannotRestore
-from flaredb.backup.segments import list_segments
+from flaredb.backup.segments import list_segments, read_content
 from flaredb.backup.storage import FileMissing, Storage
 from flaredb.backup.windows import Window, find_windows, offset_of, unbroken
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, SMALL_OFFSET_MS, Offset
+
+OVERLAP_MS_MAX = 60_000
+"""Windows of one cluster can overlap for a moment, while two followers run. A longer overlap shows a copy of it."""
 
 
 class Moment(NamedTuple):
@@ -63,6 +67,7 @@ def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster
     if not found:
         raise CannotRestore(_outside(storage, windows, moment, cluster_id))
     _check_one_cluster([each.manifest.cluster_id for each in found], "that moment")
+    _check_no_copy([each.replay.window for each in found if each.replay])
     return found[-1]
 
 
@@ -104,11 +109,13 @@ def _manifests(storage: Storage) -> list[Manifest]:
 
 def _latest(storage: Storage, windows: Sequence[Window], newest: Manifest, backup_id: str, cluster_id: int) -> Choice:
     """The end of the last window, unless a backup of all data is newer."""
-    if not windows:
-        return Choice(newest)
     whole = [newest] if backup_id else [each for each in _manifests(storage) if not each.start_key + each.end_key]
-    last = max((each for each in whole if cluster_id in (0, each.cluster_id)), key=lambda each: each.timestamp)
-    _check_one_cluster([last.cluster_id, *(each.cluster_id for each in windows)], "a latest moment")
+    whole = [each for each in whole if cluster_id in (0, each.cluster_id)] or [newest]
+    last = max(whole, key=lambda each: each.timestamp)
+    _check_one_cluster([last.cluster_id, *(each.cluster_id for each in windows or whole)], "a latest moment")
+    if not windows:
+        return Choice(last)
+    _check_no_copy(windows)
     window = windows[-1]
     if last.versions_until > window.until:
         return Choice(last)
@@ -117,17 +124,41 @@ def _latest(storage: Storage, windows: Sequence[Window], newest: Manifest, backu
 
 
 def _in_window(storage: Storage, window: Window, moment: Moment) -> Choice | None:
-    """A time is converted by the newest offset that had arisen by then."""
-    offset = _last_offset(storage, window)
-    for base in reversed(window.bases):
-        if offset.since_ms - SMALL_OFFSET_MS <= moment.ts >> LOGICAL_BITS:
-            break
-        offset = read_manifest(storage, base.id).timestamp_offset
     with suppress(ValueError):
+        offset = _offset_at(storage, window, moment)
         if window.since <= (ts := moment.timestamp(offset)) <= window.until:
             base = window.base_for(ts)
             return Choice(read_manifest(storage, base.id), ts, Replay(window, base, ts, offset))
     return None
+
+
+def _offset_at(storage: Storage, window: Window, moment: Moment) -> Offset:
+    """The offset that timestamps had at a time; the newest, if the clock has shown it twice. Errors: ValueError."""
+
+    def has_arisen(offset: Offset) -> bool:
+        return offset.since_ms - SMALL_OFFSET_MS <= moment.ts >> LOGICAL_BITS
+
+    last = _last_offset(storage, window)
+    if last.ms and has_arisen(last):
+        return last
+    offset, tried = NO_OFFSET, set()
+    while offset not in tried:  # an offset leads to a segment, which tells the offset of its time
+        tried.add(offset)
+        for offset in _offsets_before(storage, window, moment.timestamp(offset)):  # noqa: B020
+            if has_arisen(offset):
+                break
+    return offset
+
+
+def _offsets_before(storage: Storage, window: Window, ts: int) -> Iterator[Offset]:
+    """Those of the segment that has ``ts``, of the one before it, and of the bases until then."""
+    at = min(bisect_left(window.segments, ts, key=lambda each: each.until), len(window.segments) - 1)
+    for segment in reversed(window.segments[max(0, at - 1) : at + 1]):
+        with suppress(BackupDamaged, FileMissing):
+            yield read_content(storage, segment).offset
+    for base in reversed(window.bases):
+        if base.since <= max(ts, window.since):
+            yield read_manifest(storage, base.id).timestamp_offset
 
 
 def _last_offset(storage: Storage, window: Window) -> Offset:
@@ -148,6 +179,17 @@ def _check_one_cluster(cluster_ids: Sequence[int], what: str) -> None:
             f"the backups of several clusters have {what}: choose {' or '.join(f'--cluster {each}' for each in ids)}. "
             '"flaredb backup list" shows what each has'
         )
+
+
+def _check_no_copy(windows: Sequence[Window]) -> None:
+    """Errors: CannotRestore if another of these windows ran beside the last. Pre: they are of one cluster id."""
+    for other in windows[:-1]:
+        last = windows[-1]
+        if other.until - max(other.since, last.since) > OVERLAP_MS_MAX << LOGICAL_BITS:
+            raise CannotRestore(
+                f"cluster {last.cluster_id} and a copy of it have both written to this place: name a backup of the one "
+                f'that you want, such as {other.bases[0].id} or {last.bases[0].id}. "flaredb backup list" shows them'
+            )
 
 
 def _outside(storage: Storage, windows: Sequence[Window], moment: Moment, cluster_id: int) -> str:

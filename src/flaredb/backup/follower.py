@@ -13,7 +13,7 @@ from typing import NoReturn, Protocol, TypeVar
 from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.segments import Change, Segment, list_segments, new_log_id, size_of, write_piece, write_segment
 from flaredb.backup.storage import Storage, StorageError
-from flaredb.backup.windows import KnownBases, unbroken
+from flaredb.backup.windows import KnownBases, unbroken, windows_of
 from flaredb.client.core.errors import WatchLostError
 from flaredb.client.core.steps import AnyOf, Group, Plan, Wait
 from flaredb.client.core.txn.regions import TxnCore
@@ -58,6 +58,9 @@ class _Log:
     until: int
     previous: str
     """The log that PD knows."""
+
+    earlier_ts: int | None = None
+    """See LogReport."""
 
     has_base: bool = False
 
@@ -105,25 +108,38 @@ class Follower:
             self._barrier.release()
         # A watch scans all data when it begins, so it does not while the place fails.
         yield from self._host.call(partial(_try_writing, self._storage, now_ts))
-        self._log = log = (yield from self._host.call(partial(self._find_end, record))) if goes_on else None
+        log = (yield from self._host.call(partial(self._find_end, record))) if goes_on else None
+        if log is not None and log.until > record.claimed_ts:  # another follower may have gone on meanwhile
+            later = yield from self._host.report(LogReport())
+            if later.log != record.log:
+                return
+            if log.until > later.claimed_ts:  # a copy of this cluster has written it
+                log = None
+        self._log = log
         watching, begin = new_watch(self._core, None, None, None, log.until if log else None, False, None)
         try:
             yield from begin
             if log is None:
                 ts = watching.whole_ts
-                self._log = log = _Log(new_log_id(self._core.cluster_id, ts), ts, ts, record.log)
+                earlier_ts = yield from self._host.call(self._last_restorable)
+                self._log = log = _Log(new_log_id(self._core.cluster_id, ts), ts, ts, record.log, earlier_ts)
             yield from self._copy(watching, log)
         finally:
             watching.close()
 
     def _find_end(self, record: LogRecord) -> _Log | None:
-        """None if the place lacks the log, or has more of it than PD has allowed, as from a copy of this cluster."""
+        """None if the place lacks the log, or its bases."""
         found = unbroken(list_segments(self._storage, record.log))
-        if not found or found[-1][-1].until > record.claimed_ts:
+        if not found:
             return None
         log = _Log(record.log, found[-1][0].since, found[-1][-1].until, record.log)
         log.has_base = self._has_base(log)
         return log if log.has_base or not record.saved_ts else None
+
+    def _last_restorable(self) -> int:
+        windows = windows_of(self._bases.read(), list_segments(self._storage))
+        own = (each for each in windows if each.cluster_id == self._core.cluster_id and each.log != self._damaged)
+        return max((each.until for each in own), default=0)
 
     def _has_base(self, log: _Log) -> bool:
         return any(base.log == log.id and base.lies_in(log.since, log.until) for base in self._bases.read())
@@ -198,7 +214,7 @@ class Follower:
         return (yield from self._tell(log, until, give_up_ms))
 
     def _tell(self, log: _Log, claimed_ts: int, give_up_ms: int) -> Plan[bool]:
-        report = LogReport(log.id, log.previous, claimed_ts, log.until, log.has_base, self._error)
+        report = LogReport(log.id, log.previous, claimed_ts, log.until, log.has_base, self._error, log.earlier_ts)
         record = yield from self._insist(partial(self._host.report, report), give_up_ms)
         if record.log == log.id:
             log.previous = log.id

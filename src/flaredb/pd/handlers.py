@@ -146,7 +146,7 @@ class Handlers:
         self.time = Timekeeper(clock, self.stores, self.gc, last_ms, config.is_started_by_clients)
         self.version_gaps = VersionGaps(state)
         self.policies = PdPolicies(state)
-        self.backups = BackupSchedule(state, self.settings)
+        self.backups = BackupSchedule(state, self.settings, lambda: self.tso.offset)
         self.notes: list[Note] = []
         """Log lines since the last ``take_notes``."""
 

@@ -72,6 +72,8 @@ class LogReport(msgspec.Struct, frozen=True):
     written_ts: int = 0
     has_base: bool = False
     error: str = ""
+    earlier_ts: int | None = None
+    """Of a new log: the last timestamp that the place can still restore without it; 0: none."""
 
 
 class ServiceClaim(msgspec.Struct, array_like=True, frozen=True):

@@ -15,7 +15,10 @@ def after_report(record: LogRecord, report: LogReport) -> LogRecord:
     if report.log != record.log:
         if report.previous != record.log:
             return record
-        record = LogRecord(report.log, earlier_ts=max(record.saved_ts, record.earlier_ts))
+        earlier_ts = max(record.saved_ts, record.earlier_ts)
+        if report.earlier_ts is not None:
+            earlier_ts = max(0, min(earlier_ts, report.earlier_ts))
+        record = LogRecord(report.log, earlier_ts=earlier_ts)
     return replace(
         record,
         claimed_ts=max(record.claimed_ts, report.claimed_ts),

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
+from flaredb.model.timestamps import LOGICAL_BITS, Offset
 from flaredb.pd.cluster.backup_log import BackupLog
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.state import BACKUP_KEY, PdState
@@ -25,10 +28,11 @@ class BackupSchedule:
     Only a backup that has ended is saved. So when PD's leader changes during one, the next leader makes it anew.
     """
 
-    def __init__(self, state: PdState, settings: LiveSettings) -> None:
+    def __init__(self, state: PdState, settings: LiveSettings, offset: Callable[[], Offset]) -> None:
         """Errors: StateCorrupted."""
         self._state = state
         self._settings = settings
+        self._offset = offset
         self._newest = state.read(BACKUP_KEY, BackupRecord) or BackupRecord()
         self.log = BackupLog(state)
 
@@ -59,7 +63,10 @@ class BackupSchedule:
             return next_ms
         if newest.log != self.running_log:
             return 0
-        return min(next_ms, newest.ended_at_ms + BASE_RETRY_MS) if newest.error else next_ms
+        # A backup that the log has passed, and that is no base by then, never becomes one.
+        retry_ms = newest.ended_at_ms + BASE_RETRY_MS
+        is_passed = self._offset().unix_ms(self.log.record.written_ts >> LOGICAL_BITS) > retry_ms
+        return min(next_ms, retry_ms) if newest.error or is_passed else next_ms
 
     def scheduled_ms(self, wall_ms: int) -> int | None:
         """The same, if no continuous backup needed a base."""
