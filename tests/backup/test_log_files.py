@@ -130,12 +130,20 @@ def test_pruning_keeps_the_window_whole_and_spares_other_clusters(storage):
     assert sorted(spans(storage)) == [(2, 20), (3, 20), (25, 100)]
     restore.remove(pytest.fail)
 
-    assert upkeep(storage, 40).run(LOG, ts(100), ahead_ms=50_000)
+    assert upkeep(storage, 40).run(LOG, ts(100), Offset(50_000, 49_000))
     assert len(spans(storage)) == 3, "a leap of timestamps makes nothing older"
     assert upkeep(storage, 40).run(LOG, ts(100))
     assert len(keep_newest(storage, newest, 1)) == 2
     assert spans(storage) == [(3, 20), (45, 100)]
     assert [*storage.names("log/7-0/"), *storage.names("running/")] == []
+
+
+def test_a_leap_before_the_window_does_not_lengthen_it(storage):
+    add_segments(storage, 1_000, 1_100, step=10)
+    for second in (1_005, 1_045):
+        add_base(storage, ts(second))
+    assert upkeep(storage, 40).run(LOG, ts(1_100), Offset(999_000, 1_000))
+    assert spans(storage) == [(1_045, 1_100)]
 
 
 def test_extra_bases_push_out_no_scheduled_backups(storage):

@@ -244,7 +244,7 @@ class Follower:
             yield Wait(self._pace.upkeep_ms)
             log = self._log
             if log is not None and log.has_base:
-                work = partial(upkeep.run, log.id, log.until, self._core.offset().ms)
+                work = partial(upkeep.run, log.id, log.until, self._core.offset())
                 try:
                     if not (yield from self._host.call(work)):
                         self._damaged = log.id

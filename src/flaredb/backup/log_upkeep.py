@@ -22,7 +22,7 @@ from flaredb.backup.segments import (
 from flaredb.backup.storage import FileMissing, Storage
 from flaredb.backup.windows import KnownBases, Window, windows_of
 from flaredb.model.limits import MIB
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, Offset
 
 DELETES_PER_LOOK = 100
 FIRST_PERIODS = 12
@@ -59,10 +59,10 @@ class LogUpkeep:
         self._bases = KnownBases(storage)
         self._joined_until = 0
 
-    def run(self, log: str, until: int, ahead_ms: int = 0) -> bool:
+    def run(self, log: str, until: int, offset: Offset = NO_OFFSET) -> bool:
         """Do it once, for a log that has a base and reaches ``until``. False if it is damaged. Errors: StorageError.
 
-        ``ahead_ms``: how far timestamps have leapt ahead of the clock, which must not shorten the window.
+        ``offset``: the window is measured by the clock, so a leap of timestamps makes it neither shorter nor longer.
         """
         cluster = f"{LOGS}{log.partition('-')[0]}-"
         names = [name for name in self._storage.names(LOGS) if name.startswith(cluster)]
@@ -74,7 +74,8 @@ class LogUpkeep:
         # These were joined by an earlier run, so no listing that is under way has missed the joined one.
         for segment in _contained(segments):
             self._storage.delete(segment.name)
-        self._prune(names, windows, until - ((self._pace.window_ms + ahead_ms) << LOGICAL_BITS))
+        oldest_ms = offset.physical_ms(offset.unix_ms(until >> LOGICAL_BITS) - self._pace.window_ms)
+        self._prune(names, windows, oldest_ms << LOGICAL_BITS)
         try:
             self._join(current, until)
         except BackupDamaged:
