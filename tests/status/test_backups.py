@@ -48,7 +48,7 @@ def test_it_says_what_a_disaster_would_lose(facts, lost):
 @pytest.mark.parametrize(
     ("trouble", "note"),
     [
-        ({"log_error": "no space left"}, "does not get on: no space left."),
+        ({"log_error": "no space left"}, "makes no progress: no space left."),
         ({"log_lacks_base": True}, "only once its base"),
         ({"database_loss_s": 600}, "is 10 min behind."),
     ],

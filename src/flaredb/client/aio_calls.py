@@ -6,8 +6,10 @@ import time
 
 from flaredb.client.aio_data import AsyncWrites
 from flaredb.client.aio_watch import AsyncWatch
+from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer
 from flaredb.client.core.operations import Operations
+from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum
 from flaredb.client.txn.aio_begin import AsyncBegin
 from flaredb.client.views.aio_viewing import Viewing
@@ -34,9 +36,16 @@ class AsyncCalls(AsyncBegin, AsyncWrites, Viewing):
         raise NotImplementedError
 
     async def ping(self, *, timeout: float | None = None) -> float:
-        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve."""
+        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve.
+
+        If this client has no right to that key, the store's refusal counts as the answer.
+        """
         began = time.perf_counter()
-        await self._run(self._operations.get(b"", None, timeout), timeout)
+        try:
+            await self._run(self._operations.get(b"", None, timeout), timeout)
+        except RequestRefusedError as error:
+            if not is_answer(error):
+                raise
         return time.perf_counter() - began
 
     async def checksum(

@@ -41,7 +41,7 @@ def _schedule_sentence(facts: BackupFacts) -> str:
 def log_note(facts: BackupFacts) -> str:
     """Why the continuous backup does not protect the last seconds; "" if it does, or is off."""
     if facts.log_error:
-        return f"The continuous backup to {facts.place} does not get on: {facts.log_error.rstrip('.')}."
+        return f"The continuous backup to {facts.place} makes no progress: {facts.log_error.rstrip('.')}."
     if facts.log_lacks_base:
         return "The continuous backup protects new commits only once its base, a backup of all data, is complete."
     if facts.window_s and (facts.database_loss_s or 0) > LATE_S:

@@ -16,9 +16,10 @@ from flaredb.cli.doctor.judge_addresses import Advertised, Dialled, Port
 from flaredb.cli.doctor.subject import Subject, load_subject
 from flaredb.cli.grammar import DEFAULT_PD
 from flaredb.model.address import Address
-from flaredb.model.errors import ConfigError, FlareDBError
+from flaredb.model.errors import DENIED, ConfigError, FlareDBError
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.security.tls import Tls
+from flaredb.status.backups import log_note
 from flaredb.status.facts import ClusterFacts, Reach
 from flaredb.status.gather import gather, list_stores
 from flaredb.status.pd_answers import (
@@ -59,6 +60,10 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
             yield warning("pd", verdict.pd_sentence, restart_pd(absent)) if absent else ok("pd", verdict.pd_sentence)
         if full := full_members(facts.pd_members):
             yield problem("disk", full, MAKE_ROOM_FOR_PD)
+        if facts.backups.log_error:
+            yield warning(
+                "backup", log_note(facts.backups), "remove the cause within an hour, to avoid a gap"
+            )
     except (PdUnreachable, PdRefused) as error:
         failure = error
     yield from _versions()
@@ -73,6 +78,8 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         yield warning("pd", "PD does not run", f"start it: flaredb pd --config {config}")
     elif str(failure) == NO_LEADER:
         yield problem("pd", "PD has no leader", RESTORE_MAJORITY)
+    elif DENIED in str(failure):
+        yield problem("pd", str(failure), "use an operator's certificate: --cert FILE --key FILE")
     else:
         what, is_silent = str(failure).partition(": name its address")[0], str(failure).startswith("PD does not answer")
         name = "name where it is by --pd or FLAREDB_URL"

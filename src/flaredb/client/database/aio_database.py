@@ -12,7 +12,9 @@ from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.aio_dict_calls import DictCalls
 from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import Pending
+from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer
+from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
@@ -67,9 +69,16 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
         return f"<Database of {self._client!r}>"
 
     async def ping(self, *, timeout: float | None = None) -> float:
-        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve."""
+        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve.
+
+        If this client has no right to that key, the store's refusal counts as the answer.
+        """
         began = time.perf_counter()
-        await self.get(b"\x00", timeout=timeout)
+        try:
+            await self.get(b"\x00", timeout=timeout)
+        except RequestRefusedError as error:
+            if not is_answer(error):
+                raise
         return time.perf_counter() - began
 
     async def estimate_size(

@@ -8,7 +8,9 @@ from datetime import datetime, timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
+from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer
+from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
@@ -65,9 +67,16 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         return f"<Database of {self._client!r}>"
 
     def ping(self, *, timeout: float | None = None) -> float:
-        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve."""
+        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve.
+
+        If this client has no right to that key, the store's refusal counts as the answer.
+        """
         began = time.perf_counter()
-        self.get(b"\x00", timeout=timeout)
+        try:
+            self.get(b"\x00", timeout=timeout)
+        except RequestRefusedError as error:
+            if not is_answer(error):
+                raise
         return time.perf_counter() - began
 
     def estimate_size(

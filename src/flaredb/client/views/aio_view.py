@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 from types import TracebackType
@@ -58,8 +59,12 @@ class View(TypedWrites[K, V]):
         return f"<{type(self).__name__} {self.prefix!r} of {self.raw!r}>"
 
     async def ping(self, *, timeout: float | None = None) -> float:
-        """Read a key that need not exist, and return how many seconds that took."""
-        return float(await self.raw.ping(timeout=timeout))
+        """Read a key that need not exist, the view's prefix, and return how many seconds that took."""
+        if not self.prefix:
+            return float(await self.raw.ping(timeout=timeout))
+        began = time.perf_counter()
+        await self.raw.get(self.prefix, timeout=timeout)
+        return time.perf_counter() - began
 
     @overload
     def view(self, prefix: Buffer | str, codec: None = None) -> View[K, V]: ...

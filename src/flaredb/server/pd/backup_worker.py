@@ -117,7 +117,7 @@ class BackupWorker:
                 return False
             error = self._loop.core.backups.log.error
             if error and not told:
-                log_event(log, logging.WARNING, "the continuous backup does not get on", reason=error)
+                log_event(log, logging.WARNING, "the continuous backup makes no progress", reason=error)
             told = error
             return True
 
