@@ -3,6 +3,8 @@
 import json
 import subprocess
 import sys
+import tempfile
+from contextlib import suppress
 
 import pytest
 
@@ -13,6 +15,7 @@ from flaredb.client.database.sync_database import Database
 from flaredb.local.waiting import wait_until
 from flaredb.testing import Cluster
 from tests.backup.logs import all_changes
+from tests.cli.rig import run
 from tests.integration.test_backup import damage, flaredb
 from tests.patience import HANG_S
 
@@ -58,3 +61,22 @@ def test_it_goes_on_through_a_failover_and_takes_a_base_after_a_restore(tmp_path
         assert wait_until(lambda: not followers(place), HANG_S)
         damage(next(file for file in tmp_path.glob("backups/log/*/0*") if not file.name.endswith("-0")))
         assert "continuous backup is damaged" in flaredb(cluster, "backup", "verify", place, code=65)
+
+
+def test_a_place_that_is_missing_or_fails_is_named(tmp_path):
+    place = tmp_path / "backups"
+    with Cluster(1) as cluster:
+        assert "only once backup-place is set" in flaredb(cluster, "ctl", "config", "set", "backup-window", "1h")
+        flaredb(cluster, "ctl", "config", "set", "backup-place", str(place))
+        assert "warning" not in flaredb(cluster, "ctl", "config", "set", "backup-window", "2h")
+        assert wait_until(lambda: find_windows(open_storage(str(place))), HANG_S)
+
+        def fails():
+            if not place.is_file():
+                with suppress(OSError):  # the follower can make the directory again in between
+                    place.rename(tempfile.mkdtemp(dir=tmp_path))
+                    place.write_text("")
+            return "makes no progress" in flaredb(cluster, "status")
+
+        assert wait_until(fails, HANG_S)
+        assert "makes no progress" in run("doctor", "--pd", cluster.url).out

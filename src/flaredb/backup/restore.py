@@ -236,7 +236,7 @@ async def _check_live_rows(
     if as_of:
         lack += f" as of {shown_time(as_of, manifest.timestamp_offset)} (--as-of restores transactional data only)"
     if options.replay and TRANSACTIONAL in lacking:
-        other = "Choose another moment"
+        other = "Check the range, or choose another moment"
     else:
         other = await asyncio.to_thread(other_backup, storage, options.start, options.end, lacking, as_of, now_ms)
     if options.replaces:
@@ -427,7 +427,8 @@ async def _check_empty(rows: ClusterRows, start: bytes, end: bytes, as_of: int) 
     if cf is not None or await has_txn_values(rows, start, end):
         kind = "of transactions" if cf is None else f"column family {DATA_CFS[cf]}"
         raise CannotRestore(
-            f"{format_range(start, end)} holds rows already ({kind}): restore another range, or replace it by --replace"
+            f"{format_range(start, end)} holds rows already ({kind}): restore to an empty place by --into-prefix or "
+            "--db, or delete those rows by --replace"
         )
 
 

@@ -9,6 +9,7 @@ import click
 from flaredb.cli import completion
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
+from flaredb.cli.terminal import echo
 
 SECTIONS = {"schedule": "/config/schedule", "replication": "/config/replicate"}
 
@@ -45,6 +46,9 @@ def show_config(session: Session, section: str) -> None:
 def set_config(session: Session, name: str, value: str) -> None:
     """Change a setting, such as region-schedule-limit 8. It is kept over a restart."""
     session.say(session.pd.post("/config", {name: value if name.endswith(NAME_LISTS) else _number_or_text(value)}))
+    if name.replace("_", "-").endswith("backup-window") and set(value) & set("123456789"):
+        if not session.pd.get(SECTIONS["schedule"]).get("backup-place"):
+            echo("flaredb: warning: the continuous backup begins only once backup-place is set", err=True)
 
 
 def _number_or_text(value: str) -> Any:

@@ -61,9 +61,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         if full := full_members(facts.pd_members):
             yield problem("disk", full, MAKE_ROOM_FOR_PD)
         if facts.backups.log_error:
-            yield warning(
-                "backup", log_note(facts.backups), "remove the cause within an hour, to avoid a gap"
-            )
+            yield warning("backup", log_note(facts.backups), "remove the cause within an hour, to avoid a gap")
     except (PdUnreachable, PdRefused) as error:
         failure = error
     yield from _versions()
