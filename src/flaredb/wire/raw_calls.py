@@ -26,7 +26,9 @@ EMPTY_ENTRY = _ENTRY_TAG + b"\x00"
 """Entry of a frame with no member set: the answer to a command that this server does not know."""
 
 
-_ERRORS_IGNORED = frozenset({"RawBatchGet", "RawScan", "RawBatchScan", "RawChecksum", "KvBatchGet", "KvScan"})
+_ERRORS_IGNORED = frozenset(
+    {"RawBatchGet", "RawScan", "RawBatchScan", "RawChecksum", "KvBatchGet", "KvScan", "KvCheckSecondaryLocks"}
+)
 """Some official client takes a refusal of these calls for an empty result. All report a region error."""
 
 

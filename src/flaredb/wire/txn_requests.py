@@ -174,7 +174,21 @@ def read_prewrite(request: pb.PrewriteRequest, rules: RequestRules) -> TxnWrite 
         context.is_retry_request,
         context.may_wait,
     )
+    _check_primary(command.primary)
+    rules.check_keys((command.primary, *command.secondaries))
     return TxnWrite(command, size_bytes + sum(map(len, command.secondaries)))
+
+
+def _check_primary(primary: bytes) -> None:
+    """A lock whose primary cannot be asked would stay for ever, and stop garbage collection."""
+    if primary.endswith(c.SEALED):
+        raise InvalidRequest(f"the primary of a transaction cannot end with {c.SEALED!r}, which FlareDB reserves")
+
+
+def _check_asked(keys: Sequence[bytes]) -> None:
+    """Locks can name longer keys than may be written: bounds of ranges, sealed names, and those of a former limit."""
+    if (size_bytes := max(map(len, keys), default=0)) > RANGE_KEY_BYTES_MAX:
+        raise InvalidRequest(f"a key of {size_bytes} bytes is too long: no lock names more than {RANGE_KEY_BYTES_MAX}")
 
 
 def _mutations(given: Iterable[pb.Mutation], rules: RequestRules) -> tuple[list[c.Mutation], int]:
@@ -200,9 +214,11 @@ def _expiring_op(mutation: pb.Mutation) -> c.Op:
 
 def read_pessimistic_lock(request: pb.PessimisticLockRequest, rules: RequestRules) -> TxnWrite | Immediate:
     """A PessimisticLock."""
+    _check_primary(request.primary_lock)
     if len(request.mutations) == 1 and request.mutations[0].op > c.RANGE_OP:
         return _read_lock_range(request)
     mutations, size_bytes = _mutations(request.mutations, rules)
+    rules.check_keys((request.primary_lock,))
     if not mutations:
         return Immediate(a.PessimisticLockAnswer())
     command = c.PessimisticLock(
@@ -274,15 +290,15 @@ def read_batch_rollback(request: pb.BatchRollbackRequest, rules: RequestRules) -
     return _ending(request, c.BatchRollback(keys, request.start_version), keys)
 
 
-def read_cleanup(request: pb.CleanupRequest, rules: RequestRules) -> TxnWrite:
+def read_cleanup(request: pb.CleanupRequest, _rules: RequestRules) -> TxnWrite:
     """A Cleanup."""
-    rules.check_keys((request.key,))
+    _check_asked((request.key,))
     return _ending(request, c.Cleanup(request.key, request.start_version, request.current_ts), [request.key])
 
 
-def read_check_txn_status(request: pb.CheckTxnStatusRequest, rules: RequestRules) -> TxnWrite:
+def read_check_txn_status(request: pb.CheckTxnStatusRequest, _rules: RequestRules) -> TxnWrite:
     """A CheckTxnStatus."""
-    rules.check_keys((request.primary_key,))
+    _check_asked((request.primary_key,))
     command = c.CheckTxnStatus(
         request.primary_key,
         request.lock_ts,
@@ -296,10 +312,10 @@ def read_check_txn_status(request: pb.CheckTxnStatusRequest, rules: RequestRules
     return _ending(request, command, [request.primary_key])
 
 
-def read_check_secondary_locks(request: pb.CheckSecondaryLocksRequest, rules: RequestRules) -> TxnWrite | Immediate:
+def read_check_secondary_locks(request: pb.CheckSecondaryLocksRequest, _rules: RequestRules) -> TxnWrite | Immediate:
     """A CheckSecondaryLocks."""
     keys = list(request.keys)
-    rules.check_keys(keys)
+    _check_asked(keys)
     if not keys:
         return Immediate(a.SecondaryLocksAnswer())
     return _write(c.CheckSecondaryLocks(keys, request.start_version), keys)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.txn.commands import MAX_TS, RANGE_OP, RangeMode
+from flaredb.model.limits import KEY_SIZE_BYTES_MAX
+from flaredb.txn.commands import MAX_TS, RANGE_OP, SEALED, RangeMode
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 
 pytestmark = pytest.mark.process
@@ -150,3 +151,37 @@ def test_an_abandoned_range_delete_from_outside_is_finished(rig):
     commit(rig, ts, b"b/deleter")
     assert db.get(b"a/0gone") is None
     db.put(b"a/0gone", b"again")
+
+
+def test_a_reader_gets_past_a_lock_whose_primary_is_a_longest_key(rig):
+    primary = b"b/".ljust(KEY_SIZE_BYTES_MAX, b"x")
+    commit(rig, prewrite(rig, primary, b"a/long"), primary)
+    assert rig.db("a").get(b"a/long") == b"new"
+
+
+def test_a_writer_gets_past_a_range_lock_whose_primary_is_longer_than_keys(rig):
+    start = b"a/range".ljust(KEY_SIZE_BYTES_MAX + 1, b"\0")
+    lock_range(rig, start, b"a/rangez", RangeMode.SHARED, start, rig.ts(), ttl=1)
+    rig.db("a").put(b"a/range1", b"mine")
+
+
+@pytest.mark.parametrize("bad", [b"a/".ljust(2 * KEY_SIZE_BYTES_MAX, b"x"), b"a/" + SEALED], ids=["long", "sealed"])
+def test_no_lock_is_placed_that_nobody_could_finish(rig, bad):
+    """It would stop the garbage collection of all clients."""
+    ts = rig.ts()
+    key, whole = {"key": b"a/stuck"}, {"op": RANGE_OP + RangeMode.SHARED, "key": b"a/stuck", "value": b"a/stucl"}
+    for method, fields in [
+        ("KvPrewrite", {"mutations": [key], "primary_lock": bad}),
+        ("KvPessimisticLock", {"mutations": [key], "primary_lock": bad, "for_update_ts": ts}),
+        ("KvPessimisticLock", {"mutations": [whole], "primary_lock": bad, "for_update_ts": ts}),
+    ]:
+        assert rig.call("a", method, start_version=ts, **fields).errors[0].abort
+    if not bad.endswith(SEALED):
+        fields = {"primary_lock": b"a/stuck", "use_async_commit": True, "secondaries": [bad]}
+        assert rig.call("a", "KvPrewrite", mutations=[key], start_version=ts, **fields).errors[0].abort
+    assert locked(rig, ts) == []
+
+
+def test_a_refused_question_about_secondaries_does_not_look_like_a_rollback(rig):
+    """client-go does not read the response's own error, and takes missing locks for a rollback."""
+    assert "may not" in rig.call("a", "KvCheckSecondaryLocks", keys=[b"b/k"], start_version=5).region_error.message
