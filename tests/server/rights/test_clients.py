@@ -125,3 +125,12 @@ def test_the_commands(rig):
         assert rig.raw("c").get(b"b/none") is None
     finally:
         rig.rights("enable")
+
+
+def test_a_commit_after_a_revocation_is_refused_and_no_conflict(rig):
+    rig.rights("grant", "brief", "--prefix", "brief/", "--write")
+    txn = rig.db("brief").transaction(pessimistic=True)
+    txn.put(b"brief/1", b"")
+    rig.rights("revoke", "brief")
+    with pytest.raises(RequestRefusedError, match='client "brief" may not'):
+        txn.commit()

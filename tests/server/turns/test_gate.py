@@ -57,6 +57,9 @@ class Rig:
     def flush(self):
         pass
 
+    def is_given_up(self, _slot):
+        return False
+
     def run(self, seconds=0.0):
         end_s = self.now_s + seconds
         while self.timers and (timer := min(self.timers, key=lambda timer: timer[0]))[0] <= end_s:
@@ -230,6 +233,16 @@ def test_a_limit_does_not_delay_a_transaction_that_has_locks(rig):
     rig.send(app, rollback := TxnWrite(BatchRollback([b"k"], 3), 1))
     assert rig.commands() == [prewrite(3), rollback]
     assert rig.accounts.delayed_of(app) == (2, 10)
+
+
+def test_a_limit_does_not_delay_the_check_of_a_commit_that_has_locks(rig):
+    rig.gate.set_limits({"app": ClientLimit(requests_per_s=1)})
+    app = Connection("app")
+    rig.send(app, prewrite(1))
+    rig.serve()
+    check, other = (TxnRead(KvScan(b"", b"", 1, 5, resolved_locks=frozenset([ts]))) for ts in (1, 2))
+    rig.send(app, other, check)
+    assert rig.commands() == [check]
 
 
 def test_what_waits_is_bounded_and_goes_when_the_store_stops(rig):

@@ -181,6 +181,10 @@ class BatchStream:
         if not self._closed:
             self._entries.append(slot[1].call.answer_in_frame(result))
 
+    def is_given_up(self, _slot: Slot) -> bool:
+        """True if the client no longer waits."""
+        return self._closed
+
     def _answer_long(self, slot: Slot, pieces: list[bytes]) -> None:
         self._answered.append(slot)
         if not self._closed:

@@ -77,6 +77,10 @@ class UnaryCalls:
             self._context.counts.region_error(result)
         finish(reply, result, arrived_s)
 
+    def is_given_up(self, slot: Slot) -> bool:
+        """True if the client no longer waits."""
+        return slot[1].is_over
+
     def flush(self) -> None:
         """Do nothing: ``answer`` sends each response at once."""
 

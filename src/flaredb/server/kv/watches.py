@@ -39,6 +39,10 @@ class WatchCalls:
             if not reply.is_over and (denied := self._context.guard.refusal_of(watch, reply.client.caller)):  # type: ignore[union-attr]
                 reply.answer(encode_region_error(denied))
 
+    def is_given_up(self, reply: Reply) -> bool:
+        """True if the client no longer waits."""
+        return reply.is_over
+
     def answer(self, reply: Reply, result: Any) -> None:
         """Answer the call with the store's result, unless its client no longer waits."""
         self._open.pop(reply, None)

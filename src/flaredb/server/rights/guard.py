@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from typing import TYPE_CHECKING, Any
 
 from flaredb.model.commands import PUT, Get, Request, Scan, TxnDelete, TxnRead, TxnWrite, Write
@@ -14,7 +15,7 @@ from flaredb.model.watch import Watch
 from flaredb.security.rights import Caller
 from flaredb.server.kv.referrals import Referrals
 from flaredb.server.rights.commands import OF_COLLECTORS, check, write_range
-from flaredb.server.rights.scans import clip
+from flaredb.server.rights.scans import clip, stops_at_grant
 from flaredb.server.rights.sealing import unseal, without_foreign_keys
 from flaredb.server.rights.table import RightsTable
 from flaredb.store.messages import Input, RequestsReceived
@@ -119,9 +120,12 @@ class Guard:
         if_short = None
         try:
             if type(command) is Scan or (type(command) is KvScan and not command.tally):
+                user_agent = _user_agent(request)
+                if type(command) is Scan and not stops_at_grant(command, access, user_agent):
+                    request.command = asked = command = copy(command)  # after a split its sender asks again
                 region = self._region_of(request.region_id)
                 is_current = region is not None and region.epoch.version == request.version
-                if_short = clip(command, access, region if is_current else None, _user_agent(request))
+                if_short = clip(command, access, region if is_current else None, user_agent)
             elif type(command) is PessimisticRollback:  # clients also release what they were refused
                 command.keys = [key for key in command.keys if access.readable.has(key)] or command.keys
             check(command, access)
@@ -157,6 +161,11 @@ class Guard:
             elif asked is not command and result is not None and type(result) is not bytes:
                 result = without_foreign_keys(result, access, self._table.rights.secret)
         self._give(token, result)
+
+    def is_given_up(self, slot: Passed) -> bool:
+        """True if the client no longer waits."""
+        sink, inner = slot[0]
+        return bool(sink.is_given_up(inner))
 
     def flush(self) -> None:
         """Flush the sinks that have got results."""

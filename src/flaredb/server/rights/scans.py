@@ -20,7 +20,7 @@ def clip(scan: Scan | KvScan, access: Access, region: Region | None, user_agent:
 
     ``region``: the one that was asked, if it is known. Errors: Denied if the scan begins elsewhere.
     """
-    start, end = (scan.start, scan.end) if isinstance(scan, Scan) else (scan.start_key, scan.end_key)
+    start, end = _bounds(scan)
     if access.readable.covers(start, end):
         return None
     denied = access.denied(f"read all keys of {shown_range(start, end)}")
@@ -28,6 +28,7 @@ def clip(scan: Scan | KvScan, access: Access, region: Region | None, user_agent:
     if not parts or (parts[-1][1] != end if scan.reverse else parts[0][0] != start):
         raise denied
     low, high = parts[-1] if scan.reverse else parts[0]
+    stops = stops_at_grant(scan, access, user_agent)
     cut = low if scan.reverse else high
     if isinstance(scan, Scan):
         scan.start, scan.end = low, high
@@ -35,7 +36,16 @@ def clip(scan: Scan | KvScan, access: Access, region: Region | None, user_agent:
         scan.start_key, scan.end_key, cut = low, high, encode_memcomparable(cut)
     if region is not None and (cut <= region.start_key if scan.reverse else b"" < region.end_key <= cut):
         return None
-    return None if len(parts) == 1 and _cannot_name_its_end(scan, user_agent) else denied
+    return None if stops else denied
+
+
+def stops_at_grant(scan: Scan | KvScan, access: Access, user_agent: str) -> bool:
+    """True if the scan is taken to mean only the readable keys."""
+    return _cannot_name_its_end(scan, user_agent) and len(access.readable.parts_of(*_bounds(scan))) == 1
+
+
+def _bounds(scan: Scan | KvScan) -> tuple[bytes, bytes]:
+    return (scan.start, scan.end) if isinstance(scan, Scan) else (scan.start_key, scan.end_key)
 
 
 def _cannot_name_its_end(scan: Scan | KvScan, user_agent: str) -> bool:

@@ -23,7 +23,15 @@ from flaredb.model.errors import ServerIsBusy
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.watch import Watch
 from flaredb.server.turns.accounts import BURST_SECONDS, IDLE_SECONDS, Account, Accounts, Flow, Running, Waiting
-from flaredb.server.turns.work import REQUEST_WORK, ends_locks, scan_work, transaction_of, work_of, written_bytes
+from flaredb.server.turns.work import (
+    REQUEST_WORK,
+    ends_locks,
+    reads_for,
+    scan_work,
+    transaction_of,
+    work_of,
+    written_bytes,
+)
 from flaredb.store.messages import Input, RequestsReceived
 
 SMALL_WORK = 32 * KIB
@@ -54,7 +62,7 @@ _SERVED = attrgetter("served")
 class Gate:
     """Stands before ``submit``, and is the sink of the large requests that have waited. Use it on the loop's thread.
 
-    Pre: the ``client`` of each request is its Connection, or None.
+    Pre: the ``client`` of each request is its Connection, or None. Its sink has ``is_given_up``.
     """
 
     def __init__(self, submit: Callable[[Input], None], accounts: Accounts, loop: asyncio.AbstractEventLoop) -> None:
@@ -170,7 +178,7 @@ class Gate:
             work = work_of(command)
             guessed = 0 if size_bytes else max(scan_work(command), flow.mean_answer_bytes)
             waiting = Waiting(request, work + guessed, work, size_bytes, start_ts, due_s)
-            if start_ts in account.locking or ends_locks(command):
+            if start_ts in account.locking or ends_locks(command) or reads_for(command, account.locking):
                 self._hasten(flow, start_ts)
                 flow.urgent.append(waiting)
             else:
@@ -244,6 +252,9 @@ class Gate:
             self._drop_ordinary(flow)
         while (flow.urgent or flow.ordinary) and (work < left or not is_shared):
             waiting = flow.urgent[0] if flow.urgent else next(iter(flow.ordinary))
+            if _is_given_up(waiting.request) and not ends_locks(waiting.request.command):
+                self._drop_first(flow, waiting)
+                continue
             if not flow.urgent and (until_s := self._delayed_until_s(account, waiting.due_s, now_s)):
                 return work, until_s
             if is_shared and waiting.work > SMALL_WORK:
@@ -275,6 +286,16 @@ class Gate:
             return 0
         return min(account.allowed_s + BURST_SECONDS / 2, due_s)
 
+    def _drop_first(self, flow: Flow, waiting: Waiting) -> None:
+        """Its client no longer waits, and may have written a newer value since, on another connection."""
+        if flow.urgent:
+            flow.urgent.popleft()
+        else:
+            self._remove(flow, waiting)
+            if later := flow.by_transaction.pop(waiting.start_ts, [])[1:]:
+                flow.by_transaction[waiting.start_ts] = later
+        self._give(waiting.request.token, ServerIsBusy("the call was given up while the request waited", 0))
+
     def _drop_ordinary(self, flow: Flow) -> None:
         """The client may have repeated these on a new connection, and written newer values since (ADR 51)."""
         flow.by_transaction.clear()
@@ -292,6 +313,11 @@ class Gate:
             self._plan(0)
         self._give(token, result)
 
+    def is_given_up(self, slot: tuple[Any, Account, Running]) -> bool:
+        """True if the client no longer waits."""
+        sink, inner = slot[0]
+        return bool(sink.is_given_up(inner))
+
     def flush(self) -> None:
         """Flush the sinks that have got results."""
         sinks, self._answered = self._answered, {}
@@ -302,6 +328,11 @@ class Gate:
         sink, slot = token
         self._answered[sink] = None
         sink.answer(slot, result)
+
+
+def _is_given_up(request: Request) -> bool:
+    sink, slot = request.token
+    return bool(sink.is_given_up(slot))
 
 
 def _count(flow: Flow, requests: int, work: int, size_bytes: int) -> None:

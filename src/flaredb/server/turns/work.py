@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Any
 
 from flaredb.model.commands import BatchGet, BatchScan, Checksum, LongWrite, Scan, TxnRead, TxnWrite, Write
@@ -56,6 +57,11 @@ def scan_work(command: Any) -> int:
 def ends_locks(command: Any) -> bool:
     """True for the commands by which locks are committed, released, kept alive or examined."""
     return type(command) in (TxnWrite, TxnRead) and type(command.command) in _ENDINGS
+
+
+def reads_for(command: Any, locking: Container[int]) -> bool:
+    """True for a read that passes over the locks of one of these transactions, as the check of its commit does."""
+    return type(command) is TxnRead and any(ts in locking for ts in getattr(command.command, "resolved_locks", ()))
 
 
 def transaction_of(command: Any) -> int:

@@ -43,6 +43,7 @@ from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
 from flaredb.client.core.txn.sums import forget_sums, write_sums
 from flaredb.client.core.txn.validation import needs_validation, validate, validate_locked_reads
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.errors import DENIED
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -410,7 +411,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
         if len(locks) < len(answer.errors):
             refusal = next(error for error in answer.errors if not isinstance(error, Locked))
             job.is_refused |= isinstance(refusal, WriteConflict)  # other refusals say nothing about earlier attempts
-            if txn.locks and isinstance(refusal, Abort):
+            if txn.locks and isinstance(refusal, Abort) and not refusal.text.startswith(DENIED):
                 raise rolled_back(items[0][0])  # a pessimistic lock has expired and was removed
             raise error_of(refusal, items[0][0])
         if (job.validates or not has_all) and mutations[0].key not in job.prewritten:
