@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from flaredb.model.cluster import DownPeer
 from flaredb.model.region import Region
-from flaredb.pd.cluster.region_tree import RegionTree, StaleRegion
+from flaredb.pd.cluster.region_tree import UNCONFIRMED_MS, RegionTree, StaleRegion
 from tests.pd.helpers import heartbeat, region
 
 KEYS = [b"", b"b", b"d", b"f", b"h"]
@@ -62,6 +62,34 @@ def test_a_region_may_move_away_from_where_it_was() -> None:
     assert tree.by_key(b"a") is None
 
 
+@pytest.mark.parametrize("source", ["heartbeat", "split"])
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_late_report_is_stale_also_in_a_hole_and_after_a_split(source, is_replaced) -> None:
+    tree = RegionTree()
+    tree.now_ms = 10 * UNCONFIRMED_MS
+    late, newer = region(1, b"f", b"", version=8), region(1, b"b", b"", version=10)
+    if source == "heartbeat":
+        tree.report(heartbeat(newer))
+    else:
+        tree.learn(newer)
+    if is_replaced:  # the left part of its next split reports first
+        tree.report(heartbeat(region(2, b"b", b"d", version=11)))
+    tree.now_ms += UNCONFIRMED_MS - 1
+    with pytest.raises(StaleRegion, match="version 10, conf_ver 1 is known"):
+        tree.report(heartbeat(late))
+    tree.now_ms += 1  # by now the newer report may have been a false one
+    tree.report(heartbeat(late))
+    assert by_ids(tree) == ([2, 1] if is_replaced else [1])
+
+
+def test_replaced_regions_are_not_remembered_for_ever() -> None:
+    tree = RegionTree()
+    for number in range(1, 100):
+        tree.now_ms += UNCONFIRMED_MS // 3
+        tree.report(heartbeat(region(number, version=number)))
+    assert len(tree._replaced) == 2
+
+
 def test_an_unknown_size_keeps_the_last_one() -> None:
     tree = RegionTree()
     tree.report(heartbeat(region(1), approximate_size_bytes=77))
@@ -85,14 +113,16 @@ class ListedRegions:
 
     def __init__(self) -> None:
         self.regions: list[Region] = []
+        self.taken: list[Region] = []
 
     def report(self, new: Region) -> bool:
+        if any(old.id == new.id and new.epoch.is_older_than(old.epoch) for old in self.taken):
+            return False
         for old in self.regions:
-            if old.id == new.id and new.epoch.is_older_than(old.epoch):
-                return False
             if old.id != new.id and old.overlaps(new) and old.epoch.version > new.epoch.version:
                 return False
         self.regions = [old for old in self.regions if old.id != new.id and not old.overlaps(new)] + [new]
+        self.taken.append(new)
         return True
 
     def sorted(self) -> list[Region]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from dataclasses import field
-from itertools import pairwise
+from itertools import pairwise, takewhile
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import DownPeer, RegionHeartbeat, RegionRoute
@@ -56,6 +56,9 @@ class RegionRecord:
 
     heard_at_ms: int | None = None
     """Core time of its leader's last report; None: not since PD's start."""
+
+    known_at_ms: int = 0
+    """Core time at which it entered the directory, from whatever source."""
 
     @property
     def size_mib(self) -> int:
@@ -115,6 +118,8 @@ class RegionTree:
         self._starts: list[bytes] = []
         self._records: list[RegionRecord] = []
         self._by_id: dict[RegionId, RegionRecord] = {}
+        self._replaced: dict[RegionId, RegionRecord] = {}
+        """Regions that others have lately replaced, in that order. A late report of one must not fill a hole."""
         self.now_ms = 0
         """Core time of this step."""
         self.tallies = Tallies()
@@ -191,7 +196,8 @@ class RegionTree:
         old = self._by_id.get(region.id)
         low, high = self._overlap_bounds(region.start_key, region.end_key)
         overlapped = self._records[low:high]
-        self._check_not_stale(region, old, overlapped)
+        self._check_not_stale(region, old or self._replaced.get(region.id), overlapped)
+        record.known_at_ms = self.now_ms
         change = TreeChange(
             region_changed=old is None or old.region != region,
             leader_changed=(old.leader if old else None) != record.leader,
@@ -205,6 +211,10 @@ class RegionTree:
         for other in overlapped:
             del self._by_id[other.region.id]
             self.tallies.remove(other)
+            self._replaced[other.region.id] = other
+        self._replaced.pop(region.id, None)
+        for outdated in list(takewhile(lambda other: not self._is_confirmed(other), self._replaced.values())):
+            del self._replaced[outdated.region.id]
         del self._starts[low:high]
         del self._records[low:high]
         if region.id in self._by_id:
@@ -232,7 +242,7 @@ class RegionTree:
                 raise StaleRegion(f"{_name(region)} is out of date: it overlaps the newer {_name(other.region)}")
 
     def _is_confirmed(self, record: RegionRecord) -> bool:
-        return self.now_ms - (record.heard_at_ms or 0) < UNCONFIRMED_MS
+        return self.now_ms - record.known_at_ms < UNCONFIRMED_MS
 
     def _insert(self, index: int, record: RegionRecord) -> None:
         self._starts.insert(index, record.region.start_key)
