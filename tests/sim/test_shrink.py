@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import math
+
 import pytest
 from click.testing import CliRunner
 
+from flaredb.cli import sim_command
 from flaredb.cli.sim_command import sim
 from flaredb.model.errors import ConfigError
 from flaredb.sim.options import Faults, SimOptions
@@ -101,8 +104,16 @@ def test_a_wrong_setting_is_refused_with_the_cure(why: str, setting: str, told: 
         with_setting(drawn(1, 10), setting)
 
 
-def test_runs_in_several_processes_are_those_of_one() -> None:
-    outputs = []
+def test_runs_in_several_processes_are_those_of_one(monkeypatch) -> None:
+    outputs, traces, reports = [], [], sim_command._reports
+
+    def noting_traces(*arguments):
+        for report in reports(*arguments):
+            traces.append(report.trace_hash)
+            yield report
+
+    monkeypatch.setattr(sim_command, "_reports", noting_traces)
+    monkeypatch.setattr(sim_command, "PROGRESS_S", math.inf)  # lines of progress depend on the machine's speed
     for jobs in ("1", "2"):
         done = CliRunner().invoke(
             sim, ["--seed", "3", "--runs", "2", "--seconds", "1", "--jobs", jobs], standalone_mode=False
@@ -110,4 +121,6 @@ def test_runs_in_several_processes_are_those_of_one() -> None:
         assert done.return_value == 0, done.output
         outputs.append(done.output.partition(" simulated")[0])
     assert outputs[0] == outputs[1]
+    assert traces[:2] == traces[2:]
+    assert len(set(traces)) == 2
     assert "2 runs from seed 3, 0 failed" in outputs[0]
