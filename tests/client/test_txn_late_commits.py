@@ -8,7 +8,8 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.model.outcomes import NotSent, ResponseLost
 from flaredb.testing import MemoryClient, MemoryDatabase
 from flaredb.testing.memory_txn import MemoryTransactions
-from flaredb.txn.commands import Commit, Prewrite
+from flaredb.txn.commands import Commit, PessimisticLock, Prewrite
+from flaredb.txn.times import physical_ms
 from tests.client.test_txn_contention import locks_in
 from tests.client.test_txn_expiry import Clock
 from tests.client.test_txn_plans import Interrupted
@@ -60,6 +61,43 @@ def test_all_keys_of_a_late_commit_have_their_whole_ttl(commit, kind, failure):
     assert rig.db.get_dict(VALUES) == VALUES
     assert [rig.db.ttl(key) for key in (b"a", b"z", b"kept", b"m")] == [1, 1, 8.5, float("inf")]
     assert not locks_in(rig.store)
+
+
+def commit_with_slow_locks(rig, txn, delay_s):
+    """Commit; the request for the lock of the counter ``n`` takes so long. Result: the commit's time in seconds."""
+
+    def before(command):
+        if isinstance(command, PessimisticLock) and command.mutations[-1].key == b"n":
+            rig.clock.now += delay_s
+
+    rig.store.before = before
+    txn.commit()
+    return physical_ms(txn.commit_ts) / 1000
+
+
+@pytest.mark.parametrize("pessimistic", [False, True])
+@pytest.mark.parametrize("commit", COMMITS)
+def test_a_commit_that_waits_for_locks_is_not_earlier_than_the_start_of_its_ttls(commit, pessimistic):
+    rig = Rig(COMMITS[commit], 0, None)
+    with rig.db.transaction(pessimistic=pessimistic) as txn:
+        txn.put(b"a", b"v", ttl=1)
+        txn.add(b"n")
+        committed_s = commit_with_slow_locks(rig, txn, 1.5)
+    assert rig.clock.now + rig.db.ttl(b"a") == committed_s + 1
+
+
+@pytest.mark.parametrize("pessimistic", [False, True])
+@pytest.mark.parametrize("commit", COMMITS)
+def test_a_counter_that_expires_while_its_lock_is_awaited_does_not_restart_before_its_time(commit, pessimistic):
+    rig = Rig(COMMITS[commit], 0, None)
+    rig.db.put(b"n", b"5", ttl=1)
+    expires_s = rig.clock.now + 1
+    with rig.db.transaction(pessimistic=pessimistic) as txn:
+        txn.put(b"a", b"v")
+        txn.add(b"n")
+        committed_s = commit_with_slow_locks(rig, txn, 1.5)
+    assert rig.db.get(b"n") == b"1"
+    assert committed_s >= expires_s
 
 
 @pytest.mark.parametrize("commit", COMMITS)

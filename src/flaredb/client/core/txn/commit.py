@@ -328,9 +328,9 @@ def _prepare(core: TxnCore, txn: TxnState, has_locked: bool, deadline_ms: int) -
         # Readers wait for its locks. If they could push its timestamp, each would undo the validation.
         job.validates, job.is_async, job.min_commit_ts = True, False, 0
     elif is_async or (core.options.one_phase_commit and not txn.deleted):
-        if not is_fresh and not has_locked:
+        if not is_fresh and (now_ts or not has_locked):
             # The servers may choose a timestamp just above the last read of these keys. It must not be below that of a
-            # transaction that has ended before this commit began.
+            # transaction that has ended before this commit began, nor below the one from which ttls count.
             job.min_commit_ts = (now_ts or (yield from core.timestamp(deadline_ms))) + 1
         job.max_commit_ts = min(job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS), job.timely_ts)
         if txn.relies_on:

@@ -86,14 +86,17 @@ def _lock_in_order(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms:
 def _time_for_expiry(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[int]:
     """Result: the time by which to judge whether counters have expired; 0 if none expires.
 
-    No lock keeps a value from expiring, and a sum that had expired at its own commit would lose the add.
+    No lock keeps a value from expiring, and a sum that had expired at its own commit would lose the add. Nor may a
+    counter restart before its time, so ``for_update_ts``, above which the commit lies, moves up to that time.
     """
     times = [expires_ms for key in txn.adds if (expires_ms := txn.locks[key].expires_ms)]
     if not times:
         return 0
-    now_ms = physical_ms((yield from core.timestamp(deadline_ms)))
+    now_ts = yield from core.timestamp(deadline_ms)
+    now_ms = physical_ms(now_ts)
     last_ms = max((each for each in times if each <= now_ms + EXPIRING_MS), default=0)
     if last_ms > now_ms:
         yield Wait(last_ms - now_ms + 1)
-        now_ms = physical_ms((yield from core.timestamp(deadline_ms)))
-    return now_ms
+        now_ts = yield from core.timestamp(deadline_ms)
+    txn.for_update_ts = max(txn.for_update_ts, now_ts)
+    return physical_ms(now_ts)
