@@ -82,4 +82,18 @@ KEPT_SEEDS = (
         "a276b30",
         "tests/client/test_txn_plans.py::test_a_commit_without_an_answer_is_undetermined",
     ),
+    KeptSeed(
+        12263040,
+        4,
+        "PD forgot the epoch of a region that a report had replaced, and took an older report of it into the hole",
+        "1e2a14cd",
+        "tests/pd/test_region_tree.py::test_a_late_report_is_stale_also_in_a_hole_and_after_a_split",
+    ),
+    KeptSeed(
+        12263066,
+        4,
+        "a commit that had waited for locks got a timestamp below the one from which its ttls counted",
+        "be3163db",
+        "tests/client/test_txn_late_commits.py::test_a_commit_that_waits_for_locks_is_not_earlier_than_the_start_of_its_ttls",
+    ),
 )
