@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from flaredb.security.rights import Caller
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.heads import Head
 
@@ -17,6 +18,7 @@ class FakeCall:
     is_paused = False
     unsent_bytes = 0
     remaining_s = 1.0
+    caller = Caller()
 
     def __init__(self, agent: str = "grpc-go/1.60") -> None:
         self.user_agent = agent
