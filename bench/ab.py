@@ -8,7 +8,11 @@ both run at once, are loaded in turns, and told are the medians of the rounds' r
 from __future__ import annotations
 
 import argparse
+import json
+import os
 import statistics
+import subprocess
+import sys
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,6 +20,7 @@ from pathlib import Path
 from bench.compare import KEYS, make_generator
 from bench.flare_cluster import FlareCluster, settings_of
 from bench.generator import Figures, Work, flare_target
+from bench.kv_load import cpu_seconds
 
 WORKS = {
     "put256": Work("batch", 256),
@@ -31,7 +36,21 @@ WORKS = {
     "unaryput256": Work("unary", 256),
     "unaryget256": Work("unary", 256, 100),
 }
+TRANSFERS = {"transfer1": 1, "transfer64": 64}
+"""Transactions from each version's own Python client, by how many are in flight."""
 FIGURES = ("ops_per_s", "p50_ms", "p99_ms", "server_cpu_s_per_1000")
+
+
+def run_transfers(cluster: FlareCluster, source: Path | None, in_flight: int, seconds: float) -> Figures:
+    """One run of transactions."""
+    command = [sys.executable, "-P", str(Path(__file__).with_name("transfer_load.py")), cluster.pd_address]
+    environment = os.environ | ({"PYTHONPATH": str(source)} if source else {})
+    before_s = cpu_seconds(cluster.pids)
+    done = subprocess.run([*command, str(in_flight), str(seconds)], env=environment, check=True, stdout=subprocess.PIPE)
+    times = sorted(json.loads(done.stdout))
+    count, cpu_s = len(times), cpu_seconds(cluster.pids) - before_s
+    p50_ms, p99_ms = (times[int(count * share)] * 1000 for share in (0.5, 0.99))
+    return Figures(count / seconds, p50_ms, p99_ms, count, 0, 0, cpu_s * 1000 / count, 0)
 
 
 def print_ratios(name: str, before: list[Figures], after: list[Figures]) -> None:
@@ -50,7 +69,7 @@ def main(argv: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--before", type=Path, default=None, help="the src directory of another checkout")
     parser.add_argument("--set", action="append", default=[], metavar="SECTION.KEY=VALUE", help='for "after" alone')
-    parser.add_argument("--works", default="put256,put1024,put1,get256,mixed256")
+    parser.add_argument("--works", default="put256,put1024,put1,get256,mixed256", help=", ".join([*WORKS, *TRANSFERS]))
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=2.0)
     parser.add_argument("--warm-up", type=float, default=0.5)
@@ -74,7 +93,10 @@ def main(argv: list[str] | None = None) -> None:
         for number in range(arguments.rounds):
             for work in works:
                 for side in (0, 1) if number % 2 == 0 else (1, 0):
-                    figures = generator.run(targets[side], WORKS[work], arguments.seconds, arguments.warm_up)
+                    if work in TRANSFERS:
+                        figures = run_transfers(clusters[side], sides[side][0], TRANSFERS[work], arguments.seconds)
+                    else:
+                        figures = generator.run(targets[side], WORKS[work], arguments.seconds, arguments.warm_up)
                     runs[work][side].append(figures)
     print(" " * 12 + " |".join(f"{figure:^29}" for figure in ("ops/s", "p50 ms", "p99 ms", "CPU s/1,000")))
     print(" " * 12 + " |".join(f"{'before':>10} {'after':>10} {'ratio':>6}" for _ in FIGURES))
