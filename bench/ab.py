@@ -87,7 +87,7 @@ def main(argv: list[str] | None = None) -> None:
             open_.enter_context(FlareCluster(directory / str(number), KEYS, source=source, config=config))
             for number, (source, config) in enumerate(sides)
         ]
-        targets = [flare_target(cluster.routes(), cluster.pids) for cluster in clusters]
+        targets = [flare_target(cluster.routes(), cluster.pids, cluster.pd_address) for cluster in clusters]
         for target in targets:
             generator.run(target, Work("batch", 256, keys=KEYS), 1, 0, fill=True)
         for number in range(arguments.rounds):
