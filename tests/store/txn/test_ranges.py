@@ -11,6 +11,7 @@ from flaredb.model.errors import KeyNotInRegion
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.orders import ChangeKind
 from flaredb.model.region import Peer
+from flaredb.store.txn import deciding
 from flaredb.store.txn.latches import Latches, Pending
 from flaredb.txn import rows
 from flaredb.txn.answers import Abort, Deadlock, Locked
@@ -236,3 +237,15 @@ def test_latches_exclude_what_overlaps_and_keep_its_order(seed):
         for pending in running:
             assert not any(keys_of(pending) & keys_of(other) for other in queued[: queued.index(pending)])
     assert not len(latches)
+
+
+def test_garbage_collection_waits_while_its_entries_are_dropped(monkeypatch):
+    """As during a transfer of the leadership. It finds the same tombstone until an entry has removed it."""
+    rig, dropped = filled(), []
+    delete_range(rig)
+    with monkeypatch.context() as patch:
+        patch.setattr(deciding, "propose_entry", lambda *entry: dropped.append(entry))
+        raise_safe_point(rig, rig.take_ts())
+        rig.run_for(200)
+    assert 1 <= len(dropped) < 5
+    rig.run_until(lambda: not any(spans_of_replicas(rig)), 20_000)

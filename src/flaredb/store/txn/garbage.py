@@ -59,6 +59,7 @@ class GarbageCollection:
         "_next_look_ms",
         "_queue",
         "_queued",
+        "_reads_again",
         "_safe_point",
         "_unchanged",
         "_waits_until_ms",
@@ -80,6 +81,8 @@ class GarbageCollection:
         """Where to go on in the first region of the queue; None: at its start."""
         self._command: TxnWrite | None = None
         """The last deletion, which is to be decided before more is read."""
+        self._reads_again = False
+        """The next slice begins where the last one did, so it finds the same until that deletion is applied."""
         self._waits_until_ms = 0
         self._is_held = False
         """True while the region is busy, or the last deletion is not decided yet."""
@@ -113,6 +116,8 @@ class GarbageCollection:
             self._finish()
             return
         is_decided = self._command is None or self._command.answer is not None
+        if self._reads_again and isinstance(peer, Peer) and any(each.command is self._command for each in peer.parked):
+            is_decided = False  # Raft has dropped its entry, as during a transfer of the leadership
         self._is_held = is_behind(store, peer) or not (is_decided or store.now_ms >= self._waits_until_ms)
         if not self._is_held:
             self._read(store, peer)
@@ -166,7 +171,7 @@ class GarbageCollection:
             self._unchanged = _state_of(peer)
         if not part.is_clean:
             self._unchanged = None
-        self._cursor = part.next_start
+        self._cursor, self._reads_again = part.next_start, part.next_start == start
         if part.next_start is None:
             if self._unchanged is not None:
                 self._clean.add(self._unchanged)
