@@ -114,34 +114,17 @@ def test_hot_leaders_move_one_by_one_until_the_load_is_even() -> None:
     assert sorted(leads.values()) == [1] * 4 + [2] * 4 + [3] * 4
 
 
-def heat(rig: Rig, loads: dict[int, tuple[int, int]], version: int = 1, keys: int = 10_000) -> list[str]:
+def heat(rig, loads):
     """Report regions with their leader's store and keys/s, and return what the scheduler does then."""
     for region_id, (leader, rate) in loads.items():
-        rig.region(region_id, [1, 2, 3], leader, keys_per_s=rate, version=version, keys=keys)
+        rig.region(region_id, [1, 2, 3], leader, keys_per_s=rate, keys=10_000)
         rig.scheduling.on_region(RegionId(region_id))
     return [f"{operator.region_id}: {operator.brief}" for operator in BalanceHotRegion().schedule(rig.view).operators]
 
 
-def test_a_region_too_hot_for_a_store_is_split_once_it_stays_hot() -> None:
+def test_many_keys_a_second_are_no_reason_for_a_split():
     rig = Rig((1, 2, 3))
-    assert [heat(rig, {1: (1, 9_000)}) for _ in range(3)] == [[], [], ["1: split region in halves (approximate)"]]
-    assert heat(rig, {1: (1, 9_000)}, version=2) == [], "its first report counts what was before the split"
-
-
-@pytest.mark.parametrize(
-    ("why", "stores", "loads", "keys"),
-    [
-        ("another store could not help", (1,), {1: (1, 9_000)}, 10_000),
-        ("not much load", (1, 2, 3), {1: (1, 4_000)}, 10_000),
-        ("a fair share", (1, 2, 3), {1: (1, 9_000), 2: (2, 9_000), 3: (3, 9_000)}, 10_000),
-        ("few keys, one of which may be the hot one", (1, 2, 3), {1: (1, 9_000)}, 1_000),
-    ],
-)
-def test_a_hot_region_stays_whole(
-    why: str, stores: tuple[int, ...], loads: dict[int, tuple[int, int]], keys: int
-) -> None:
-    rig = Rig(stores)
-    assert [heat(rig, loads, keys=keys) for _ in range(5)] == [[]] * 5, why
+    assert [heat(rig, {1: (1, 90_000)}) for _ in range(5)] == [[]] * 5
 
 
 def test_the_number_of_leaders_is_balanced_with_cold_regions() -> None:
