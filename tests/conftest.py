@@ -1,7 +1,9 @@
-"""For all tests: no time limits of Hypothesis, and a skip where TiKV's official client has no wheel."""
+"""For all tests: settings of Hypothesis, a skip where TiKV's client has no wheel, and how tests are collected."""
 
 from __future__ import annotations
 
+import fcntl
+import gc
 import os
 import sys
 from collections.abc import Generator
@@ -40,6 +42,28 @@ def pytest_runtest_setup() -> Generator[None, Any, Any]:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Generator[None, Any, Any]:
     return (yield from _skipping())
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, Any, Any]:
+    """Keep the garbage collector away from the modules and the collected tests, which live until the end."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(20_000)
+        gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, Any, Any]:
+    """Let one worker at a time import a test file, so that only the first rewrites its assertions and compiles it."""
+    if not isinstance(collector, pytest.Module) or not hasattr(collector.config, "workerinput"):
+        return (yield)
+    with collector.path.open("rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 THOROUGH = (
