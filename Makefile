@@ -52,13 +52,13 @@ demo: $(RUN) ## a real three-store cluster, real data, one leader killed and res
 test: $(DEV) ## the tests, in four processes: make test JOBS=4
 	@$(PYTEST) -m 'not soak and not thorough and not nightly'
 
-test-all: $(DEV) ## the same, more random runs, each known bug put back
+test-all: $(DEV) ## the same, long runs on real processes, more random runs, known bugs put back
 	@$(PYTEST)
 
 thorough: $(DEV) ## only what test-all adds to test
-	@$(PYTEST) -m 'thorough and not soak'
+	@$(PYTEST) -m 'thorough and not soak and not nightly'
 
-nightly: $(DEV) ## what CI leaves out: trial runs of bench/, then `newest`
+nightly: $(DEV) ## what CI leaves out: new seeds of the simulator, trial runs of bench/, then `newest`
 	@$(PYTEST) -m nightly
 	@$(MAKE) --no-print-directory newest
 

@@ -7,6 +7,7 @@ import pytest
 from bench import cold_start
 
 
+@pytest.mark.nightly
 @pytest.mark.process
 def test_each_command_has_its_line(capsys: pytest.CaptureFixture[str]) -> None:
     cold_start.main(["--runs", "1"])

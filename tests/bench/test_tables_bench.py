@@ -6,7 +6,7 @@ from bench import tables
 
 
 @pytest.mark.process
-@pytest.mark.thorough
+@pytest.mark.nightly
 def test_every_case_has_a_figure(capsys):
     tables.main(["--rows", "1500", "--calls", "2", "--rest", "0"])
     assert [line.split()[0] for line in capsys.readouterr().out.splitlines()[2:7]] == [

@@ -18,7 +18,7 @@ def first_fresh_seed() -> int:
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Print the seeds, so that the run can be repeated on another day."""
     played = [report for outcome in ("passed", "failed") for report in terminalreporter.stats.get(outcome, ())]
-    if not any("test_fresh_seeds" in report.nodeid for report in played):
+    if not any("test_fresh_seeds_hold" in report.nodeid for report in played):
         return
     first = first_fresh_seed()
     terminalreporter.write_line(

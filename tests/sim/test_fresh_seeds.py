@@ -1,4 +1,4 @@
-"""The seeds of the day run without a violation."""
+"""Seeds run without a violation: the same ones in every run of CI, and those of the day in `make nightly`."""
 
 from __future__ import annotations
 
@@ -13,9 +13,18 @@ OPERATIONS_PER_SECOND_MIN = 8
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("first", [2_081_300, 2_081_310])
+def test_fixed_seeds_hold_every_promise(first: int) -> None:
+    check_lot(first)
+
+
+@pytest.mark.nightly
 @pytest.mark.parametrize("lot", range(SEEDS // SEEDS_PER_LOT))
 def test_fresh_seeds_hold_every_promise(lot: int) -> None:
-    first = first_fresh_seed() + lot * SEEDS_PER_LOT
+    check_lot(first_fresh_seed() + lot * SEEDS_PER_LOT)
+
+
+def check_lot(first: int) -> None:
     reports = [check(seed) for seed in range(first, first + SEEDS_PER_LOT)]
     done, unknown = sum(report.done for report in reports), sum(report.unknown for report in reports)
     simulated_s = sum(report.simulated_seconds for report in reports)

@@ -25,7 +25,7 @@ from .watch_mutants import WATCH_MUTANTS
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
 ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS
 CONTROL_SECONDS = 10
-"""Length of a run without the bug. The fresh seeds, which are longer, also run without it."""
+"""Length of a run without the bug. The seeds of test_fresh_seeds.py, which are longer, also run without it."""
 
 
 def _parameter(mutant: Mutant) -> object:

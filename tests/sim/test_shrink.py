@@ -74,6 +74,7 @@ def test_tries_are_bounded_and_other_failures_do_not_count() -> None:
     assert (small.seconds, small.settings) == (60, ())
 
 
+@pytest.mark.thorough
 def test_a_planted_bug_fails_in_a_smaller_run_by_the_printed_command() -> None:
     mutant = next(mutant for mutant in MUTANTS if mutant.name == "an answer before the sync")
     settings = ("stores=3", "replicas=3", "faults.crash_ms=800", "faults.aimed_crash_ms=800")
@@ -114,10 +115,9 @@ def test_runs_in_several_processes_are_those_of_one(monkeypatch) -> None:
 
     monkeypatch.setattr(sim_command, "_reports", noting_traces)
     monkeypatch.setattr(sim_command, "PROGRESS_S", math.inf)  # lines of progress depend on the machine's speed
+    short = ["--seed", "3", "--runs", "2", "--seconds", "1", "--set", "splits_min=0", "--set", "moves_min=0"]
     for jobs in ("1", "2"):
-        done = CliRunner().invoke(
-            sim, ["--seed", "3", "--runs", "2", "--seconds", "1", "--jobs", jobs], standalone_mode=False
-        )
+        done = CliRunner().invoke(sim, [*short, "--jobs", jobs], standalone_mode=False)
         assert done.return_value == 0, done.output
         outputs.append(done.output.partition(" simulated")[0])
     assert outputs[0] == outputs[1]
