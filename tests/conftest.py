@@ -1,16 +1,20 @@
-"""For all tests: settings of Hypothesis, a skip where TiKV's client has no wheel, and how tests are collected."""
+"""For all tests: Hypothesis' settings, a shared fork server, a skip without TiKV's client, and the collection."""
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import gc
 import os
 import sys
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
+
+from flaredb.local import processes
+from tests.shared_fork_server import ForkServers
 
 # As in the Makefile: without bytecode, each of the hundreds of processes compiles all modules again.
 sys.dont_write_bytecode = False
@@ -22,6 +26,17 @@ os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 
 settings.register_profile("flaredb", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("flaredb")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def shared_fork_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with (
+        (tmp_path_factory.getbasetemp() / "fork-server.log").open("ab") as log,
+        contextlib.closing(ForkServers(log)) as fork_servers,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        patch.setattr(processes, "ForkServerClient", fork_servers)
+        yield
 
 
 def _skipping() -> Generator[None, Any, Any]:

@@ -1,5 +1,14 @@
 import pytest
 
+from flaredb.local import processes
+from flaredb.local.fork_client import ForkServerClient
+
+
+@pytest.fixture(autouse=True)
+def own_fork_servers(monkeypatch):
+    """These tests are about how processes start and end, so they do not share a fork server."""
+    monkeypatch.setattr(processes, "ForkServerClient", ForkServerClient)
+
 
 @pytest.fixture
 def shop(tmp_path):
