@@ -43,11 +43,16 @@ ROWS: dict[str, list[Panel]] = {
             "Replicas that are missing, down, or behind. PD repairs them by itself if there are enough stores.",
             {"{{type}}": "pd_regions_status"},
         ),
-        ("PD's leader", "short", "1: this member leads.", {"{{instance}}": 'service_member_role{service="PD"}'}),
+        (
+            "PD's leader",
+            "short",
+            "1 if this member is the leader.",
+            {"{{instance}}": 'service_member_role{service="PD"}'},
+        ),
         (
             "Moves",
             "short",
-            "Operators of PD: repairs, balance, and orders by people.",
+            "Operators of PD: repairs, balance, and manual changes.",
             {"{{type}} {{event}}": "sum by (type, event) (increase(pd_schedule_operators_count[$__rate_interval]))"},
         ),
         (
@@ -75,7 +80,7 @@ ROWS: dict[str, list[Panel]] = {
         (
             "Refused",
             "reqps",
-            "Because of what is full. Clients try again later.",
+            "By the queue that is full. Clients retry later.",
             {"{{full}} of {{instance}}": rate("flaredb_busy_total", "full, instance")},
         ),
         (
@@ -135,7 +140,7 @@ ROWS: dict[str, list[Panel]] = {
         (
             "Snapshots",
             "short",
-            "That are sent, received and applied now.",
+            "Being sent, received and applied now.",
             {"{{type}}": "sum by (type) (tikv_raftstore_snapshot_traffic_total)"},
         ),
         (
@@ -147,7 +152,7 @@ ROWS: dict[str, list[Panel]] = {
         (
             "A disaster would lose",
             "s",
-            "The writes of so long a time are in no backup.",
+            "Seconds of writes that no backup contains.",
             {"{{data}}": "max by (data) (flaredb_backup_loss_seconds)"},
         ),
     ],

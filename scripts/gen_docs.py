@@ -211,19 +211,20 @@ CONFIGURATION = """\
 
 # Settings
 
-Every setting of a store and of PD. They are read from TOML (`flaredb server --config FILE`, `flaredb pd ...`).
-A flag wins over the file, the file over its profile, the profile over the default. Keys are TiKV's and PD's where the
-meaning is the same. A key that is not listed is refused with the nearest that is. `flaredb config check FILE` says what
-is wrong with a file, `flaredb config show --diff` what differs from the defaults, and `GET /config` on a store's status
-address what is in force.
+This page lists every setting of a store and of PD. Settings are read from a TOML file (`flaredb server --config FILE`,
+`flaredb pd --config FILE`). A flag overrides the file, the file overrides its profile, and the profile overrides the
+default. An unknown key is refused, and the error suggests the closest one. `flaredb config check FILE` checks a file,
+`flaredb config show --diff` shows what differs from the defaults, and `GET /config` on a store's status address returns
+the settings in effect.
 
-Durations are texts such as `"10s"` or `"500ms"`, sizes such as `"8MiB"`.
+Keys have the same names as in TiKV and its PD where the meaning is the same. Remarks such as "TiKV: 1s" or "PD: 3s"
+give the default there. Write durations as strings such as `"10s"` or `"500ms"`, and sizes such as `"8MiB"`.
 
 ## A store
 
 {store}### Profiles
 
-A profile is a set of values by name, under what the file and the flags say: `profile = "tikv"` or `--profile tikv`.
+A profile is a named set of values, which the file and the flags override: `profile = "tikv"` or `--profile tikv`.
 `default` sets nothing.
 
 {profiles}## PD

@@ -21,7 +21,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "PD does not hear {{ $value }} stores. Start them again before max-store-down-time is over."
+          summary: "PD gets no heartbeats from {{ $value }} stores. Start them again before max-store-down-time has passed."
 
       - alert: FlareDBStoreDown
         expr: pd_cluster_status{type="store_down_count"} > 0
@@ -82,7 +82,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of PD on {{ $labels.instance }} is full or nearly so. Make room there: the member stops working once its ballast is used up."
+          summary: "The disk of PD on {{ $labels.instance }} is full or nearly so. Make room there: the member stops working once its reserved space is used up."
 
       - alert: FlareDBDiskSlow
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(tikv_raftstore_append_log_duration_seconds_bucket[5m]))) > 0.1
@@ -103,7 +103,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} replicas on {{ $labels.instance }} cannot commit or find no leader: flaredb status says why. If a majority is lost for good: flaredb ctl unsafe remove-failed-stores."
+          summary: "{{ $value }} replicas on {{ $labels.instance }} cannot commit or find no leader: flaredb status says why. If a majority is permanently lost: flaredb ctl unsafe remove-failed-stores."
 
       - alert: FlareDBMoveStalled
         expr: max_over_time(flaredb_stalled_moves[2m]) > 0
@@ -131,7 +131,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses requests, because too much waits ({{ $labels.full }})."
+          summary: "{{ $labels.instance }} refuses requests, because a queue is full ({{ $labels.full }})."
 
       - alert: FlareDBRestarting
         expr: changes(process_start_time_seconds{job=~"pd|tikv"}[15m]) > 2
@@ -157,7 +157,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} runs unlike those of other stores, so reads are slower. flaredb doctor compares clocks."
+          summary: "The clock of {{ $labels.instance }} runs at a different rate than those of other stores, so reads are slower. flaredb doctor compares clocks."
 
       - alert: FlareDBClockWrong
         expr: flaredb_wrong_clocks > 0
@@ -170,13 +170,13 @@ groups:
         expr: time() - (flaredb_backup_timestamp_seconds > 0) > 2 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The newest backup of all data is {{ $value | humanizeDuration }} old: flaredb status says more, or the log of what makes them."
+          summary: "The newest backup of all data is {{ $value | humanizeDuration }} old: see flaredb status, or the log of the job that makes backups."
 
       - alert: FlareDBNoBackup
         expr: flaredb_backup_loss_seconds{data="database"} > 3600 and ignoring(data) flaredb_backup_timestamp_seconds == 0 and ignoring(data) flaredb_backup_window_seconds == 0
         labels: {severity: warning}
         annotations:
-          summary: "There is no backup, so a disaster would lose all data, that of {{ $value | humanizeDuration }}: set backup-place."
+          summary: "There is no backup, so a disaster would lose all data ({{ $value | humanizeDuration }} of writes): set backup-place."
 
       - alert: FlareDBContinuousBackupBehind
         expr: flaredb_backup_loss_seconds{data="database"} > 60 and ignoring(data) flaredb_backup_window_seconds > 0
@@ -196,4 +196,4 @@ groups:
         expr: flaredb_certificate_expires_seconds - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.job }} on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}: docs/security.md says how to renew it."
+          summary: "The certificate of {{ $labels.job }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: docs/security.md says how to renew it."

@@ -144,7 +144,7 @@ def test_a_failing_place_is_not_called_damage(storage):
         verify(storage, manifest)
     earlier = EarlierBackups(storage, told.append)
     assert (earlier.regions(7), earlier.has(chunk.sha256), earlier.damaged) == ({}, False, set())
-    assert told == ["timed out. This backup does without it"]
+    assert told == ["timed out. This backup does not reuse it"]
 
 
 def test_a_reused_file_is_as_young_as_the_backup(storage, tmp_path):

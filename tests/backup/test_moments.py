@@ -117,7 +117,7 @@ def test_nothing_is_deleted_unless_the_log_can_be_read(shop, db, tmp_path, monke
     last.unlink()
     assert "The nearest that it has" in shop.backup("restore", tmp_path, "--as-of", late, "--replace", code=1)
     write_segment(log.storage, Segment("one", late, late + 1, 0), [])
-    assert "are missing behind" in shop.backup("restore", tmp_path, "--as-of", "latest", "--replace", code=65)
+    assert "are missing after" in shop.backup("restore", tmp_path, "--as-of", "latest", "--replace", code=65)
     assert with_times(shop) == pairs
     with db.watch() as watch:
         shop.backup("restore", tmp_path, "--as-of", early, "--replace")
@@ -161,7 +161,7 @@ def test_a_backup_of_an_earlier_release_under_another_prefix(shop, old, new):
 
     shop.db.run_transaction(lambda txn: txn.put_many({b"order/1": b"today", new + b"x": b"in the way"}))
     words = ("restore", old / "all", *PREFIX, "--into-prefix", new.decode())
-    assert "holds rows already" in shop.backup(*words, code=1)
+    assert "already has rows" in shop.backup(*words, code=1)
     shop.backup(*words, "--replace")
     assert (shop.committed(), dict(shop.db.scan())) == (moved(ORDERS) | {b"order/1": b"today"}, moved(RAW))
     assert CENTURY_S / 2 < shop.db.ttl(new + b"lasting") < CENTURY_S

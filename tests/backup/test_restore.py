@@ -267,7 +267,7 @@ def test_a_transaction_that_read_the_replaced_rows_cannot_overwrite_the_restored
 def test_a_range_is_empty_if_readers_find_nothing(shop, old):
     shop.die([b"account/8", b"order/0"], committed=1)
     refusal = shop.backup("restore", old / "all", *PREFIX, code=1)
-    assert "holds rows already" in refusal
+    assert "already has rows" in refusal
     assert "--into-prefix" in refusal
     shop.db.run_transaction(lambda txn: [txn.delete(key) for key in (b"account/8", b"order/0")])
     shop.die([b"order/9"])

@@ -89,7 +89,7 @@ def test_only_what_differs(store_file: Path) -> None:
     assert shown["raftstore.raft-log-gc-threshold"] == ["50", "1024", "profile tikv"]
     assert "rocksdb.max-background-jobs" not in shown
     assert "raftstore.raft-election-timeout-ticks" not in shown
-    assert "everything is as by default" in run("config", "show", "--diff", "-o", "table").out
+    assert "all settings have their default values" in run("config", "show", "--diff", "-o", "table").out
 
 
 def test_settings_by_options() -> None:

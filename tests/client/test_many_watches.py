@@ -83,7 +83,7 @@ async def test_watches_that_get_no_connection_are_refused_or_poll(is_raw, monkey
     with Cluster(stores=1, config={"server": {"max-connections": 4}}) as cluster:
         async with (aio.connect if is_raw else aio.open)(cluster.url, timeout=HANG_S) as db:
             if is_raw:
-                with pytest.raises(RequestRefusedError, match=r"4 connections, all that server\.max-connections"):
+                with pytest.raises(RequestRefusedError, match=r"4 connections, the most that server\.max-connections"):
                     await hear_all(db, 8)
             else:
                 await hear_all(db, 8)

@@ -72,7 +72,7 @@ def test_a_backup_is_of_one_moment_and_restores_into_another_cluster(tmp_path: P
             flaredb(cluster, "backup", "create", place)
             after = writer.count
             assert after > before, "writes went on"
-        assert "holds rows already" in flaredb(cluster, "backup", "restore", place, code=1)
+        assert "already has rows" in flaredb(cluster, "backup", "restore", place, code=1)
         with cluster.connect() as db:
             db.delete_range(b"z", b"zz")
             flaredb(cluster, "backup", "restore", place, "--start", "z")
@@ -115,7 +115,7 @@ def test_a_range_means_the_same_keys_for_raw_and_transactional_data(tmp_path: Pa
         for place, backup in ((whole, ""), (part, find_first(part))):
             db.run_transaction(change)
             db.put_many(dict.fromkeys(names + others, b"changed"))
-            assert "holds rows already" in flaredb(cluster, "backup", "restore", place, backup, *prefix, code=1)
+            assert "already has rows" in flaredb(cluster, "backup", "restore", place, backup, *prefix, code=1)
             flaredb(cluster, "backup", "restore", place, backup, *prefix, "--replace")
             with db.snapshot() as snapshot:
                 assert dict(snapshot.scan()) == dict.fromkeys(names, b"transaction") | dict.fromkeys(others, b"changed")

@@ -150,7 +150,7 @@ def test_clients_need_certificates(cluster: LocalCluster) -> None:
     ):
         plain.get(b"k")
     logs = [child.log_path.read_text() for child in (cluster.pds[0].child, cluster.stores[0].child)]
-    assert "it does not use TLS, which this port demands" in logs[0]
+    assert "it does not use TLS, which this port requires" in logs[0]
     assert not any("a background task failed" in text for text in logs)
 
 
@@ -159,10 +159,10 @@ def test_commands_name_the_certificate_that_is_wrong(cluster: LocalCluster, cert
     files = certificates["a client's"].files
     stranger = Tls(TlsFiles(str(foreign() / "ca.crt"), files.cert, files.key))
     for tls, words in (
-        (NO_TLS, "uses TLS: name the certificates by --cacert"),
-        (certificates["without a certificate"], "wants to see a client's certificate"),
+        (NO_TLS, "uses TLS: give the certificates with --cacert"),
+        (certificates["without a certificate"], "requires a client certificate"),
         (certificates["certificate of another CA"], "does not accept"),
-        (stranger, "name the cluster's CA by --cacert"),
+        (stranger, "give the cluster's CA with --cacert"),
     ):
         assert words in describe_strangers([place], tls)
     assert describe_strangers([place], certificates["a client's"]) == ""

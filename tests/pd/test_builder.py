@@ -103,7 +103,7 @@ def test_plans(sentence, now, leader, wanted, to, options, plan) -> None:
 
 
 REFUSALS = [
-    ("nothing to do", THREE, 1, THREE, None, {}, {}, "the region is as wanted already"),
+    ("nothing to do", THREE, 1, THREE, None, {}, {}, "the region already has the requested replicas and leader"),
     ("no voter left", THREE, 1, {}, None, {}, {}, "no voter would be left"),
     ("a dead target", THREE, 1, {**THREE, 4: V}, None, {"dead": (4,)}, {}, "store 4, which should get a replica"),
     ("the last living quorum", THREE, 1, {1: V, 3: V}, None, {"dead": (3,)}, {}, "leave 1 of 2 voters alive"),
@@ -111,7 +111,7 @@ REFUSALS = [
     ("a leader that lags", THREE, 1, THREE, 2, {}, {"pending": (2,)}, "which should lead, is down or lags"),
     ("a leader without a vote", {**THREE, 4: L}, 1, {**THREE, 4: L}, 4, {}, {}, "will hold no voter"),
     ("demotion", THREE, 1, {1: V, 2: V, 3: L}, None, {}, {}, "is not made a learner"),
-    ("a learner that lags", {**THREE, 4: L}, 1, {**THREE, 4: V}, None, {}, {"pending": (4,)}, "does not keep up"),
+    ("a learner that lags", {**THREE, 4: L}, 1, {**THREE, 4: V}, None, {}, {"pending": (4,)}, "is lagging"),
 ]
 
 

@@ -28,7 +28,14 @@ CASES: list[tuple[str, dict[int, PeerRole], dict[str, Any], dict[int, dict[str, 
     ("its leader does not hear it, PD does", THREE, {"down": [3]}, {}, "", ""),
     ("not dead for long enough", THREE, {"down": [3]}, {3: SILENT}, "", ""),
     ("dead, and nowhere to go", THREE, {"down": [3]}, {3: DOWN, 4: SILENT}, "", "store 4: it is disconnected"),
-    ("a store that leaves", THREE, {}, {3: GONE}, "replace-offline-replica: move peer: store 3 to 4", "leaves"),
+    (
+        "a store that leaves",
+        THREE,
+        {},
+        {3: GONE},
+        "replace-offline-replica: move peer: store 3 to 4",
+        "is being removed",
+    ),
     (
         "leaves, and nowhere to go",
         THREE,
@@ -161,7 +168,7 @@ def test_the_best_place_is_waited_for() -> None:
     finding = check_region(rig.view, rig.region(1, {1: V, 3: V}))
     assert finding is not None
     assert finding.operator is None
-    assert "store 4: it says it is busy" in finding.reason
+    assert "store 4: it reports that it is busy" in finding.reason
 
 
 def test_the_emptier_of_equal_places_is_taken() -> None:

@@ -43,7 +43,7 @@ def test_refusals() -> None:
         ("no version", store(2, version="newest"), PdErrorKind.UNKNOWN, "'newest' is not a version"),
         ("older minor", store(2, version="6.4.9"), PdErrorKind.UNKNOWN, "should compatible with version 6.5.0"),
         ("no port", store(2, address="h2"), PdErrorKind.INVALID_VALUE, "write host:port"),
-        ("everywhere", store(2, status_address="0.0.0.0:1"), PdErrorKind.INVALID_VALUE, "cannot be dialled"),
+        ("everywhere", store(2, status_address="0.0.0.0:1"), PdErrorKind.INVALID_VALUE, "cannot connect to"),
         ("escapes", store(2, peer_address="\x1b[2J:1"), PdErrorKind.INVALID_VALUE, r"'\\x1b\[2J:1'"),
         ("escapes in a label", store(2, labels=(("zone", "\x1b"),)), PdErrorKind.INVALID_VALUE, "printable text"),
         ("odd engine", store(2, labels=(("Engine", "x"),)), PdErrorKind.INVALID_VALUE, "engine"),

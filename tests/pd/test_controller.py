@@ -138,7 +138,7 @@ def test_a_leader_that_left_the_joint_configuration_by_itself_did_two_steps() ->
 
 
 CANCELS = [
-    ("another replica came", {**FOUR, 4: V}, {"conf_ver": 2}, "its members changed otherwise: conf_ver moved by 1"),
+    ("another replica came", {**FOUR, 4: V}, {"conf_ver": 2}, "its members changed unexpectedly: conf_ver moved by 1"),
     ("a replica went", {1: V, 2: V}, {"conf_ver": 2}, "conf_ver moved by 1, the steps done explain 0"),
     ("more than the step", {**FOUR, 4: L}, {"conf_ver": 3, "ids": NEW, "pending": [4]}, "conf_ver moved by 2"),
 ]
@@ -210,7 +210,7 @@ def test_one_operator_per_region_and_the_higher_priority_wins() -> None:
     rig, first = rig_with_move()
     record = rig.regions.by_id(ONE)
     again = planned(rig.view, record, "again", {1: V, 2: V, 4: V}, Priority.BALANCE)
-    assert rig.controller.add(again) == "operator move runs for the region already"
+    assert rig.controller.add(again) == "operator move is already running for the region"
     urgent = planned(rig.view, record, "urgent", {1: V, 2: V}, Priority.ADMIN, Kind.ADMIN)
     assert rig.controller.add(urgent) == ""
     assert (first.status, first.reason) == (OperatorStatus.REPLACE, "operator urgent takes its place")

@@ -43,13 +43,13 @@ CASES = [
         "disconnected",
         "disconnected",
     ),
-    ("never heard", {"heard_ms_ago": None}, "not heard since PD started", "", "not heard", "not heard"),
-    ("busy", {"is_busy": True}, "it says it is busy", "busy", "busy", ""),
+    ("never heard", {"heard_ms_ago": None}, "no heartbeat since PD started", "", "no heartbeat", "no heartbeat"),
+    ("busy", {"is_busy": True}, "it reports that it is busy", "busy", "busy", ""),
     ("stopping", {"is_stopping": True}, "about to stop", "", "about to stop", ""),
     (
         "sends much",
         {"sending_snap_count": 65},
-        "it has 65 snapshots on the way, max-snapshot-count is 64",
+        "it has 65 snapshots in progress, max-snapshot-count is 64",
         "65",
         "",
         "",
@@ -113,7 +113,7 @@ def test_a_store_that_holds_a_replica_gets_no_second_one() -> None:
 ISOLATION = [
     ("a zone of its own, as before", {1: "a", 2: "b", 3: "c", 4: "d"}, 3, ""),
     ("the same zone, as before", {1: "a", 2: "b", 3: "c", 4: "c"}, 3, ""),
-    ("a zone that is taken", {1: "a", 2: "b", 3: "c", 4: "a"}, 3, "the replicas would be less far apart by zone"),
+    ("a zone that is taken", {1: "a", 2: "b", 3: "c", 4: "a"}, 3, "the replicas would be less well spread by zone"),
     ("a better zone", {1: "a", 2: "a", 3: "a", 4: "b"}, 3, ""),
 ]
 

@@ -233,7 +233,9 @@ def test_the_target_gets_no_other_operator_of_the_same_priority() -> None:
     assert made.controller.add(merge_operator(made.view, source, target, Priority.BALANCE)) == ""
     third = report(made, 3)
     assert "merged into it" in made.controller.refusal(merge_operator(made.view, target, third, Priority.BALANCE))
-    assert "an operator runs" in made.controller.refusal(merge_operator(made.view, third, target, Priority.BALANCE))
+    assert "an operator is running" in made.controller.refusal(
+        merge_operator(made.view, third, target, Priority.BALANCE)
+    )
 
 
 def test_the_operator_ends_when_the_neighbour_moves() -> None:
@@ -251,7 +253,7 @@ def test_a_request_for_regions_that_do_not_adjoin_is_refused() -> None:
     made = rig()
     for region_id in (1, 2, 3):
         report(made, region_id)
-    with pytest.raises(PdError, match="does not adjoin"):
+    with pytest.raises(PdError, match="is not adjacent"):
         admin.start(made.view, made.scheduling.scatterer, MergeRegionOp(RegionId(1), RegionId(3)))
 
 

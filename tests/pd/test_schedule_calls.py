@@ -290,10 +290,10 @@ REFUSED = [
     (AddPeerOp(ONE, StoreId(9)), "region 1: store 9 is not known"),
     (RemovePeerOp(ONE, StoreId(4)), "region 1: store 4 holds no replica of it"),
     (TransferLeaderOp(ONE, StoreId(4)), "region 1: store 4 holds no replica of it"),
-    (TransferLeaderOp(ONE, StoreId(1)), "region 1: the region is as wanted already"),
+    (TransferLeaderOp(ONE, StoreId(1)), "region 1: the region already has the requested replicas and leader"),
     (TransferPeerOp(ONE, StoreId(4), StoreId(1)), "region 1: store 4 holds no replica of it"),
-    (SplitRegionOp(ONE, SplitPolicy.USEKEY), "keys go with the policy usekey"),
-    (SplitRegionOp(ONE, SplitPolicy.SCAN, (b"b",)), "keys go with the policy usekey"),
+    (SplitRegionOp(ONE, SplitPolicy.USEKEY), "the policy usekey needs keys"),
+    (SplitRegionOp(ONE, SplitPolicy.SCAN, (b"b",)), "the policy usekey needs keys"),
     (SplitRegionOp(ONE, SplitPolicy.USEKEY, (b"z",)), "the key b'z' does not lie inside it"),
 ]
 
@@ -353,8 +353,8 @@ def test_schedulers_by_call() -> None:
 
 def test_why() -> None:
     driver = settled()
-    assert driver.ask(Why(region_id=ONE)) == ("Region 1 is as it should be: replicas on stores 1, 2, 3, store 1 leads.")
-    assert driver.ask(Why(key=b"z")).startswith("Region 5 is as it should be")
+    assert driver.ask(Why(region_id=ONE)) == ("Region 1 is healthy: replicas on stores 1, 2, 3, store 1 leads.")
+    assert driver.ask(Why(key=b"z")).startswith("Region 5 is healthy")
     assert driver.ask(Why(store_id=StoreId(1))).startswith("Store 1 is up, with 1 replicas and 1 leaders.")
     added(driver, AddPeerOp(ONE, StoreId(4)))
     assert driver.ask(Why(region_id=ONE)).startswith(
@@ -376,7 +376,8 @@ def test_why_a_region_waits_for_a_silent_store() -> None:
     assert record is not None
     driver.ask(ReportRegion(heartbeat(record.region, down_peers=[DownPeer(record.region.peers[2], 60)])))
     assert driver.ask(Why(region_id=ONE)) == (
-        "Region 1 waits: its replica on store 3 is not heard; it is replaced once the store has been silent for 1800 s."
+        "Region 1 waits: its replica on store 3 does not respond; it is replaced once the store has been silent for "
+        "1800 s."
     )
     assert "it is disconnected: no heartbeat for 60 s" in driver.ask(Why(store_id=StoreId(3)))
 
@@ -410,6 +411,6 @@ def test_learners_beyond_the_limit_are_refused_and_none_that_exists_is_forgotten
     monkeypatch.setattr("flaredb.pd.cluster.live_settings.KEPT_LEARNERS_MAX", 1)
     driver = settled()
     driver.ask(AddOperator(AddLearnerOp(ONE, StoreId(4))))
-    assert "learners were added by hand" in refusal(driver, AddOperator(AddLearnerOp(TWO, StoreId(1))))
+    assert "learners were added manually" in refusal(driver, AddOperator(AddLearnerOp(TWO, StoreId(1))))
     driver.ask(CancelOperator(ONE))
     assert not isinstance(driver.ask(AddOperator(AddLearnerOp(TWO, StoreId(1)))), PdError)

@@ -227,7 +227,7 @@ def test_schedulers_are_added_removed_and_remembered() -> None:
 
 REFUSALS = [
     ("unknown", lambda schedulers: schedulers.add("balance-leaders", None), "did you mean balance-leader-scheduler?"),
-    ("twice", lambda schedulers: schedulers.add("balance-leader-scheduler", None), "is there already"),
+    ("twice", lambda schedulers: schedulers.add("balance-leader-scheduler", None), "already exists"),
     ("without a store", lambda schedulers: schedulers.add("evict-leader-scheduler", None), "needs a store"),
     ("unknown store", lambda schedulers: schedulers.add("evict-leader-scheduler", StoreId(9)), "store 9 is not known"),
     ("not there", lambda schedulers: schedulers.remove("evict-leader-scheduler"), "there is no scheduler"),

@@ -193,7 +193,7 @@ def test_with_nowhere_to_go_nothing_is_scheduled_and_the_reason_is_told() -> Non
     cluster.run(60_000)
     assert not [order for order in cluster.order_log if "Change" in type(order.step).__name__]
     why = cluster.ask(Why(region_id=next(iter(cluster.regions))))
-    assert "store 3, which holds a replica, is down, but no store can take its place: no other store is there" in why
+    assert "store 3, which holds a replica, is down, but no store can take its place: there is no other store" in why
 
 
 def test_more_replicas_are_made_when_more_are_wanted_and_fewer_when_fewer() -> None:
@@ -384,7 +384,7 @@ def test_an_order_by_a_person_takes_the_region_over_and_can_be_cancelled() -> No
     refused = cluster.ask(AddOperator(TransferLeaderOp(region_id, StoreId(spare))))
     assert isinstance(refused, PdError)
     cluster.run(2_000)
-    assert "The new replica is there and catches up." in cluster.ask(Why(region_id=region_id))
+    assert "The new replica exists and is catching up." in cluster.ask(Why(region_id=region_id))
     view = cluster.ask(CancelOperator(region_id))
     assert (view.status, view.reason) == (OperatorStatus.CANCEL, "it was cancelled by request")
     cluster.run(70_000)

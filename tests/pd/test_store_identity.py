@@ -48,7 +48,7 @@ def test_an_address_is_free_once_its_store_is_silent() -> None:
     driver = living_cluster()
     driver.now_ms = 5_000
     refused = driver.ask(PutStore(store(1, address=store(3).address)))
-    assert "which was heard 5 s ago" in refused.message
+    assert "which sent a heartbeat 5 s ago" in refused.message
     driver.now_ms = 20_001
     assert driver.ask(PutStore(store(1, address=store(3).address))) is None
 
@@ -120,7 +120,7 @@ def test_a_store_is_not_removed_while_its_regions_have_no_majority() -> None:
     beat(driver, 3, 4, 5, 6)
     for store_id in (1, 3):
         refused = driver.ask(RemoveStore(StoreId(store_id)))
-        assert "no majority of replicas that live" in refused.message
+        assert "no majority of live replicas" in refused.message
     assert status(driver, 1).state_name == "Disconnected"
     beat(driver, 2)
     assert not isinstance(driver.ask(RemoveStore(StoreId(1))), Exception)
@@ -149,7 +149,9 @@ def test_a_restart_is_admitted_and_a_copy_refused(restarts: bool) -> None:
         beat(driver, 1, 2)
     refused = register(driver, 5, 33, "10.0.0.9:1")
     assert refused.kind is PdErrorKind.DUPLICATED_ENTRY
-    assert ("older copy" if restarts else "runs already, at 127.0.0.1:20003, heard 0 s ago") in refused.message
+    assert (
+        "older copy" if restarts else "is already running at 127.0.0.1:20003, with a heartbeat 0 s ago"
+    ) in refused.message
     assert status(driver, 3).copy_address == "10.0.0.9:1"
     assert status(driver, 3).meta.address == store(3).address
     assert not isinstance(report(driver, 5, 22), Exception)

@@ -70,7 +70,7 @@ def test_a_backup_is_restored() -> None:
     restored.now_ms = group.now_ms
     restored.nodes.append(Node(restored, "pd", engine))
     check_goes_on(restored, leader.cluster_id, last, stamp)
-    with pytest.raises(ConfigError, match="holds data already"):
+    with pytest.raises(ConfigError, match="already contains data"):
         begin_from_rows(restored.nodes[0].engine, rows, Random(1))
 
 

@@ -108,7 +108,7 @@ def test_hosts_that_cannot_be(case: str, hosts: list[str], words: str, tmp_path:
 
 
 def test_what_is_missing_is_named(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match=r"there is no .*ca.crt: make a CA by flaredb cert create-ca"):
+    with pytest.raises(ConfigError, match=r"there is no .*ca.crt: create a CA with flaredb cert create-ca"):
         create_client(tmp_path, "app")
     create_ca(tmp_path)
     create_client(tmp_path, "app")

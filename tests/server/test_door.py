@@ -72,9 +72,9 @@ CASES = [
     ("a client", Right.CLIENT, "client.app", Right.CLIENT, ""),
     ("an operator", Right.CLIENT, "client.operator", Right.CLIENT | Right.OPERATOR, ""),
     ("a server", Right.STORE, "node", Right.ALL, ""),
-    ("a client at a store's port", Right.STORE, "client.app", None, "does not have the right that this port demands"),
+    ("a client at a store's port", Right.STORE, "client.app", None, "does not have the right that this port requires"),
     ("an expired certificate", Right.CLIENT, "client.expired", None, "certificate has expired"),
-    ("no certificate", Right.CLIENT, "", None, "it shows no certificate"),
+    ("no certificate", Right.CLIENT, "", None, "it presents no certificate"),
 ]
 
 

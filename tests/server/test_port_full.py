@@ -17,7 +17,7 @@ from flaredb.server.listening import ConnectionLimits
 from tests.rpc.test_foreign_servers import NO_TLS, certificates
 from tests.server.fake_pd import eventually
 
-REASON = "it has 1 connections, all that max-connections allows"
+REASON = "it has 1 connections, the most that max-connections allows"
 
 
 @pytest.fixture(autouse=True)

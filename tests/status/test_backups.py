@@ -18,7 +18,7 @@ HOUR_S = 3_600.0
         (BackupFacts(5 * HOUR_S), "Newest backup: 5 h ago."),
         (BackupFacts(None, "/b"), "There is no backup yet; the next begins now."),
         (BackupFacts(HOUR_S, "/b", 23 * HOUR_S), "Newest backup: 60 min ago; the next begins in 23.0 h."),
-        (BackupFacts(HOUR_S, "/b", 0, 120), "Newest backup: 60 min ago; one is being made, for 2 min now."),
+        (BackupFacts(HOUR_S, "/b", 0, 120), "Newest backup: 60 min ago; the next has been running for 2 min."),
     ],
 )
 def test_the_newest_and_the_next_are_named(facts: BackupFacts, sentence: str) -> None:

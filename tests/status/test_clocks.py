@@ -28,7 +28,7 @@ def test_the_member_with_the_wrong_clock_is_named_until_it_is_set(leads):
     node.wall_ms = -7_200_000
     facts = facts_of(group)
     name = node.name if leads else node.member.me.id  # followers tell their names by a call that the rig lacks
-    assert judge(facts).sentence == f"Degraded: the clock of PD member {name} is 2 h behind; every region serves."
+    assert judge(facts).sentence == f"Degraded: the clock of PD member {name} is 2 h behind; every region is available."
     assert advice(facts, judge(facts)) == SET_CLOCK
     node.wall_ms = 0
     assert judge(facts_of(group)).sentence.startswith("Healthy")

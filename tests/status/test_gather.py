@@ -258,7 +258,7 @@ def test_stores_that_do_not_answer() -> None:
 
 def test_other_answers_are_none(store_address: str) -> None:
     assert ask_store(store_address, "/ready", timeout_s=30).why == "answers 404 to /ready"
-    assert ask_store("nonsense", "/ready").why == '"nonsense" is no address'
+    assert ask_store("nonsense", "/ready").why == '"nonsense" is not an address'
 
 
 def test_own_host() -> None:

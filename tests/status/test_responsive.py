@@ -51,7 +51,7 @@ def test_an_order_is_not_sent_to_a_frozen_member(members):
 def test_an_order_whose_member_freezes_is_reported_and_not_repeated(members):
     pd, first, second = members
     first.freezes_after = 1
-    with pytest.raises(PdUnreachable, match=r"closed connection.*whether the order was carried out"):
+    with pytest.raises(PdUnreachable, match=r"closed connection.*whether the command took effect"):
         pd.post("/operators")
     assert "POST" not in second.asked
 

@@ -31,8 +31,8 @@ SENTENCES: list[tuple[str, ClusterFacts, Level, str]] = [
         "a killed store that PD has not missed yet",
         cluster((store(1), store(2), store(3, reach=GONE))),
         Level.DEGRADED,
-        "Degraded: store 3 does not answer, and 2 of 2 regions have fewer than 3 replicas that work; "
-        "every region serves.",
+        "Degraded: store 3 does not answer, and 2 of 2 regions have fewer than 3 healthy replicas; every region is "
+        "available.",
     ),
     (
         "PD has just started: what it has not heard yet is no news",
@@ -48,8 +48,8 @@ SENTENCES: list[tuple[str, ClusterFacts, Level, str]] = [
         "PD has just started, and a store is gone all the same",
         cluster((store(1), store(2), store(3, "Disconnected", was_heard=False, reach=GONE)), has_just_started=True),
         Level.DEGRADED,
-        "Degraded: store 3 does not answer, and 2 of 2 regions have fewer than 3 replicas that work; "
-        "every region serves.",
+        "Degraded: store 3 does not answer, and 2 of 2 regions have fewer than 3 healthy replicas; every region is "
+        "available.",
     ),
     (
         "keys without a region",
@@ -61,27 +61,27 @@ SENTENCES: list[tuple[str, ClusterFacts, Level, str]] = [
         "a store that PD misses",
         cluster((store(1), store(2), store(3, "Disconnected", silent_s=25))),
         Level.DEGRADED,
-        "Degraded: store 3 has been silent for 25 s, and 2 of 2 regions have fewer than 3 replicas that work; "
-        "every region serves.",
+        "Degraded: store 3 has been silent for 25 s, and 2 of 2 regions have fewer than 3 healthy replicas; every "
+        "region is available.",
     ),
     (
         "a store that was given up, and whose replicas are elsewhere",
         cluster((*FOUR[:3], store(4, "Down", silent_s=2400, regions=0))),
         Level.DEGRADED,
-        "Degraded: store 4 is down, silent for 40 min; every region serves.",
+        "Degraded: store 4 is down, silent for 40 min; every region is available.",
     ),
     (
         "the leader was on the store that is gone: nobody has reported a new one",
         cluster((store(1, reach=GONE), store(2), store(3))),
         Level.DEGRADED,
-        "Degraded: store 1 does not answer, 1 region has no leader that PD knows, and 2 of 2 regions have fewer "
-        "than 3 replicas that work.",
+        "Degraded: store 1 does not answer, 1 region has no known leader, and 2 of 2 regions have fewer than 3 "
+        "healthy replicas.",
     ),
     (
         "most replicas are gone",
         cluster((store(1), store(2, reach=GONE), store(3, "Disconnected", silent_s=30))),
         Level.UNAVAILABLE,
-        "Unavailable for 2 of 2 regions: stores 2 and 3 do not answer, and with that the majority of their replicas.",
+        "Unavailable for 2 of 2 regions: stores 2 and 3 do not answer, so these regions have no majority.",
     ),
     (
         "only the regions that lost their majority are counted",
@@ -90,33 +90,33 @@ SENTENCES: list[tuple[str, ClusterFacts, Level, str]] = [
             (region(1, 1, 4, 5), region(2, 1, 2, 3)),
         ),
         Level.UNAVAILABLE,
-        "Unavailable for 1 of 2 regions: stores 4 and 5 are down, and with that the majority of their replicas.",
+        "Unavailable for 1 of 2 regions: stores 4 and 5 are down, so these regions have no majority.",
     ),
     (
         "leaders do not hear most of their replicas, though all stores live",
         cluster(regions=(region(1, 1, 2, 3, down=frozenset({2, 3})),)),
         Level.UNAVAILABLE,
-        "Unavailable for 1 of 1 region: the majority of their replicas is not heard.",
+        "Unavailable for 1 of 1 region: a majority of their replicas does not respond.",
     ),
     (
         "a replica lags",
         cluster(regions=(region(1, 1, 2, 3, pending=frozenset({3})), region(2, 1, 2, 3))),
         Level.DEGRADED,
-        "Degraded: a replica of 1 region lags; every region serves.",
+        "Degraded: a replica of 1 region lags; every region is available.",
     ),
     (
         "more replicas are wanted than there are stores for",
         cluster((store(1), store(2)), (region(1, 1, 2),)),
         Level.DEGRADED,
-        "Degraded: 1 of 1 region has fewer than 3 replicas that work (2 stores for 3 replicas, so add 1 store); "
-        "every region serves.",
+        "Degraded: 1 of 1 region has fewer than 3 healthy replicas (2 stores for 3 replicas, so add 1 store); every "
+        "region is available.",
     ),
     (
         "a store that leaves takes no replicas, also if PD has just started and has not heard it",
         cluster((store(1), store(2), store(4, "Offline", was_heard=False, regions=0)), (region(1, 1, 2),)),
         Level.DEGRADED,
-        "Degraded: 1 of 1 region has fewer than 3 replicas that work (2 stores for 3 replicas, so add 1 store); "
-        "every region serves.",
+        "Degraded: 1 of 1 region has fewer than 3 healthy replicas (2 stores for 3 replicas, so add 1 store); every "
+        "region is available.",
     ),
     (
         "a drain that runs is no fault",
@@ -128,8 +128,8 @@ SENTENCES: list[tuple[str, ClusterFacts, Level, str]] = [
         "a drained store that died on the way",
         cluster((*FOUR[:3], store(4, "Offline", silent_s=50)), (region(1, 1, 2, 4), region(2, 1, 2, 3))),
         Level.DEGRADED,
-        "Degraded: store 4 has been silent for 50 s, and 1 of 2 regions has fewer than 3 replicas that work; "
-        "every region serves.",
+        "Degraded: store 4 has been silent for 50 s, and 1 of 2 regions has fewer than 3 healthy replicas; every "
+        "region is available.",
     ),
     (
         "a drained store that died once it was empty",
@@ -169,38 +169,38 @@ SURVIVAL: list[tuple[str, ClusterFacts, int, str]] = [
         "three replicas survive one",
         cluster(),
         1,
-        "Survives the failure of any 1 store: every region has 3 replicas in order, of which 2 are needed.",
+        "Survives the failure of any 1 store: every region has 3 healthy replicas, of which 2 are needed.",
     ),
     (
         "five replicas survive two",
         cluster(tuple(map(store, range(1, 6))), (region(1, 1, 2, 3, 4, 5),), replicas_wanted=5),
         2,
-        "Survives the failure of any 2 stores: every region has 5 replicas in order, of which 3 are needed.",
+        "Survives the failure of any 2 stores: every region has 5 healthy replicas, of which 3 are needed.",
     ),
     (
         "the weakest region decides, and is named",
         cluster(FOUR, (region(1, 1, 2, 3), region(7, 1, 2, 4, down=frozenset({4})))),
         0,
-        "Survives no store failure: region 7 has only 2 of 3 replicas in order, and 2 are needed.",
+        "Survives no store failure: region 7 has only 2 of 3 replicas healthy, and 2 are needed.",
     ),
     (
         "a replica that lags cannot be counted upon",
         cluster(regions=(region(1, 1, 2, 3, pending=frozenset({3})), region(2, 1, 2, 3))),
         0,
-        "Survives no store failure: region 1 has only 2 of 3 replicas in order, and 2 are needed.",
+        "Survives no store failure: region 1 has only 2 of 3 replicas healthy, and 2 are needed.",
     ),
     (
         "a store that is gone counts wherever it has a replica",
         cluster((store(1), store(2), store(3, reach=GONE))),
         0,
-        "Survives no store failure: every region has only 2 of 3 replicas in order, and 2 are needed.",
+        "Survives no store failure: every region has only 2 of 3 replicas healthy, and 2 are needed.",
     ),
     (
         "one replica",
         cluster((store(1),), (region(1, 1),), replicas_wanted=1),
         0,
-        "Survives no store failure: every region has a single replica; have 3 stores and max-replicas = 3 to survive "
-        "one.",
+        "Survives no store failure: every region has a single replica; it takes 3 stores and max-replicas = 3 to "
+        "survive one.",
     ),
     (
         "two replicas",
@@ -218,7 +218,8 @@ SURVIVAL: list[tuple[str, ClusterFacts, int, str]] = [
         "while members change jointly, both majorities count",
         cluster(FOUR, (region(1, 1, 2, 4, voters_before=(1, 2, 3)),)),
         1,
-        "Survives the failure of any 1 store: every region has members that change right now, and 1 replica to spare.",
+        "Survives the failure of any 1 store: every region has a membership change in progress, and 1 replica to "
+        "spare.",
     ),
     (
         "what serves not even now survives nothing",
@@ -243,13 +244,13 @@ MOVING: list[tuple[str, ClusterFacts, str, float | None]] = [
     (
         "a move for balance, the first one",
         cluster(moves=(MOVE,)),
-        "Moving: 1 region changes right now; too early to say for how long.",
+        "Moving: 1 region is being changed; no time estimate yet.",
         None,
     ),
     (
         "a drain with a pace: 2 in 10 s, 3 to go",
         cluster(DRAINED, DRAINING, moves=(MOVE,), ended_s_ago=(4.0, 10.0)),
-        "Moving: store 4 is being drained, 3 regions left on it; 1 region changes right now; about 15 s to go.",
+        "Moving: store 4 is being drained, 3 regions left on it; 1 region is being changed; about 15 s to go.",
         15.0,
     ),
     (
@@ -261,52 +262,51 @@ MOVING: list[tuple[str, ClusterFacts, str, float | None]] = [
     (
         "a drain that has stopped",
         cluster(DRAINED, DRAINING, ended_s_ago=(20.0, 30.0)),
-        "Moving: store 4 is being drained, 3 regions left on it; no region changes right now.",
+        "Moving: store 4 is being drained, 3 regions left on it; no region is being changed.",
         None,
     ),
     (
         "what ended long ago tells nothing of the pace",
         cluster(DRAINED, DRAINING, moves=(MOVE,), ended_s_ago=(4.0, 100.0)),
-        "Moving: store 4 is being drained, 3 regions left on it; 1 region changes right now; too early to say for how "
-        "long.",
+        "Moving: store 4 is being drained, 3 regions left on it; 1 region is being changed; no time estimate yet.",
         None,
     ),
     (
         "a drain that is stuck",
         cluster(DRAINED, DRAINING),
-        "Moving: store 4 is being drained, 3 regions left on it; no region changes right now.",
+        "Moving: store 4 is being drained, 3 regions left on it; no region is being changed.",
         None,
     ),
     (
         "a drain while nothing may move",
         cluster(DRAINED, DRAINING, halted=True),
-        "Moving: store 4 is being drained, 3 regions left on it; no region changes right now: halt-scheduling is on.",
+        "Moving: store 4 is being drained, 3 regions left on it; no region is being changed: halt-scheduling is on.",
         None,
     ),
     (
         "a store was given up, and there is none for its replicas",
         cluster((store(1), store(2), store(4, "Down", silent_s=1900)), DRAINING),
         "Moving: the 3 replicas of store 4 cannot be re-created: 2 stores for 3 replicas, so start store 4 again, or "
-        "add 1 store; no region changes right now.",
+        "add 1 store; no region is being changed.",
         None,
     ),
     (
         "a drain that cannot end, since another store went down after it began",
         cluster((store(1), store(2), store(3, "Disconnected", silent_s=60), DRAINED[3]), DRAINING),
         "Moving: store 4 is being drained, 3 regions left on it, which have nowhere to go: 2 stores for 3 replicas, so "
-        "start store 3 again, or add 1 store; no region changes right now.",
+        "start store 3 again, or add 1 store; no region is being changed.",
         None,
     ),
     (
         "a drain is over",
         cluster((*FOUR[:3], store(4, "Offline", regions=0))),
-        "Moving: store 4 is drained, and about to be a tombstone.",
+        "Moving: store 4 is drained, and about to be removed (Tombstone).",
         None,
     ),
     (
         "a store was given up",
         cluster((*FOUR[:3], store(4, "Down", silent_s=1900)), DRAINING, moves=(MOVE,), ended_s_ago=(1.0, 3.0)),
-        "Moving: the 3 replicas of store 4 are re-created elsewhere; 1 region changes right now; about 4 s to go.",
+        "Moving: the 3 replicas of store 4 are re-created elsewhere; 1 region is being changed; about 4 s to go.",
         4.5,
     ),
     (
@@ -326,8 +326,8 @@ MOVING: list[tuple[str, ClusterFacts, str, float | None]] = [
     (
         "a majority is gone: no replica can be re-created",
         cluster((store(1), store(2, "Disconnected", silent_s=60), store(3, "Down", silent_s=1900))),
-        "Moving: the 2 replicas of store 3 cannot be re-created: their regions have no majority; no region changes "
-        "right now; 2 regions without a majority cannot be repaired by moves: start stores 2 and 3 again with the data "
+        "Moving: the 2 replicas of store 3 cannot be re-created: their regions have no majority; no region is being "
+        "changed; 2 regions without a majority cannot be repaired by moves: start stores 2 and 3 again with the data "
         "directories they had, and delete none of them.",
         None,
     ),
@@ -351,7 +351,7 @@ NOTES: list[tuple[str, ClusterFacts, tuple[str, ...]]] = [
         "a store that was given up holds nothing any more",
         cluster((*FOUR[:3], store(4, "Down", silent_s=2400, regions=0))),
         (
-            "All replicas of store 4 are elsewhere by now: start it again to use it, or let it go by flaredb ctl store "
+            "All replicas of store 4 have been replaced: start it again to use it, or remove it with flaredb ctl store "
             "delete 4.",
         ),
     ),
@@ -359,14 +359,17 @@ NOTES: list[tuple[str, ClusterFacts, tuple[str, ...]]] = [
         "a copy of a store was refused",
         cluster((store(1, refused_copy="10.0.0.9:20160"), store(2), store(3))),
         (
-            "A process with a copy of the data directory of store 1 wants to serve at 10.0.0.9:20160; PD refuses it, "
-            "and its log says what to do.",
+            "A process with a copy of the data directory of store 1 is trying to serve at 10.0.0.9:20160; PD refuses "
+            "it, and its log says what to do.",
         ),
     ),
     (
         "nothing is repaired",
         cluster((store(1), store(2), store(3)), halted=True),
-        ("halt-scheduling is on: PD moves and repairs nothing until flaredb ctl config set halt-scheduling false.",),
+        (
+            "halt-scheduling is on: PD moves and repairs nothing until you run flaredb ctl config set "
+            "halt-scheduling false.",
+        ),
     ),
     (
         "a busy store, and two versions",
@@ -378,7 +381,7 @@ NOTES: list[tuple[str, ClusterFacts, tuple[str, ...]]] = [
         cluster(
             (store(1, host="a"), store(2, host="a"), store(3, host="b"), store(4, host="c")), (region(1, 1, 2, 3),)
         ),
-        ("Machine a has most replicas of region 1, which cannot serve without it.",),
+        ("Machine a has a majority of the replicas of region 1, which cannot serve without it.",),
     ),
     (
         "stores share machines, replicas do not",

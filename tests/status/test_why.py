@@ -12,7 +12,7 @@ REGION = decode_region({"id": 5, "peers": [{"id": 10 + store_id, "store_id": sto
 
 def test_a_region_whose_majority_does_not_answer_cannot_serve() -> None:
     assert lost_majority(REGION, {1, 2, 9}) == (
-        "Region 5 has no majority and cannot serve: stores 1 and 2 do not answer. To mend it, start stores 1 and 2 "
+        "Region 5 has no majority and cannot serve: stores 1 and 2 do not answer. To fix it, start stores 1 and 2 "
         "again with the data directories they had, and delete none of them."
     )
     assert lost_majority(REGION, {1, 9}) == ""

@@ -187,8 +187,9 @@ def _check_no_copy(windows: Sequence[Window]) -> None:
         last = windows[-1]
         if other.until - max(other.since, last.since) > OVERLAP_MS_MAX << LOGICAL_BITS:
             raise CannotRestore(
-                f"cluster {last.cluster_id} and a copy of it have both written to this place: name a backup of the one "
-                f'that you want, such as {other.bases[0].id} or {last.bases[0].id}. "flaredb backup list" shows them'
+                f"cluster {last.cluster_id} and a copy of it have both written to this location: name a backup of "
+                f"the one that you want, such as {other.bases[0].id} or {last.bases[0].id}. "
+                '"flaredb backup list" shows them'
             )
 
 
@@ -205,5 +206,5 @@ def _outside(storage: Storage, windows: Sequence[Window], moment: Moment, cluste
             ts = moment.timestamp(manifest.timestamp_offset)
             is_whole = not any(gap.since <= ts <= gap.until for gap in manifest.version_gaps)
             if cluster_id in (0, manifest.cluster_id) and _has_versions(manifest, ts) and is_whole:
-                return f"{text}. Backup {manifest.id} has old versions that reach to that moment: name it to use them"
+                return f"{text}. Backup {manifest.id} has old versions from that moment: name it to use them"
     return text

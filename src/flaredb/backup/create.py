@@ -192,7 +192,7 @@ def _publish(storage: Storage, manifest: Manifest, marker: BackupMarker) -> None
         storage.delete(f"{MANIFESTS}{manifest.id}.json")
         raise StorageError(
             "this backup's marker in running/ was deleted, so its chunks may be deleted, too. Check the clocks of the "
-            "machines that use this place, and make the backup again"
+            "machines that use this location, and make the backup again"
         )
 
 
@@ -339,7 +339,7 @@ class _Copy:
         if earlier.damaged:
             count = len(earlier.damaged)
             chunks = "1 chunk of earlier backups was" if count == 1 else f"{count} chunks of earlier backups were"
-            self._options.warn(f"{chunks} damaged, and written anew: check the disk of the backups")
+            self._options.warn(f"{chunks} damaged, and rewritten: check the disk of the backups")
         return sorted(done, key=lambda region: bytes.fromhex(region.start_key)), outcomes
 
     async def _outcomes(self, moment: _Moment, regions: Sequence[RegionBackup]) -> list[tuple[int, str, int]]:

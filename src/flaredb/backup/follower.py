@@ -89,7 +89,7 @@ class Follower:
                 yield from self._attempt()
             except (WatchLostError, LogEnded) as error:
                 self._ended = self._log.previous if self._log else ""
-                self._error = f"{str(error).partition('. ')[0]}; a new base is taken"
+                self._error = f"{str(error).partition('. ')[0]}; a new base backup is taken"
             except FlareDBError as error:
                 self._error = str(error)
             else:

@@ -184,7 +184,7 @@ def _read_log(storage: Storage, base: Manifest, replay: Replay, selection: Selec
         if base.id not in backup_ids(storage):
             raise CannotRestore("that moment has just left the window, so nothing was changed") from error
         raise BackupDamaged(
-            f"{error}. Nothing was changed; choose a moment before it, or behind a later base"
+            f"{error}. Nothing was changed; choose a moment before it, or after a later base backup"
         ) from error
 
 
@@ -228,9 +228,7 @@ async def _check_live_rows(
         if not options.replaces or not await _holds(rows, lacking[0], *options.target(start, end)):
             return
         what = f"{lacking[0]} row"
-        cure = (
-            f'. If that data is to go, delete it first by "flaredb kv delete --{"no-txn" if RAW in lacking else "txn"}"'
-        )
+        cure = f'. To discard it, delete it first with "flaredb kv delete --{"no-txn" if RAW in lacking else "txn"}"'
     source = "the continuous backup" if options.replay else f"backup {manifest.id}"
     lack = f"{source} has no live {what} of {format_range(start, end)}"
     if as_of:
@@ -293,7 +291,9 @@ async def _prepare(
         await _catch_up(rows.pd, manifest.timestamp, options)
     deletes = has_txn_rows and (options.replaces or brings_txn_rows)
     if (deletes or brings_txn_rows) and not await _note_gaps(rows.pd, None, start, end, options):
-        options.warn("this PD is too old to note the restore: use no later backup with --as-of a moment before now")
+        options.warn(
+            "this PD is too old to record the restore: with later backups, do not use --as-of for a moment before now"
+        )
     if deletes:
         await delete_txn_rows(rows, start, end)
     if options.replaces and not options.as_of:
@@ -306,8 +306,8 @@ async def _check_space(rows: ClusterRows, start: bytes, end: bytes) -> None:
         await check_takes_data(rows, start, end)
     except DiskFullError as error:
         raise CannotRestore(
-            f"the cluster takes no new data, so nothing was changed: {error}. If the range itself fills the disks, "
-            'empty it first by "flaredb kv delete". Then repeat the command'
+            f"the cluster refuses new data, so nothing was changed: {error}. If the range itself fills the disks, "
+            'empty it first with "flaredb kv delete". Then repeat the command'
         ) from error
 
 
@@ -427,8 +427,8 @@ async def _check_empty(rows: ClusterRows, start: bytes, end: bytes, as_of: int) 
     if cf is not None or await has_txn_values(rows, start, end):
         kind = "of transactions" if cf is None else f"column family {DATA_CFS[cf]}"
         raise CannotRestore(
-            f"{format_range(start, end)} holds rows already ({kind}): restore to an empty place by --into-prefix or "
-            "--db, or delete those rows by --replace"
+            f"{format_range(start, end)} already has rows ({kind}): restore to an empty range with --into-prefix or "
+            "--db, or delete those rows with --replace"
         )
 
 

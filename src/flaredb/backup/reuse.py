@@ -43,10 +43,10 @@ class EarlierBackups:
             except FileMissing:
                 continue  # pruned meanwhile
             except StorageError as error:
-                self._warn(f"{error}. This backup does without it")
+                self._warn(f"{error}. This backup does not reuse it")
                 continue
             except BackupDamaged as error:
-                self._warn(f"{error}. This backup does without it; delete that file, unless a newer version wrote it")
+                self._warn(f"{error}. This backup does not reuse it; delete that file, unless a newer version wrote it")
                 continue
             if manifest.cluster_id == cluster_id and manifest.families == [*DATA_CFS]:
                 return {region.state: region for region in manifest.regions}

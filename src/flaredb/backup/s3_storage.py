@@ -40,7 +40,7 @@ class S3Storage:
         """The storage at s3://BUCKET/PREFIX. Errors: ConfigError for another form, or if boto3 is missing."""
         place = urlsplit(url)
         if place.scheme != "s3" or not place.netloc or place.query or place.fragment:
-            raise ConfigError(f"{url} is no place for backups: write s3://BUCKET/PREFIX")
+            raise ConfigError(f"{url} is not a backup location: write s3://BUCKET/PREFIX")
         try:
             import boto3
             from botocore.config import Config

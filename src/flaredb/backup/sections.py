@@ -70,4 +70,4 @@ def temporary_file_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise StorageError(f"a temporary file fails (TMPDIR says where they go): {error}") from error
+        raise StorageError(f"cannot use a temporary file (TMPDIR sets the directory): {error}") from error

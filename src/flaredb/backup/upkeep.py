@@ -129,7 +129,7 @@ def _delete_chunks(storage: Storage, unused: set[str], seen_ids: set[str]) -> st
     try:
         while unused:
             # In this order: a backup writes its manifest before it removes its marker.
-            obstacles = [f"{name} marks a backup under way" for name in running_backups(storage, marker)]
+            obstacles = [f"{name} marks a backup in progress" for name in running_backups(storage, marker)]
             for manifest in _manifests(storage, _fresh_ids(storage) - seen_ids, obstacles.append):
                 seen_ids.add(manifest.id)
                 unused -= {chunk.sha256 for chunk in all_chunks(manifest)}

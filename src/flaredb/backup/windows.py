@@ -154,7 +154,7 @@ def read_changes(storage: Storage, window: Window, since: int, until: int) -> It
                             yield wanted
                     since = segment.until
             if since < until:
-                raise BackupDamaged(f"log/{window.log} lacks the changes behind timestamp {since}")
+                raise BackupDamaged(f"log/{window.log} lacks the changes after timestamp {since}")
         except FileMissing as error:  # small segments are joined meanwhile
             segments = [each for series in unbroken(list_segments(storage, window.log)) for each in series]
             if segment in segments:

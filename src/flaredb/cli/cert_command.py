@@ -46,7 +46,7 @@ def create_ca(certs_dir: Path, days: int | None, overwrite: bool) -> None:
     from flaredb.security import certificates
 
     certificates.create_ca(certs_dir, days or certificates.CA_DAYS, overwrite=overwrite)
-    echo(f"{certs_dir / certificates.CA_CERT} and {certs_dir / certificates.CA_KEY} are made; keep the key secret")
+    echo(f"{certs_dir / certificates.CA_CERT} and {certs_dir / certificates.CA_KEY} were created; keep the key secret")
 
 
 @cert.command("create-node", short_help="make the certificate of a store or PD")
@@ -75,7 +75,7 @@ def create_node(
         ca_directory=certs_dir,
         overwrite=overwrite,
     )
-    echo(f"{directory / 'node.crt'} and {directory / 'node.key'} are made for {', '.join(hosts)}")
+    echo(f"{directory / 'node.crt'} and {directory / 'node.key'} were created for {', '.join(hosts)}")
 
 
 @cert.command("create-client", short_help="make the certificate of a client")
@@ -124,5 +124,7 @@ def show(session: Session, certs_dir: Path) -> None:
                 }
             )
     if not raw:
-        raise ConfigError(f"{certs_dir} has no certificates: make a CA by flaredb cert create-ca, or give --certs-dir")
+        raise ConfigError(
+            f"{certs_dir} has no certificates: create a CA with flaredb cert create-ca, or give --certs-dir"
+        )
     session.show(raw, table)

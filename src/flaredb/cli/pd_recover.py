@@ -38,7 +38,7 @@ def recover(
 
     ways = [force_new_cluster, from_backup is not None, from_store is not None, cluster_id is not None]
     if sum(ways) != 1:
-        raise click.UsageError("name one of --force-new-cluster, --from-backup, --from-store and --cluster-id")
+        raise click.UsageError("give one of --force-new-cluster, --from-backup, --from-store and --cluster-id")
     if from_store is not None:
         cluster_id = _cluster_of(from_store)
     rows = None if from_backup is None else _read_backup(from_backup)
@@ -47,7 +47,8 @@ def recover(
         if force_new_cluster:
             others = ", ".join(recovery.keep_one_member(engine))
             echo(
-                f"the member in {data_dir} goes on alone; never start these again on their old data: {others or 'none'}"
+                f"the member in {data_dir} is now the only member; never start these again on their old data: "
+                f"{others or 'none'}"
             )
         else:
             if rows is None:
@@ -59,7 +60,10 @@ def recover(
         raise ConfigError(f"data-dir: {error}") from error
     finally:
         engine.close()
-    echo(f"now run: flaredb pd --data-dir {data_dir}, with the client URL that PD had; then others with --join")
+    echo(
+        f"now run: flaredb pd --data-dir {data_dir}, with the client URL that PD had; then start the other members "
+        "with --join"
+    )
 
 
 def _cluster_of(peer_address: str) -> int:
@@ -70,7 +74,7 @@ def _cluster_of(peer_address: str) -> int:
     found = asyncio.run(identify(peer_address, 5.0))
     if found is None:
         raise click.UsageError(
-            f"no store answers at {peer_address}: name its peer address (client port + 10), or give --cluster-id"
+            f"no store answers at {peer_address}: give its peer address (client port + 10), or give --cluster-id"
         )
     return int(found.cluster_id)
 
@@ -80,4 +84,4 @@ def _read_backup(path: Path) -> list[tuple[bytes, bytes]]:
         saved = json.loads(path.read_text(encoding="utf-8"))
         return [(bytes.fromhex(key), bytes.fromhex(value)) for key, value in saved["rows"]]
     except (ValueError, KeyError, TypeError) as error:
-        raise click.UsageError(f"{path} is no backup of PD: {error}") from error
+        raise click.UsageError(f"{path} is not a backup of PD: {error}") from error

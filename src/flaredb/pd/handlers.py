@@ -152,8 +152,8 @@ class Handlers:
 
         overridden = self.settings.overridden(config.schedule, config.replication)
         if overridden:
-            reason = f"PD has other values for {', '.join(overridden)}; change them by flaredb ctl config set"
-            self._note("settings of the configuration file do not count", reason=reason)
+            reason = f"PD has other values for {', '.join(overridden)}; change them with flaredb ctl config set"
+            self._note("settings of the configuration file are ignored", reason=reason)
 
         self.regions_changed = False
         """Set when a waiting lookup may have an answer now; the core clears it."""
@@ -270,7 +270,9 @@ class Handlers:
             self.gc.offset = offset = self.tso.offset
             if offset.is_large:
                 ahead = ("by_ms", offset.at(self.time.time_ms))
-                self.notes.append(Note("timestamps are ahead of the clock, and go on from there", (ahead,), "WARNING"))
+                self.notes.append(
+                    Note("timestamps are ahead of the clock, and continue from there", (ahead,), "WARNING")
+                )
 
     def _compare_clocks(self, request: CompareClocks) -> Any:
         report = self.time.compare(request.store_id, request.report)

@@ -113,7 +113,7 @@ class Membership:
 
     def _put(self, record: MemberRecord, peer: Peer, answer: Answer) -> None:
         if peer.region.peer(PeerId(record.id)) is None:
-            answer(_refused(f"{record.name} is no member of PD: it was removed, or belongs to another group"))
+            answer(_refused(f"{record.name} is not a member of PD: it was removed, or belongs to another group"))
             return
         known = self._find(record.id)
         if known is not None and known.outdates(record.generation, record.token):
@@ -133,7 +133,7 @@ class Membership:
             answer(_refused(f'{peer_url} is the peer URL of member "{known.name}": remove that member first'))
             return
         if known is None and len(peer.region.peers) >= MEMBERS_MAX:
-            answer(_refused(f"PD has {len(peer.region.peers)} members, which is all that it can have"))
+            answer(_refused(f"PD has {len(peer.region.peers)} members, which is the maximum"))
             return
         # One that was added but has never started goes on where it stopped.
         record = known or MemberRecord(self._rng.getrandbits(62) + 1, peer_url=peer_url)

@@ -75,7 +75,7 @@ def begin_from_rows(engine: Engine, rows: Iterable[Row], rng: Random) -> None:
     Errors: ConfigError if the directory is not empty; EngineError.
     """
     if is_bootstrapped(engine) or has_unreplicated_rows(engine):
-        raise ConfigError(f"{engine.path} holds data already: name an empty data-dir")
+        raise ConfigError(f"{engine.path} already contains data: give an empty data-dir")
     batch = engine.batch()
     for key, value in rows:
         batch.put(CF_META, key, value)

@@ -33,10 +33,10 @@ OUTDATED = "is empty or an older copy"
 def outdated(name: str) -> str:
     """Why a member is refused whose data directory has less than others have heard of it."""
     return (
-        f'the data directory of member "{name}" {OUTDATED}, so it has forgotten what PD relies on. Once '
-        f"PD has a leader without it, remove it (flaredb ctl member delete name {name}), and start it with an empty "
-        "data-dir and --join. If PD has none because all members were restored from copies, let the member with the "
-        "newest go on alone first (flaredb pd recover --force-new-cluster)"
+        f'the data directory of member "{name}" {OUTDATED}, so it lacks votes and writes that it has acknowledged. '
+        f"Once PD has a leader without it, remove it (flaredb ctl member delete name {name}), and start it with an "
+        "empty data-dir and --join. If PD has none because all members were restored from copies, first make the one "
+        "with the newest copy the only member (flaredb pd recover --force-new-cluster)"
     )
 
 

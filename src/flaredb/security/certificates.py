@@ -239,13 +239,13 @@ def _general_name(host: str) -> x509.GeneralName:
             raise ValueError("write a name or an IP address, without a port")
         return x509.DNSName(host)
     except ValueError as error:
-        raise ConfigError(f'"{host}" is no host: {error}') from error
+        raise ConfigError(f'"{host}" is not a host: {error}') from error
 
 
 def _load_authority(directory: Path) -> _Authority:
     cert_path, key_path = directory / CA_CERT, directory / CA_KEY
     if not cert_path.exists():
-        raise ConfigError(f"there is no {cert_path}: make a CA by flaredb cert create-ca, or name its directory")
+        raise ConfigError(f"there is no {cert_path}: create a CA with flaredb cert create-ca, or give its directory")
     try:
         key = serialization.load_pem_private_key(key_path.read_bytes(), None)
     except FileNotFoundError as error:

@@ -49,8 +49,8 @@ def check_format(directory: str | os.PathLike[str]) -> int:
     if number > FORMAT:
         raise ConfigError(
             f"{directory} was used by FlareDB {release} and has format {number}; this is FlareDB {__version__}, which "
-            f"reads formats up to {FORMAT}. Start version {release} or newer on it, or this one on an empty directory: "
-            "the other stores, or members of PD, fill it"
+            f"reads formats up to {FORMAT}. Start version {release} or newer on it, or start this version on an empty "
+            "directory, which the other stores or members of PD then fill"
         )
     return number
 

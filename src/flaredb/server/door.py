@@ -31,9 +31,9 @@ _RECORD_BYTES_MAX = _RECORD_HEAD_BYTES + 16 * 1024
 """The longest record that TLS allows in plain text."""
 
 _ALERTS = {
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it shows no certificate",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it presents no certificate",
     "CERTIFICATE_VERIFY_FAILED": "its certificate is refused",
-    "TLSV1_ALERT_UNKNOWN_CA": "it does not accept this process's certificate: its CA is another one",
+    "TLSV1_ALERT_UNKNOWN_CA": "it does not accept this process's certificate: it trusts a different CA",
     "TLSV1_ALERT_CERTIFICATE_EXPIRED": "it finds this process's certificate expired",
     "SSLV3_ALERT_CERTIFICATE_EXPIRED": "it finds this process's certificate expired",
     "SSLV3_ALERT_BAD_CERTIFICATE": "it refuses this process's certificate",
@@ -134,7 +134,7 @@ class Door:
                     return
             rights = security.rights_without_tls(peername)
             if not rights:
-                raise Refused("it does not use TLS, which this port demands")
+                raise Refused("it does not use TLS, which this port requires")
             self.check(rights)
             await loop.connect_accepted_socket(lambda: make_protocol(rights), connection)
         except BaseException as error:  # also when the port is closed meanwhile
@@ -144,14 +144,14 @@ class Door:
             if isinstance(error, TimeoutError):
                 raise Refused(f"its handshake was not finished within {HANDSHAKE_SECONDS:g} s") from error
             if isinstance(error, asyncio.CancelledError) and security.handshakes.was_evicted():
-                raise Refused("too many handshakes are not finished") from error
+                raise Refused("too many handshakes are in progress") from error
             raise
 
     def check(self, rights: Right) -> None:
         """Errors: Refused if these rights do not open this port."""
         if not rights & self.needed:
             needed = " or ".join(right.name or "" for right in self.needed).lower()
-            raise Refused(f"its certificate does not have the right that this port demands: {needed}")
+            raise Refused(f"its certificate does not have the right that this port requires: {needed}")
 
 
 NO_SECURITY = Security()

@@ -35,5 +35,5 @@ def _after_failure(reason: str) -> str:
     if "Too many open files" in reason:
         cure = "Let the process open more files (ulimit -n, LimitNOFILE= in a systemd unit)"
     else:
-        cure = "Make room on the disk, or mend it"
-    return f"{cure}, and start the process again: it goes on with what it had"
+        cure = "Make room on the disk, or repair it"
+    return f"{cure}, and start the process again: it continues with its existing data"

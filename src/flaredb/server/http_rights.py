@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from flaredb.server.door import Security
 
 REFUSAL = (
-    "this connection may read, but not give orders: use an operator's certificate "
+    "this connection may read, but not make changes: use an operator's certificate "
     "(security.cert-allowed-operators names them)"
 )
 

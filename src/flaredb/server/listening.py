@@ -176,10 +176,10 @@ class Listener:
         limits = self._limits
         if connection.fileno() >= limits.descriptors_below:
             self._tell(limits.descriptors_below, DESCRIPTORS_SETTING)
-            return f"it has {limits.descriptors_below} open files, all that {DESCRIPTORS_SETTING} leaves it"
+            return f"it has {limits.descriptors_below} open files, the most that {DESCRIPTORS_SETTING} allows"
         if self._count() + len(self._opening) >= limits.connections_max:
             self._tell(limits.connections_max, limits.setting)
-            return f"it has {limits.connections_max} connections, all that {limits.setting} allows"
+            return f"it has {limits.connections_max} connections, the most that {limits.setting} allows"
         return ""
 
     async def _refuse(self, connection: socket.socket, peername: Any, reason: str) -> None:

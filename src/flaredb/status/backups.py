@@ -34,7 +34,7 @@ def _schedule_sentence(facts: BackupFacts) -> str:
     if not facts.place:
         return f"{newest}."
     if facts.runs_for_s is not None:
-        return f"{newest}; one is being made, for {ago(facts.runs_for_s)} now."
+        return f"{newest}; the next has been running for {ago(facts.runs_for_s)}."
     return f"{newest}; the next begins {f'in {about(facts.next_in_s)}' if facts.next_in_s else 'now'}."
 
 
@@ -43,7 +43,7 @@ def log_note(facts: BackupFacts) -> str:
     if facts.log_error:
         return f"The continuous backup to {facts.place} makes no progress: {facts.log_error.rstrip('.')}."
     if facts.log_lacks_base:
-        return "The continuous backup protects new commits only once its base, a backup of all data, is complete."
+        return "The continuous backup protects new commits only once its base backup is complete."
     if facts.window_s and (facts.database_loss_s or 0) > LATE_S:
         return f"The continuous backup is {ago(facts.database_loss_s or 0)} behind."
     return ""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from flaredb.status.facts import WrongClock
 from flaredb.status.words import NAMED_MAX, ago, count
 
-SET_CLOCK = "set the clock of that machine, and keep it set by NTP (timedatectl set-ntp true, or chrony)"
+SET_CLOCK = "set the clock of that machine, and keep it synchronised with NTP (timedatectl set-ntp true, or chrony)"
 
 
 def clock_troubles(clocks: Sequence[WrongClock]) -> list[str]:

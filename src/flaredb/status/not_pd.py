@@ -21,7 +21,7 @@ def describe_strangers(places: Iterable[Address], tls: Tls = NO_TLS) -> str:
         if trouble := describe_tls_trouble(place, tls):
             return trouble
     strangers = "; ".join(filter(None, (describe_stranger(place, tls) for place in places)))
-    return f"{strangers}: name PD's address by --pd or FLAREDB_URL" if strangers else ""
+    return f"{strangers}: give PD's address with --pd or FLAREDB_URL" if strangers else ""
 
 
 def describe_stranger(place: Address, tls: Tls = NO_TLS) -> str:
@@ -34,7 +34,7 @@ def describe_stranger(place: Address, tls: Tls = NO_TLS) -> str:
         if str(error.args[0]).startswith("\0\0"):  # a frame of HTTP/2; HTTP/1 begins with letters
             return f"{place} is not PD's address but a gRPC server's, such as a store's port for clients"
         if isinstance(error, http.client.RemoteDisconnected):
-            return f"{place} closes the connection without an answer: it is not PD, or a PD that is just ending"
+            return f"{place} closes the connection without an answer: it is not PD, or a PD that is shutting down"
         return f"{place} is not PD's address: what listens there does not speak HTTP"
     except (OSError, http.client.HTTPException):
         return ""

@@ -56,7 +56,7 @@ class Pd:
         """
         self._places = [_place(url.strip()) for url in _without_options(urls).split(",") if url.strip()]
         if not self._places:
-            raise ConfigError(f"--pd names no address: write one such as {EXAMPLE}")
+            raise ConfigError(f"--pd has no address: write one such as {EXAMPLE}")
         self._answered_last = self._places[0]
         self._timeout_s = timeout_s
         self.tls = _tls_of(urls) if tls is None else tls
@@ -225,7 +225,7 @@ class Pd:
                 # PD may have carried out the order, so only reads may be repeated at another address.
                 if method != "GET":
                     raise PdUnreachable(
-                        f"PD at {place} broke off ({_reason(error)}): look whether the order was carried out"
+                        f"PD at {place} closed the connection ({_reason(error)}): check whether the command took effect"
                     ) from error
                 reasons.append(f"{place} ({_reason(error)})")
             finally:
@@ -233,7 +233,7 @@ class Pd:
         if unavailable is not None:
             raise unavailable
         self._check_strangers()
-        raise PdUnreachable(f"PD does not answer at {', '.join(reasons)}: name its address by --pd or FLAREDB_URL")
+        raise PdUnreachable(f"PD does not answer at {', '.join(reasons)}: give its address with --pd or FLAREDB_URL")
 
     def _check_strangers(self) -> None:
         """Errors: PdUnreachable if something other than PD listens at an address."""
@@ -287,9 +287,9 @@ def _place(url: str) -> Address:
     try:
         place = Address.parse(url.removeprefix("http://").removeprefix("https://").rstrip("/"), DEFAULT_PORT)
     except ValueError as error:
-        raise ConfigError(f"--pd {url} is no address of PD: write an address such as {EXAMPLE}") from error
+        raise ConfigError(f"--pd {url} is not an address of PD: write an address such as {EXAMPLE}") from error
     if not place.host or not place.port:
-        raise ConfigError(f"--pd {url} is no address of PD: write an address such as {EXAMPLE}")
+        raise ConfigError(f"--pd {url} is not an address of PD: write an address such as {EXAMPLE}")
     return place
 
 

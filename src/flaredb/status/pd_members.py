@@ -9,7 +9,7 @@ from flaredb.status.words import count
 
 RESTORE_MAJORITY = (
     "more than half of its members must run and reach each other, so start the missing ones; only if their data is "
-    "lost for good, see flaredb pd recover --help"
+    "permanently lost, see flaredb pd recover --help"
 )
 
 

@@ -11,7 +11,7 @@ from flaredb.status.words import listed
 LOW_SPACE = 0.10
 """A disk with less left is named whatever PD says: that of FlareDB 0.3 says nothing."""
 
-MAKE_ROOM_FOR_PD = "make room there, because a member stops working once its ballast is used up"
+MAKE_ROOM_FOR_PD = "make room there, because a member stops working once its reserved space is used up"
 
 
 def space_note(store: StoreFacts, can_drain: bool) -> str:
@@ -45,5 +45,5 @@ def held_versions_note(holders: Sequence[str]) -> str:
         return ""
     return (
         f"Deleted transactional data keeps its space while {holders[0]} needs old versions: close long snapshots "
-        "and transactions, and watches that nobody reads, or let the backup finish."
+        "and transactions, and unread watches, or let the backup finish."
     )

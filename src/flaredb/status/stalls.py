@@ -72,7 +72,7 @@ def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
 def last_resort(lost: Collection[int]) -> str:
     """What is left if a majority cannot be brought back."""
     return (
-        "only if the data is lost for good, see what the remaining replicas can save: flaredb ctl unsafe "
+        "only if the data is permanently lost, see what the remaining replicas can save: flaredb ctl unsafe "
         f"remove-failed-stores {' '.join(map(str, sorted(lost)))} --dry-run"
     )
 
@@ -90,7 +90,7 @@ def _full_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
 
 
 def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
-    check = "check disk and load on the machine"
+    check = "check the disk and the load of the machine"
     slow = [store.id for store in facts.stores if store.is_slow and store.id not in gone]
     if slow:
         can_leave = len(slow) == 1 and facts.replicas_wanted > 2 and not gone
@@ -119,12 +119,13 @@ def _stuck_replicas(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stal
         members = {each for each in stuck if each in regions and _is_member(store.id, regions[each])}
         if members:
             yield Stall(
-                f"store {store.id} hears no leader of {some_regions(members)}",
+                f"store {store.id} cannot reach the leader of {some_regions(members)}",
                 "check that it and the other stores reach each other's peer addresses",
             )
         if stuck - members:
             yield Stall(
-                f"store {store.id} keeps a stranded replica of {some_regions(stuck - members)}",
+                f"store {store.id} has a stranded (removed but not yet deleted) replica of "
+                f"{some_regions(stuck - members)}",
                 "another store must confirm its removal, so check that all run and reach each other's peer addresses; "
                 f"if it stays, replace the store: flaredb ctl store delete {store.id}",
             )

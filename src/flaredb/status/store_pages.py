@@ -54,14 +54,14 @@ def ask_store(address: str, path: str, tls: Tls = NO_TLS, timeout_s: float = TIM
     try:
         place = Address.parse(address)
     except ValueError:
-        return Page(why=f'"{address}" is no address')
+        return Page(why=f'"{address}" is not an address')
     connection = http_connection(place, timeout_s, tls)
     try:
         connection.request("GET", path, headers={"Connection": "close"})
         response = connection.getresponse()
         text = response.read().decode("utf-8", "replace")
     except ConnectionRefusedError:
-        return Page(refused=True, why="nobody listens there")
+        return Page(refused=True, why="nothing is listening there")
     except TimeoutError:
         return Page(why=f"no answer within {timeout_s:g} s")
     except (OSError, http.client.HTTPException) as error:

@@ -22,13 +22,13 @@ def describe_tls_trouble(place: Address, tls: Tls) -> str:
             if tls:
                 return "" if _is_answered(connection) else _refused(place, tls.files.cert)
             return (
-                f"{place} uses TLS: name the certificates by --cacert, --cert and --key, "
-                "or by FLAREDB_CA, FLAREDB_CERT and FLAREDB_KEY"
+                f"{place} uses TLS: give the certificates with --cacert, --cert and --key, or with FLAREDB_CA, "
+                "FLAREDB_CERT and FLAREDB_KEY"
             )
     except ssl.SSLCertVerificationError as error:
         return (
-            f"the certificate of {place} cannot be verified with {tls.files.ca} ({error.verify_message}): name the "
-            "cluster's CA by --cacert or FLAREDB_CA"
+            f"the certificate of {place} cannot be verified with {tls.files.ca} ({error.verify_message}): give the "
+            "cluster's CA with --cacert or FLAREDB_CA"
         )
     except ssl.SSLError as error:
         is_plain = isinstance(error, ssl.SSLEOFError) or error.reason == "WRONG_VERSION_NUMBER"
@@ -49,10 +49,10 @@ def _is_answered(connection: ssl.SSLSocket) -> bool:
 
 
 def _refused(place: Address, cert: str) -> str:
-    reason = f"it does not accept {cert}" if cert else "it wants to see a client's certificate"
+    reason = f"it does not accept {cert}" if cert else "it requires a client certificate"
     return (
         f"{place} closes the connection, probably because {reason}: "
-        "name a certificate of the cluster's CA by --cert and --key, or by FLAREDB_CERT and FLAREDB_KEY"
+        "give a certificate of the cluster's CA with --cert and --key, or with FLAREDB_CERT and FLAREDB_KEY"
     )
 
 

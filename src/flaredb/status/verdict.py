@@ -142,7 +142,7 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
         start = f"start {named('store', (store.id for store in awaited))} again"
     if any(store.reach != Reach.GONE for store in awaited):
         return f"{CHECK_SILENT}; {start}"
-    return start or "wait, and look again by flaredb status: it says what moves"
+    return start or "wait, then run flaredb status again to see the progress"
 
 
 def unreachable(reason: str) -> Verdict:
@@ -220,18 +220,18 @@ def _weakness(facts: ClusterFacts, weakest: list[RegionFacts], gone: Collection[
     lagging = [store for store in region.voters if store in region.pending and store not in weak]
     sound = len(region.voters) - len(weak) - len(lagging)
     if weak or lagging:
-        why = f"only {sound} of {len(region.voters)} replicas in order, and {needed} are needed"
+        why = f"only {sound} of {len(region.voters)} replicas healthy, and {needed} are needed"
         return f"{who} {has} {why}"
     if region.voters_before:
         to_spare = count(least, "replica") if least else "none"
-        return f"{who} {has} members that change right now, and {to_spare} to spare"
+        return f"{who} {has} a membership change in progress, and {to_spare} to spare"
     if len(region.voters) < facts.replicas_wanted:
         return f"{who} {has} {count(len(region.voters), 'replica')} of {facts.replicas_wanted} so far"
     if len(region.voters) == 1:
-        return f"{who} {has} a single replica; have 3 stores and max-replicas = 3 to survive one"
+        return f"{who} {has} a single replica; it takes 3 stores and max-replicas = 3 to survive one"
     if not least:
         return f"{who} {has} {len(region.voters)} replicas and needs all of them; 3 would survive one"
-    return f"{who} {has} {len(region.voters)} replicas in order, of which {needed} are needed"
+    return f"{who} {has} {len(region.voters)} healthy replicas, of which {needed} are needed"
 
 
 def _some(regions: list[RegionFacts]) -> str:
@@ -256,8 +256,11 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
     if counts.without_majority:
         share = f"{counts.without_majority:,} of {count(counts.all, 'region')}"
         if cause:
-            cause = f"{cause}, and with that the majority of their replicas"
-        return Level.UNAVAILABLE, f"Unavailable for {share}: {cause or 'the majority of their replicas is not heard'}."
+            cause = f"{cause}, so these regions have no majority"
+        return (
+            Level.UNAVAILABLE,
+            f"Unavailable for {share}: {cause or 'a majority of their replicas does not respond'}.",
+        )
     stalled = [stall.what for stall in stalls(facts, gone)]
     if blocked := blocked_regions(facts, gone):
         share = f"{len(blocked):,} of {count(counts.all, 'region')}"
@@ -272,7 +275,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
     troubles = [cause, *stalled] if cause else stalled
     if counts.without_leader:
         is_are = "has" if counts.without_leader == 1 else "have"
-        troubles.append(f"{count(counts.without_leader, 'region')} {is_are} no leader that PD knows")
+        troubles.append(f"{count(counts.without_leader, 'region')} {is_are} no known leader")
     if counts.short:
         troubles.append(_short(facts, counts, gone))
     elif counts.lagging:
@@ -282,7 +285,11 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
         troubles.append(f"{count(len(absent), 'member')} of PD {'does' if len(absent) == 1 else 'do'} not answer")
     troubles += clock_troubles(facts.wrong_clocks)
     if troubles:
-        serve = "" if counts.without_leader or any(store.is_full for store in facts.stores) else "; every region serves"
+        serve = (
+            ""
+            if counts.without_leader or any(store.is_full for store in facts.stores)
+            else "; every region is available"
+        )
         text = ", and ".join(filter(None, (", ".join(troubles[:-1]), troubles[-1])))
         return Level.DEGRADED, f"Degraded: {text}{serve}."
     replicas = count(facts.replicas_wanted, "replica")
@@ -310,7 +317,7 @@ def _missing_stores(facts: ClusterFacts, gone: Collection[int]) -> str:
 def _short(facts: ClusterFacts, counts: RegionCounts, gone: Collection[int]) -> str:
     all_of = f"{counts.short:,} of {count(counts.all, 'region')}"
     verb = "has" if counts.short == 1 else "have"
-    text = f"{all_of} {verb} fewer than {facts.replicas_wanted} replicas that work"
+    text = f"{all_of} {verb} fewer than {facts.replicas_wanted} healthy replicas"
     lack = "" if gone else _lack_of_stores(facts, gone)
     return f"{text} ({lack})" if lack else text
 
@@ -357,7 +364,7 @@ def _moving(facts: ClusterFacts, gone: frozenset[int], remaining_s: float | None
     for store in facts.stores:
         held = _held(facts, store)
         if store.state == "Offline" and not held:
-            parts.append(f"store {store.id} is drained, and about to be a tombstone")
+            parts.append(f"store {store.id} is drained, and about to be removed (Tombstone)")
         elif store.state == "Offline":
             stuck = f", which have nowhere to go: {lack}" if lack else ""
             parts.append(f"store {store.id} is being drained, {count(held, 'region')} left on it{stuck}")
@@ -368,14 +375,12 @@ def _moving(facts: ClusterFacts, gone: frozenset[int], remaining_s: float | None
             parts.append(f"the {count(held, 'replica')} of store {store.id} {can}")
     moving = len({move.region_id for move in facts.moves})
     if moving:
-        parts.append(f"{count(moving, 'region')} {'changes' if moving == 1 else 'change'} right now")
-        parts.append(
-            f"about {about(remaining_s)} to go" if remaining_s is not None else "too early to say for how long"
-        )
+        parts.append(f"{count(moving, 'region')} {'is' if moving == 1 else 'are'} being changed")
+        parts.append(f"about {about(remaining_s)} to go" if remaining_s is not None else "no time estimate yet")
     elif parts and remaining_s is not None:
         parts.append(f"about {about(remaining_s)} to go")
     elif parts and work_left(facts):
-        parts.append("no region changes right now" + (": halt-scheduling is on" if facts.halted else ""))
+        parts.append("no region is being changed" + (": halt-scheduling is on" if facts.halted else ""))
     waiting = [store for store in facts.stores if store.id in gone and store.state in ("Up", "Disconnected")]
     if dead and gone:
         parts.append(
@@ -466,18 +471,21 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
             yield note
         if store.state == "Down" and not _held(facts, store):
             yield (
-                f"All replicas of store {store.id} are elsewhere by now: start it again to use it, or let it go by "
+                f"All replicas of store {store.id} have been replaced: start it again to use it, or remove it with "
                 f"flaredb ctl store delete {store.id}."
             )
         if store.refused_copy:
             yield (
-                f"A process with a copy of the data directory of store {store.id} wants to serve at "
+                f"A process with a copy of the data directory of store {store.id} is trying to serve at "
                 f"{store.refused_copy}; PD refuses it, and its log says what to do."
             )
     for host, regions in sorted(_dependent(facts).items()):
-        yield f"Machine {host} has most replicas of {_some(regions)}, which cannot serve without it."
+        yield f"Machine {host} has a majority of the replicas of {_some(regions)}, which cannot serve without it."
     if facts.halted and not gone:
-        yield "halt-scheduling is on: PD moves and repairs nothing until flaredb ctl config set halt-scheduling false."
+        yield (
+            "halt-scheduling is on: PD moves and repairs nothing until you run flaredb ctl config set "
+            "halt-scheduling false."
+        )
     busy = [store.id for store in facts.stores if store.is_busy]
     if busy:
         verb = "asks" if len(busy) == 1 else "ask"

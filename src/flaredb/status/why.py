@@ -46,7 +46,7 @@ def lost_majority(region: Region, gone: Collection[int]) -> str:
         return ""
     verb = "does" if len(lost) == 1 else "do"
     return (
-        f"Region {facts.id} has no majority and cannot serve: {named('store', lost)} {verb} not answer. To mend it, "
+        f"Region {facts.id} has no majority and cannot serve: {named('store', lost)} {verb} not answer. To fix it, "
         f"{restart_advice(lost)}."
     )
 

@@ -66,7 +66,7 @@ def _leader_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
     if not near:
         yield f"No store is in the {setting}: flaredb ctl config set leader-zones ZONE names another."
     elif away and near.issubset(gone):
-        yield f"No store in the {setting} serves; leaders return when one does."
+        yield f"No store in the {setting} is available; leaders return when one is."
     elif away:
         yield f"Stores outside the {setting} lead {some_regions(away)}: flaredb ctl why region {min(away)}."
 

@@ -21,15 +21,15 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
     """[raftstore]: the Raft groups of a store."""
 
     raft_base_tick_interval_ms: Positive = 80
-    """The unit of the times below that are counted in ticks. Larger: leaders that are alive are replaced less often on
-    slow networks and overloaded machines, dead ones later (docs/adr/0024). TiKV: 1s."""
+    """Length of a tick, the unit of the settings below. A larger value avoids needless elections on slow networks and
+    overloaded machines, but a failed leader is replaced later (docs/adr/0024). TiKV: 1s."""
 
     raft_heartbeat_ticks: Positive = 2
-    """Between two heartbeats of a leader to its followers."""
+    """Ticks between a leader's heartbeats to its followers."""
 
     raft_election_timeout_ticks: Positive = 10
-    """A follower that hears nothing for at least so long starts an election; a leader without a quorum for so long
-    steps down."""
+    """A follower starts an election after at least this many ticks without a message from its leader. A leader steps
+    down after this many ticks without a quorum."""
 
     raft_min_election_timeout_ticks: Count = 0
     """Shortest randomised election timeout; 0: raft-election-timeout-ticks."""
@@ -38,12 +38,13 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
     """Longest randomised election timeout, exclusive; 0: one and a half times the shortest."""
 
     read_mode: Literal["lease", "read-index"] = "lease"
-    """How a leader makes sure that it still leads before it answers a read: by a lease, which its heartbeats renew, as
-    TiKV does, or by a round of messages for the reads of each moment, which assumes nothing of clocks."""
+    """How a leader confirms that it is still the leader before it serves a read. "lease" uses a lease that its
+    heartbeats renew, as TiKV does. "read-index" asks a quorum for each batch of reads, and does not depend on
+    clocks."""
 
     raft_store_max_leader_lease_ms: Count = 0
-    """How long a lease lasts at most; 0, and whatever is longer than is safe: as long as is safe, which is the election
-    timeout less two ticks and less what clocks may differ. TiKV: 9s."""
+    """Longest leader lease. 0, or a value that is too long to be safe, means the longest safe lease: the election
+    timeout minus two ticks and an allowance for clock drift. TiKV: 9s."""
 
     raft_entry_max_size_bytes: Annotated[int, msgspec.Meta(ge=1, le=30 * MIB)] = ENTRY_SIZE_BYTES_MAX
     """A larger write is refused with RaftEntryTooLarge. 64 KiB more are allowed for the key and framing, and the value
@@ -51,79 +52,82 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
     be put, imported or restored."""
 
     raft_max_size_per_msg_bytes: Annotated[int, msgspec.Meta(ge=1, le=32 * MIB)] = MIB
-    """Entries that one append message carries, in bytes; a single larger entry goes alone."""
+    """Largest size of the entries in one append message; a larger entry is sent alone."""
 
     raft_max_inflight_msgs: Annotated[int, msgspec.Meta(ge=1, le=16_384)] = 256
     """Append messages that a follower has not answered yet, for each region; more wait."""
 
     raft_log_gc_tick_interval_ms: Positive = 3_000
-    """Between two looks at which logs can be compacted."""
+    """Interval between checks for Raft logs that can be compacted."""
 
     raft_log_gc_threshold: Positive = 1_024
-    """Entries that all replicas hold before the log is compacted. TiKV's default is 50; here each compaction costs an
-    entry of its own and a range deletion in the loop that serves all regions, so it is done less often."""
+    """The log is compacted once this many of its entries are on all replicas. TiKV's default is 50; here each
+    compaction costs an entry of its own and a range deletion in the loop that serves all regions, so it is done less
+    often."""
 
     raft_log_gc_size_threshold_bytes: Positive = MIB
-    """Fewer entries are compacted too if they are this large together, mostly before they reach a table file. No
-    setting of TiKV's."""
+    """The log is also compacted once those entries reach this size, so that most never reach a table file. Not in
+    TiKV."""
 
     raft_log_gc_count_limit: Positive = 73_728
-    """A longer log is compacted although a replica lacks its entries; that replica then needs a snapshot."""
+    """A log with more entries is compacted even if a replica still lacks them; that replica then needs a snapshot."""
 
     raft_log_gc_size_limit_bytes: Positive = 72 * MIB
-    """Likewise for a larger log."""
+    """The same limit, for the size of the log."""
 
     pd_heartbeat_tick_interval_ms: Positive = 60_000
-    """Between two reports of a region by its leader, without a change to report."""
+    """Interval between a region's heartbeats to PD while nothing changes."""
 
     pd_store_heartbeat_tick_interval_ms: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 10_000
-    """Between two reports of the store itself. PD takes a store for disconnected after 20s without one."""
+    """Interval between the store's heartbeats to PD. PD marks a store as disconnected after 20s without one."""
 
     max_peer_down_duration_ms: Positive = 600_000
-    """Silence after which a leader reports a replica as down."""
+    """A leader reports a replica as down after this long without a message from it."""
 
     abnormal_leader_missing_duration_ms: Positive = 120_000
-    """A replica without a leader for so long asks PD whether it still belongs to its region. TiKV: 10m."""
+    """A replica that has had no leader for this long asks PD whether it still belongs to its region. TiKV: 10m."""
 
     consistency_check_period_ms: Count = 86_400_000
     """Within this time all replicas are read and compared, and a damaged one is rebuilt; 0: never. TiKV has
     consistency-check-interval, the time between two regions."""
 
     split_region_check_tick_interval_ms: Positive = 1_000
-    """Between two looks at which regions have outgrown their size; a look is cheap. TiKV: 10s."""
+    """Interval between checks for regions that need a split; a check is cheap. TiKV: 10s."""
 
     hibernate_regions: bool = True
-    """Regions without anything to do sleep: they are not ticked and exchange no heartbeats."""
+    """Idle regions hibernate: they get no ticks and exchange no heartbeats, which saves CPU time."""
 
     messages_per_tick: Positive = 4_096
-    """Inputs that one step takes at most."""
+    """Most requests and messages that one iteration of the store's loop handles."""
 
     max_waiting_requests: Positive = 100_000
-    """Requests that wait in this store; one more is answered ServerIsBusy. No setting of TiKV's."""
+    """Most requests that may wait in this store; further ones get ServerIsBusy. Not in TiKV."""
 
     max_waiting_writes_size_bytes: Positive = 256 * MIB
-    """Bytes of writes that wait in this store; more are answered ServerIsBusy. If it is not set, a small
-    memory-usage-limit lowers it. No setting of TiKV's."""
+    """Most bytes of writes that may wait in this store; further writes get ServerIsBusy. If it is not set, a small
+    memory-usage-limit lowers it. Not in TiKV."""
 
     max_unsynced_size_bytes: Positive = 64 * MIB
-    """Bytes written and not yet on disk; beyond it writes are answered ServerIsBusy and other leaders' entries are not
-    taken. No setting of TiKV's."""
+    """Most bytes that may be written but not yet synced. Beyond that, writes get ServerIsBusy, and entries from other
+    leaders are dropped. Not in TiKV."""
 
     region_max_waiting_writes_size_bytes: Positive = 32 * MIB
-    """Bytes of one region's writes that wait to be applied; more are answered ServerIsBusy. No setting of TiKV's."""
+    """Most bytes of one region's writes that may wait to be applied; further writes get ServerIsBusy. Not in TiKV."""
 
     region_max_unapplied_entries: Positive = 4_096
-    """Entries of one region's log that wait to be applied by its leader; likewise. No setting of TiKV's."""
+    """Most log entries of one region that may wait to be applied by its leader; further writes get ServerIsBusy. Not in
+    TiKV."""
 
     watch_history_time_ms: Positive = 600_000
-    """How long the changes of a watched region are kept: for so long a watch can be resumed. No setting of TiKV's."""
+    """How long the raw changes of a watched region are kept, and so how long a watch of raw data can be resumed. For a
+    watch of the database, PD's gc-life-time decides that. Not in TiKV."""
 
     watch_history_size_bytes: Positive = 8 * MIB
-    """Older changes of one region are dropped earlier if all together take more. No setting of TiKV's."""
+    """Largest size of one region's kept changes; beyond it, the oldest are dropped early. Not in TiKV."""
 
     max_watches: Positive = 100_000
-    """Watches that wait in this store, one for each region of a client's range; one more is answered ServerIsBusy. No
-    setting of TiKV's."""
+    """Most watches that may wait in this store, counting one for each region of a watched range; further ones get
+    ServerIsBusy. Not in TiKV."""
 
     @property
     def reads_by_lease(self) -> bool:
@@ -276,13 +280,13 @@ class FlowControlConfig(Section, frozen=True, kw_only=True):
     """Full memtables that wait to be flushed. At most half of the 16 at which RocksDB stops all writes."""
 
     l0_files_threshold: Positive = 20
-    """Table files on level 0 that overlap, of the column family that has most."""
+    """Overlapping table files on level 0, in the column family that has the most."""
 
     soft_pending_compaction_bytes_limit_bytes: Positive = 16 * GIB
     """Bytes that wait to be compacted. TiKV: 192GiB."""
 
     hard_pending_compaction_bytes_limit_bytes: Positive = 64 * GIB
-    """From here on no write is let in. TiKV: 1TiB."""
+    """With this many bytes waiting to be compacted, all writes are refused. TiKV: 1TiB."""
 
     def problems(self) -> Iterator[str]:
         """What would let RocksDB stop the whole process before writes are refused, or contradicts itself."""

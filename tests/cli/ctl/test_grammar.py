@@ -99,7 +99,7 @@ async def test_an_evict_scheduler_gets_one_more_store(ctl: CtlRig) -> None:
 async def test_a_drain_is_called_off_only_if_there_is_one(ctl: CtlRig) -> None:
     ran = await ctl.run("store", "cancel-delete", "2")
     assert (ran.code, ran.out) == (1, "")
-    assert ran.err == "flaredb: store 2 is Up, not Offline: there is no drain to call off\n"
+    assert ran.err == "flaredb: store 2 is Up, not Offline: there is no drain to cancel\n"
     await ctl.done("store", "delete", "2")
     await ctl.done("store", "cancel-delete", "2")
     assert ctl.fake.asked == [RemoveStore(StoreId(2)), CancelRemoveStore(StoreId(2))]
@@ -139,21 +139,21 @@ WRONG = [
     ("store delte 2", "did you mean delete?"),
     ("store four", "remove-tombstone, show, weight, or an id"),
     ("store show four", '"four" is no id: write a whole number'),
-    ("store delete four", '"four" is no store: write its id, or addr HOST:PORT'),
-    ("store label 1 zone", '"zone" is no label: write KEY=VALUE'),
+    ("store delete four", '"four" is not a store: write its id, or addr HOST:PORT'),
+    ("store label 1 zone", '"zone" is not a label: write KEY=VALUE'),
     ("store limit 1", "write store limit, or store limit ID RATE"),
-    ("store limit 1 fast", '"fast" is no rate'),
+    ("store limit 1 fast", '"fast" is not a rate'),
     ("store -o yaml", "'yaml' is not one of 'table', 'tsv', 'json'"),
     ("operator show slow", "'slow' is not one of 'admin', 'leader', 'region', 'waiting'"),
     ("operator add add-peer 2", "Missing argument 'STORE'"),
     ("operator add merge-regions 2 3", '"merge-regions" is not known here'),
-    ("scheduler add evict-leader-scheduler", "is added for a store: name its id too"),
+    ("scheduler add evict-leader-scheduler", "needs a store: give its id too"),
     ("region split 2 --keys=a,,b", "with one comma between two"),
     ("region split 2 --policy=usekey", "needs --keys"),
     ("region split 2 --policy=scan --keys=a", "leave out --keys"),
     ("region key hex:0", "pairs of hexadecimal digits"),
     ("-u https://pd store", "https needs certificates"),
-    ("-u ftp://pd store", "is no address of PD"),
+    ("-u ftp://pd store", "is not an address of PD"),
     ("-u pd:port store", "write an address such as http://127.0.0.1:2379"),
 ]
 

@@ -112,7 +112,7 @@ async def test_tables_for_people(ctl: CtlRig, monkeypatch: pytest.MonkeyPatch) -
     lines = (await ctl.done("operator", "-o", "table")).out.splitlines()
     assert "…" not in "".join(lines), "sentences are wrapped, not cut"
     ctl.fake.answers[ListOperators] = ()
-    assert (await ctl.done("operator", "-o", "table")).out == "no operator runs\n"
+    assert (await ctl.done("operator", "-o", "table")).out == "no operator is running\n"
 
 
 def test_columns_give_way_where_they_may() -> None:

@@ -56,13 +56,13 @@ async def test_a_drain_is_over_when_the_store_is_a_tombstone(ctl: CtlRig) -> Non
     assert (await drain.wait())["store"]["state_name"] == "Tombstone"
     assert [(told.left, told.of) for told in drain.told] == [(3, 3), (2, 3), (1, 3), (0, 3)]
     assert drain.told[2].text == "1 of 3 regions left; 2.0/s, about 0s to go"
-    assert drain.told[3].text == "no region left; waiting to be buried"
+    assert drain.told[3].text == "no region left; waiting for PD to mark it as Tombstone"
 
 
 async def test_a_drain_that_is_stuck_says_why(ctl: CtlRig) -> None:
     drain = Drain(ctl, stuck_at=1)
     ctl.fake.answers[Why] = "no other store has room"
-    with pytest.raises(CtlFailed, match="store 2 still has 1 region after 50s; the drain goes on"):
+    with pytest.raises(CtlFailed, match="store 2 still has 1 region after 50s; the drain continues"):
         await drain.wait(timeout_s=50)
     assert drain.told[-1].why == "no other store has room"
     assert drain.told[-1].text == "1 of 3 regions left; no other store has room"
@@ -73,7 +73,7 @@ async def test_a_drain_that_is_called_off_fails(ctl: CtlRig) -> None:
     drain = Drain(ctl)
     ctl.fake.on_look = lambda: None
     ctl.fake.set_state(2, StoreState.UP, region_count=9)
-    with pytest.raises(CtlFailed, match="store 2 is Up again with 9 regions: somebody called the drain off"):
+    with pytest.raises(CtlFailed, match="store 2 is Up again with 9 regions: the drain was cancelled"):
         await drain.wait()
 
 
@@ -101,10 +101,10 @@ async def test_the_command_tells_of_a_drain_in_lines(ctl: CtlRig) -> None:
     Drain(ctl)
     ran = await ctl.run("store", "delete", "2", "--wait")
     assert ran.code == 0
-    assert ran.out == "store 2 is a tombstone: it holds nothing any more and may be stopped\n"
+    assert ran.out == "store 2 is a tombstone: it has no replicas left and can be stopped\n"
     first, *_, last = ran.err.splitlines()
     assert first.startswith("store 2: ")
-    assert last == "store 2: no region left; waiting to be buried"
+    assert last == "store 2: no region left; waiting for PD to mark it as Tombstone"
 
 
 async def test_a_drain_that_is_refused_is_not_waited_for(ctl: CtlRig) -> None:
@@ -125,7 +125,7 @@ def test_lines_come_at_once_then_not_too_often(capsys: pytest.CaptureFixture[str
         "store 2: 9 of 9 regions left",
         "store 2: 7 of 9 regions left",
         "store 2: 6 of 9 regions left; no room",
-        "store 2: no region left; waiting to be buried",
+        "store 2: no region left; waiting for PD to mark it as Tombstone",
     ]
 
 
@@ -153,7 +153,7 @@ async def test_an_operator_that_does_not_succeed(ctl: CtlRig) -> None:
     failed = operator(2, status=OperatorStatus.TIMEOUT, reason="step 1 took too long")
     with pytest.raises(CtlFailed, match="region 2: transfer-peer ended as timeout: step 1 took too long"):
         await ended(ctl, NONE, operator(2), failed)
-    with pytest.raises(CtlFailed, match="still under way after 1m00s; look at it by operator check 2"):
+    with pytest.raises(CtlFailed, match="still in progress after 1m00s; check it with operator check 2"):
         await ended(ctl, NONE, operator(2))
 
 

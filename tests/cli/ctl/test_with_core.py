@@ -115,7 +115,7 @@ async def test_a_store_is_drained_to_a_tombstone(served: Served) -> None:
             await asyncio.sleep(TICK_S)
     await served.call(SetScheduleConfig((("replica-schedule-limit", 64),)))
     ran = await draining
-    assert ran.out == "store 4 is a tombstone: it holds nothing any more and may be stopped\n"
+    assert ran.out == "store 4 is a tombstone: it has no replicas left and can be stopped\n"
     assert "regions left" in ran.err
     assert not served.cluster.peers_on(4)
     assert (await served.done("store check tombstone")).rows[1][:3] == ["4", "127.0.0.1:20004", "Tombstone"]

@@ -44,7 +44,7 @@ async def test_strangers(data: bytes, words: str) -> None:
         ran = await asyncio.to_thread(run, "status", "--pd", str(place))
         assert ran.code == 2
         assert words in ran.out
-        assert "name PD's address by --pd" in ran.out
+        assert "give PD's address with --pd" in ran.out
         assert ran.out.isascii()
 
 

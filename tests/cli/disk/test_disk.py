@@ -74,7 +74,7 @@ def test_a_damaged_record_is_told_and_its_replica_buried_by_its_id(directory: Pa
 
 
 def test_only_a_stopped_store_is_opened(directory: Path, tmp_path: Path) -> None:
-    assert "no data directory" in run("disk", "regions", str(tmp_path)).err
+    assert "not the data directory" in run("disk", "regions", str(tmp_path)).err
     engine = open_rocks(directory)
     ran = run("disk", "regions", str(directory))
     assert ran.code == 74

@@ -99,7 +99,7 @@ def test_locks_are_judged(stored, value, doubt, export):
 def test_undecided_values_go_to_a_second_file(export, tmp_path):
     pairs, said = export([lock(b"k", b"x")], "--undecided", str(tmp_path / "more.csv"))
     assert (pairs, (tmp_path / "more.csv").read_text()) == ({}, "key,value,flaredb_kind\nk,new,txn\n")
-    assert "no whole replica of [b't', +inf)" in said
+    assert "no complete replica of [b't', +inf)" in said
 
 
 @pytest.mark.parametrize("stored", [[], [lock(b"k", b"x")], log(b"damaged"), log(write((commands.PUT, 0, b"k", b"")))])

@@ -27,7 +27,7 @@ def facts(*hosts: str, starts_in: int = -100, ends_in: int = 100) -> Certificate
 CASES = [
     ("all is well", facts("h1"), ["h1"], OK, "valid until 2030-09-09"),
     ("soon over", facts("h1", ends_in=7), ["h1"], WARNING, "expires on 2030-06-08, in 7 days"),
-    ("over", facts("h1", ends_in=-1), ["h1"], PROBLEM, "has expired on 2030-05-31"),
+    ("over", facts("h1", ends_in=-1), ["h1"], PROBLEM, "expired on 2030-05-31"),
     ("a clock that is behind", facts("h1", starts_in=1), ["h1"], PROBLEM, "the clock is behind"),
     ("another host", facts("h1", "10.0.0.1"), ["h1", "10.0.0.2"], PROBLEM, "is for h1, 10.0.0.1, not for 10.0.0.2"),
 ]

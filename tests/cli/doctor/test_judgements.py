@@ -32,7 +32,7 @@ PORTS = [
         "an address of another machine",
         Port.NOT_HERE,
         PROBLEM,
-        "set server.addr to 0.0.0.0:20160, and its advertise- twin",
+        "set server.addr to 0.0.0.0:20160, and the corresponding advertise- setting",
     ),
     ("a host that nobody knows", Port.UNKNOWN_HOST, PROBLEM, "write an address for h1"),
 ]
@@ -54,7 +54,14 @@ def advertised(
 
 LOOPBACK = advertised("127.0.0.1:20160", loopback=True)
 ADVERTISED = [
-    ("a wildcard cannot be dialled", advertised("0.0.0.0:20160"), set(), False, PROBLEM, '"10.0.0.7:20160"'),
+    (
+        "other processes cannot connect to a wildcard address",
+        advertised("0.0.0.0:20160"),
+        set(),
+        False,
+        PROBLEM,
+        '"10.0.0.7:20160"',
+    ),
     ("loopback, and everybody is here", LOOPBACK, set(), False, OK, ""),
     ("loopback, and others are elsewhere", LOOPBACK, {"10.0.0.1"}, False, PROBLEM, '"10.0.0.7:20160"'),
     ("an address of this machine, not started yet", advertised("10.0.0.7:20160"), {"10.0.0.1"}, False, OK, ""),
@@ -129,7 +136,7 @@ STORES = [
         "it is down: one finding for all of its ports",
         [of_store("h1:20160", Dialled.REFUSED), of_store("h1:20170", Dialled.REFUSED, "other stores")],
         True,
-        [(PROBLEM, "store 1 cannot be reached at h1, ports 20160, 20170: nobody listens there")],
+        [(PROBLEM, "store 1 cannot be reached at h1, ports 20160, 20170: nothing is listening there")],
     ),
     (
         "one of its ports is shut",
@@ -161,13 +168,13 @@ STORES = [
         "a wildcard",
         [of_store("0.0.0.0:20160", Dialled.NOT_TRIED)],
         False,
-        [(PROBLEM, "store 1 (clients) is known as 0.0.0.0:20160, which cannot be dialled")],
+        [(PROBLEM, "store 1 (clients) is known as 0.0.0.0:20160, which is not an address to connect to")],
     ),
     (
         "a name that is not known",
         [of_store("h9:20160", Dialled.UNKNOWN_HOST)],
         True,
-        [(PROBLEM, "store 1 (clients) is known as h9:20160, and that host is not known here")],
+        [(PROBLEM, "store 1 (clients) is known as h9:20160, and that host name cannot be resolved here")],
     ),
 ]
 
@@ -228,13 +235,13 @@ SYNCS = [
     ("a disk that suffers", [0.2] * 5, "xfs", PROBLEM, "takes 200.00 ms"),
     ("memory", [0.0001] * 20, "tmpfs", PROBLEM, "is in memory (tmpfs)"),
     ("somewhere else", [0.002] * 20, "nfs4", WARNING, "network file system (nfs4)"),
-    ("syncs that do nothing", [0.000001] * 20, "ext4", WARNING, "no disk is that quick"),
+    ("syncs that do nothing", [0.000001] * 20, "ext4", WARNING, "no real disk is that fast"),
 ]
 
 
 @pytest.mark.parametrize(
     ("number", "words"),
-    [(errno.EACCES, "the user that runs the server"), (errno.ENOSPC, "make room"), (errno.EIO, "mend that")],
+    [(errno.EACCES, "the user that runs the server"), (errno.ENOSPC, "make room"), (errno.EIO, "fix that")],
 )
 def test_a_directory_that_cannot_be_written(number: int, words: str) -> None:
     found = judge_unwritable("/data", OSError(number, "no"), "data-dir")

@@ -41,7 +41,7 @@ def view(facts: ClusterFacts | None = None, count: int = 2, **more: Any) -> View
 def lines(shown: View, sort: str = "id", height: int = 40, width: int = 120) -> list[str]:
     console = Console(width=width, height=height, highlight=False, color_system=None)
     with console.capture() as captured:
-        console.print(frame(shown, sort, height, width, "q ends"))
+        console.print(frame(shown, sort, height, width, "q quits"))
     return [line.rstrip() for line in captured.get().splitlines()]
 
 
@@ -53,7 +53,7 @@ def test_picture_of_a_healthy_cluster() -> None:
     assert " ".join(found[4].split()) == f"{headings} memory heard"
     assert found[5].split()[:10] == ["1", "Up", "0", "2", "0", "1,234", "56", "3.34M", "19.5K", "12.3"]
     assert found[7].split()[-11:-3] == ["-"] * 8, "the third store was asked once only"
-    assert found[-1] == "q ends"
+    assert found[-1] == "q quits"
 
 
 def test_the_busiest_clients_are_shown_as_plain_text() -> None:
@@ -92,7 +92,7 @@ def test_it_fits_the_terminal(height: int, width: int) -> None:
     found = lines(view(count=300), height=height, width=width)
     assert len(found) <= height
     assert max(map(len, found)) <= width
-    assert found[-1] == "q ends"
+    assert found[-1] == "q quits"
     assert any(line.endswith("more") for line in found)
 
 

@@ -300,7 +300,7 @@ REFUSALS: list[tuple[str, str, str, Any, int, str]] = [
     ("no keys", "POST", "/regions/split", {}, 400, '"split_keys" names no key'),
     ("keys that are none", "POST", "/regions/split", {"split_keys": ["x"]}, 400, "pairs of hexadecimal digits"),
     ("a check of what", "GET", "/regions/check/x", None, 400, "write one of miss-peer"),
-    ("a range the wrong way round", "GET", "/regions/key?key=b&end_key=a", None, 400, "must lie behind"),
+    ("a range the wrong way round", "GET", "/regions/key?key=b&end_key=a", None, 400, "must be after"),
     ("a bad limit", "GET", "/regions/size?limit=0", None, 400, "from 1 to 10240"),
     ("regions of no store", "GET", "/regions/store/9", None, 404, "store 9 does not exist"),
     ("regions of what kind", "GET", "/regions/store/1?type=x", None, 400, "all, leader, learner, pending"),

@@ -77,7 +77,9 @@ async def test_processes_of_another_cluster_are_noticed(pd: PdRig, caplog: pytes
     for _ in range(2):
         await pd.raw("GetMembers")
     assert pd.node.service.foreign.recent == 7
-    told = [record for record in caplog.records if record.getMessage() == "processes of another cluster call"]
+    told = [
+        record for record in caplog.records if record.getMessage() == "processes of another cluster are calling this PD"
+    ]
     assert len(told) == 1
     assert pd.node._api.cluster_status()["foreign_cluster"] == 7
 

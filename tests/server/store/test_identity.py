@@ -48,7 +48,7 @@ async def test_a_copy_of_a_running_store_is_refused(tmp_path: Path) -> None:
         async with running(settings_for(tmp_path, target)) as node:
             (tmp_path / "copy").mkdir()
             shutil.copytree(tmp_path / "store", tmp_path / "copy" / "store")
-            with pytest.raises(PdStoreDuplicate, match=f"store {node.store_id} runs already, at {node.address}"):
+            with pytest.raises(PdStoreDuplicate, match=f"store {node.store_id} is already running at {node.address}"):
                 async with running(settings_for(tmp_path / "copy", target)):
                     pass
             known = rig.node.loop.core.stores.get(node.store_id)

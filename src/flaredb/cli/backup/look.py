@@ -66,8 +66,13 @@ def list_backups(session: Session, place: str) -> None:
         table.rows = [[*row, *span_by_id.get(row[0], ("", ""))] for row in table.rows]
     elif spans:
         lines = [f"Window of cluster {window.cluster_id}: {since} to {until}" for window, (since, until) in spans]
-        table.note = "\n".join([*lines, "A window has the database at every moment. Raw data is only in the backups."])
-    session.show(raw, table if raw else "no backup is here yet")
+        table.note = "\n".join(
+            [
+                *lines,
+                "The database can be restored to any moment in a window. Raw data is only in the periodic backups.",
+            ]
+        )
+    session.show(raw, table if raw else "there is no backup here yet")
 
 
 @click.command("show", cls=CommonCommand)

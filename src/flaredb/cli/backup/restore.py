@@ -47,7 +47,9 @@ class _Moment(click.ParamType[Moment]):
             if not 0 < ts < 2**63:
                 raise ValueError("it is out of range")
         except ValueError as error:
-            self.fail(f'{value!r} is no time such as 2026-12-24T18:30:00Z, timestamp or "latest": {error}', param, ctx)
+            self.fail(
+                f'{value!r} is not a time such as 2026-12-24T18:30:00Z, timestamp or "latest": {error}', param, ctx
+            )
         return Moment("time", ts)
 
 
@@ -101,7 +103,7 @@ def restore(
     if as_of is None and not backup_id:
         _tell_of_window(storage, manifest)
     if replay and not as_of_ts and ends_at_hole(storage, replay.window):
-        hole = f"segments of log/{replay.window.log} are missing behind {exact_time(replay.ts, replay.offset)}"
+        hole = f"segments of log/{replay.window.log} are missing after {exact_time(replay.ts, replay.offset)}"
         if replace:
             raise BackupDamaged(f"{hole}, so nothing was changed. To go back there, write --as-of {replay.ts}")
         warn(f"{hole}: later changes cannot be restored")
@@ -171,7 +173,7 @@ def _tell_of_window(storage: Storage, manifest: Manifest) -> None:
     later = [each for each in find_windows(storage) if each.cluster_id == manifest.cluster_id]
     if later and later[-1].until > manifest.timestamp:
         warn(
-            f"backup {manifest.id} is of {manifest.created_at}. The continuous backup reaches to "
+            f"backup {manifest.id} is of {manifest.created_at}. The continuous backup extends to "
             f'{span_of(storage, later[-1])[1]}: "--as-of latest" restores that'
         )
 
@@ -180,7 +182,7 @@ def _raise_timestamps(session: Session, offset_ms: int, timestamp: int) -> None:
     try:
         session.pd.post("/backups/restore", {"timestamp": timestamp, **({"offset_ms": offset_ms} if offset_ms else {})})
     except PdRefused as error:
-        warn(f"PD does not raise its timestamps: {error}")
+        warn(f"PD cannot advance its timestamps: {error}")
 
 
 def _lack(manifest: Manifest, start: bytes, end: bytes) -> str:

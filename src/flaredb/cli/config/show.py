@@ -34,7 +34,8 @@ def show(session: Session, path: Path | None, kind: str | None, profile: str | N
     if diff:
         headings.append(Column("default", may_wrap=True))
     table = Table(
-        [*headings, Column("from", may_wrap=True, legible=14)], note="" if rows else "everything is as by default"
+        [*headings, Column("from", may_wrap=True, legible=14)],
+        note="" if rows else "all settings have their default values",
     )
     for row in rows:
         values = [_text(row.value), _text(row.default)] if diff else [_text(row.value)]

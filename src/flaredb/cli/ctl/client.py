@@ -36,7 +36,9 @@ def show_clients(session: Session) -> None:
     loads |= {name: ClientLoad(name, limited=True) for name in limits if name not in loads}
     table = Table([Column("client"), *(Column(heading, is_number=True) for heading in _HEADINGS)])
     if silent := [str(store_id) for store_id, page in pages.items() if not page.answered]:
-        table.note = f"without the clients of these stores, which do not tell them: {', '.join(silent)}"
+        table.note = (
+            f"the clients of these stores are missing, because the stores did not report them: {', '.join(silent)}"
+        )
     for name, load in loads.items():
         rates = (load.requests_per_s, load.bytes_read_per_s, load.bytes_written_per_s, load.connections, load.waiting)
         limit = limits.get(name, {})
@@ -51,7 +53,7 @@ def _size(_context: click.Context, _option: click.Parameter, text: str | None) -
     except ValueError as error:
         raise click.BadParameter(str(error)) from error
     if text is not None and not size_bytes:
-        raise click.BadParameter("it must be above 0; `flaredb ctl client unlimit` ends a limit")
+        raise click.BadParameter("it must be above 0; `flaredb ctl client unlimit` removes a limit")
     return size_bytes
 
 
@@ -64,7 +66,7 @@ def limit_client(session: Session, name: str, requests: int | None, size_bytes: 
     """Slow NAME down to a rate at each store. It replaces an earlier limit of NAME."""
     rates = [f"{requests} requests"] * bool(requests) + [format_size(size_bytes)] * bool(size_bytes)
     if not rates:
-        raise click.UsageError("name the rate by --requests, --bytes or both")
+        raise click.UsageError("give the rate with --requests, --bytes or both")
     body = {"client": name, "requests_per_s": requests or 0, "bytes_per_s": size_bytes}
     return _change(session, "set", body, f"{name} is limited to {' and '.join(rates)} a second at each store")
 
@@ -80,5 +82,7 @@ def unlimit_client(session: Session, name: str) -> int:
 def _change(session: Session, order: str, body: dict[str, Any], done: str) -> int:
     answer = session.pd.post(f"/client-limits/{order}", body)
     late = ", ".join(map(str, answer["unconfirmed_stores"]))
-    session.show(answer, f"{done}, except at these stores, which are away or older than 0.4: {late}" if late else done)
+    session.show(
+        answer, f"{done}, except at these stores, which are unreachable or older than 0.4: {late}" if late else done
+    )
     return 1 if late else 0

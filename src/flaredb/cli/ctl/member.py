@@ -58,7 +58,7 @@ def list_members(context: click.Context) -> None:
 def add(session: Session, peer_url: str) -> None:
     """Announce a member before it starts. `flaredb pd --join` does so by itself."""
     answer = decode_member(session.pd.post("/members", {"peer_url": peer_url}))
-    session.show(answer.raw, f"member {answer.id} is announced: start it with --join and --peer-urls {peer_url}")
+    session.show(answer.raw, f"member {answer.id} was added: start it with --join and --peer-urls {peer_url}")
 
 
 @member.command("delete")

@@ -51,7 +51,7 @@ def history(session: Session, since_s: int) -> None:
     answer = session.pd.ended_operators(since_s)
     table = Table([Column("region", True), Column("operator"), Column("does", may_wrap=True), Column("ended")])
     table.rows = [ended_operator(text) for text in answer]
-    table.note = "" if answer else "no operator has ended"
+    table.note = "" if answer else "no operator has finished"
     session.show(answer, table)
 
 

@@ -19,7 +19,7 @@ def operator_table(lines: list[str]) -> Table:
             Column("now", may_wrap=True),
             Column("age", True),
         ],
-        note="" if lines else "no operator runs",
+        note="" if lines else "no operator is running",
     )
     for text in lines:
         view = parse_operator(text)

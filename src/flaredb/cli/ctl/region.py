@@ -47,7 +47,7 @@ def show_region(session: Session, region_id: int | None) -> None:
         return
     answer = session.pd.region(region_id)
     if not answer:
-        raise PdRefused(404, f"region {region_id} does not exist: list all by region")
+        raise PdRefused(404, f"region {region_id} does not exist: list the regions with flaredb ctl region")
     session.show(answer.raw, _facts(answer))
 
 

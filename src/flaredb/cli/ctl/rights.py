@@ -50,7 +50,7 @@ def show_rights(session: Session) -> None:
 def grant_rights(session: Session, name: str, prefixes: tuple[bytes, ...], write: bool, gc: bool) -> int:
     """Let NAME read the keys with a prefix, or read and write them. It replaces an earlier grant of that prefix."""
     if not prefixes and (write or not gc):
-        raise click.UsageError("name the keys by --prefix; --prefix '' stands for all")
+        raise click.UsageError("give the keys with --prefix; --prefix '' means all keys")
     body = {"name": name, "prefixes": [prefix.hex() for prefix in prefixes], "write": write, "gc": gc}
     return _change(session, "grant", body, "granted")
 
@@ -88,6 +88,6 @@ def _change(session: Session, order: str, body: dict[str, Any], done: str) -> in
     answer = session.pd.post(f"/rights/{order}", body)
     late = ", ".join(map(str, answer["unconfirmed_stores"]))
     session.show(
-        answer, f"{done}, but these stores go by their former rights until they reach PD: {late}" if late else done
+        answer, f"{done}, but these stores apply the previous rights until they reach PD: {late}" if late else done
     )
     return 1 if late else 0

@@ -41,7 +41,7 @@ def show_schedulers(session: Session) -> None:
 def add_scheduler(session: Session, name: str, store_id: int | None) -> None:
     """Add a scheduler; evict-leader-scheduler needs the id of a store, and may be added for several."""
     if name in FOR_STORES and store_id is None:
-        raise click.UsageError(f"{name} is added for a store: name its id too")
+        raise click.UsageError(f"{name} needs a store: give its id too")
     body: dict[str, object] = {"name": name}
     if store_id is not None:
         body["store_id"] = store_id
@@ -79,7 +79,7 @@ def pause_scheduler(session: Session, name: str, seconds: int) -> None:
 def resume_scheduler(session: Session, name: str) -> None:
     """Let a paused scheduler go on."""
     session.pd.post(f"/schedulers/{_path(name)}", {"delay": 0})
-    session.say("All schedulers go on." if name == "all" else f"{name} goes on.")
+    session.say("All schedulers are resumed." if name == "all" else f"{name} is resumed.")
 
 
 def _diagnosis(session: Session, name: str) -> tuple[str, str]:
@@ -92,7 +92,7 @@ def _diagnosis(session: Session, name: str) -> tuple[str, str]:
 
 
 def _named(name: str) -> str:
-    return "All schedulers rest" if name == "all" else f"{name} rests"
+    return "All schedulers are paused" if name == "all" else f"{name} is paused"
 
 
 def _path(name: str) -> str:

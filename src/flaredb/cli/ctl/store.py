@@ -73,9 +73,9 @@ def delete(session: Session, words: tuple[str, ...], wait: bool, timeout_s: floa
         with told(store_id) as tell:
             found = wait_for_tombstone(session.pd, store_id, timeout_s, tell)
     except KeyboardInterrupt:
-        echo(f"flaredb: the drain goes on; call it off by store cancel-delete {store_id}", err=True)
+        echo(f"flaredb: the drain continues; cancel it with store cancel-delete {store_id}", err=True)
         raise
-    session.show(found, f"store {store_id} is a tombstone: it holds nothing any more and may be stopped")
+    session.show(found, f"store {store_id} is a tombstone: it has no replicas left and can be stopped")
 
 
 @store.command("cancel-delete")
@@ -86,7 +86,7 @@ def cancel_delete(session: Session, words: tuple[str, ...]) -> None:
     store_id = _store_id(session, words)
     found = session.pd.store(store_id)
     if not found.is_draining:
-        raise PdRefused(400, f"store {store_id} is {found.state}, not Offline: there is no drain to call off")
+        raise PdRefused(400, f"store {store_id} is {found.state}, not Offline: there is no drain to cancel")
     session.say(session.pd.post(f"/store/{store_id}/state?state=Up"))
 
 
@@ -109,7 +109,7 @@ def label(session: Session, store_id: int, labels: tuple[str, ...], rewrite: boo
     pairs = [part.partition("=") for text in labels for part in _LABEL_COMMA.split(text)]
     for key, equals, value in pairs:
         if not (key and equals and value):
-            raise click.UsageError(f'"{key}{equals}{value}" is no label: write KEY=VALUE, such as zone=east')
+            raise click.UsageError(f'"{key}{equals}{value}" is not a label: write KEY=VALUE, such as zone=east')
     query = "?force=true" if rewrite else ""
     session.say(session.pd.post(f"/store/{store_id}/label{query}", {key: value for key, _, value in pairs}))
 
@@ -139,7 +139,7 @@ def limit(session: Session, words: tuple[str, ...]) -> None:
     try:
         rate = float(rest[1])
     except ValueError as error:
-        raise click.UsageError(f'"{rest[1]}" is no rate: write peers per minute, such as 15') from error
+        raise click.UsageError(f'"{rest[1]}" is not a rate: write peers per minute, such as 15') from error
     body = {"rate": rate, **({"type": kind} if kind else {})}
     session.say(session.pd.post("/stores/limit" if rest[0] == "all" else f"/store/{rest[0]}/limit", body))
 
@@ -156,11 +156,11 @@ def _store_id(session: Session, words: tuple[str, ...]) -> int:
     if len(words) == 1 and words[0].isdigit():
         return int(words[0])
     if len(words) != 2 or words[0] != "addr":
-        raise click.UsageError(f'"{" ".join(words)}" is no store: write its id, or addr HOST:PORT')
+        raise click.UsageError(f'"{" ".join(words)}" is not a store: write its id, or addr HOST:PORT')
     for item in session.pd.stores():
         if item.address == words[1]:
             return item.id
-    raise PdRefused(404, f"no store has the address {words[1]}: list them by store")
+    raise PdRefused(404, f"no store has the address {words[1]}: list the stores with flaredb ctl store")
 
 
 def _show_list(session: Session, stores: list[Store], none: str) -> None:

@@ -64,7 +64,7 @@ def remove_failed_stores(session: Session, store_ids: tuple[int, ...], dry_run: 
         click.confirm(_question(lost), abort=True, err=True)
     _bury(session, lost)
     asyncio.run(_carry_out(session, plan, lost, addresses, known))
-    echo(f"Done. PD makes up the missing replicas as far as there are stores; see flaredb status.{_left_over(plan)}")
+    echo(f"Done. PD re-creates the missing replicas if there are enough stores; see flaredb status.{_left_over(plan)}")
 
 
 def _bury(session: Session, lost: Sequence[StoreId]) -> None:
@@ -118,7 +118,7 @@ async def _ask_one(store_id: StoreId, address: str, tls: Tls) -> list[ReplicaSta
                 after = _region_id(part[-1])
     except FlareDBError as error:
         raise CannotRecover(
-            f"store {store_id} must say what it holds: {error}. Start it, or name it as lost, too"
+            f"store {store_id} must report its replicas: {error}. Start it, or name it as lost, too"
         ) from error
 
 
@@ -177,7 +177,7 @@ def _left_over(plan: Plan) -> str:
 
 
 def _question(lost: Sequence[StoreId]) -> str:
-    return f"Give up {_stores(lost)} for good, and lose what is named above?"
+    return f"Give up {_stores(lost)} permanently, and lose the data listed above?"
 
 
 def _plan_raw(plan: Plan, lost: Sequence[StoreId]) -> dict[str, Any]:
@@ -238,7 +238,7 @@ async def _force(address: str, order: ForceSoleMember, tls: Tls) -> None:
                 await admin.call(order)
             except CommandRefused as error:
                 if "had one a moment ago" not in str(error) or time.monotonic() > deadline_s:
-                    raise PdRefused(400, f"{error}. Run the command again: what is done already stays") from error
+                    raise PdRefused(400, f"{error}. Run the command again: the completed steps are kept") from error
                 await asyncio.sleep(0.5)
             else:
                 return

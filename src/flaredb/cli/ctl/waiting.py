@@ -67,8 +67,8 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
             raise CtlFailed(f"region {region_id}: {body['name']} ended as {status.lower() or text}{why}")
         if clock.now_s() >= end_s:
             raise CtlFailed(
-                f"region {region_id}: {body['name']} is still under way after {duration_text(timeout_s)}; look at it "
-                f"by operator check {region_id}"
+                f"region {region_id}: {body['name']} is still in progress after {duration_text(timeout_s)}; check it "
+                f"with operator check {region_id}"
             )
         clock.pause(POLL_S / 5)
 
@@ -89,7 +89,7 @@ class DrainProgress:
     def text(self) -> str:
         """The progress as a sentence."""
         if not self.left:
-            return "no region left; waiting to be buried"
+            return "no region left; waiting for PD to mark it as Tombstone"
         parts = [f"{self.left:,} of {count(self.of, 'region')} left"]
         if self.rate and not self.why:
             parts.append(f"{self.rate:.1f}/s, about {duration_text(self.left / self.rate)} to go")
@@ -118,9 +118,7 @@ def wait_for_tombstone(
         if state == "Tombstone":
             return dict(answer.raw)
         if not answer.is_draining:
-            raise CtlFailed(
-                f"store {store_id} is {state} again with {count(left, 'region')}: somebody called the drain off"
-            )
+            raise CtlFailed(f"store {store_id} is {state} again with {count(left, 'region')}: the drain was cancelled")
         most = max(most, left)
         if samples and samples[-1][1] != left:
             changed_s, why = now_s, ""
@@ -132,8 +130,8 @@ def wait_for_tombstone(
         tell(DrainProgress(left, most, _rate(samples), why))
         if now_s - began_s >= timeout_s:
             raise CtlFailed(
-                f"store {store_id} still has {count(left, 'region')} after {duration_text(timeout_s)}; the drain goes "
-                f"on: look at it by store {store_id} or why store {store_id}"
+                f"store {store_id} still has {count(left, 'region')} after {duration_text(timeout_s)}; the drain "
+                f"continues: check it with store {store_id} or why store {store_id}"
             )
         clock.pause(POLL_S)
 

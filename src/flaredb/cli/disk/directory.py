@@ -35,13 +35,13 @@ def directory_argument(function: Callable[..., Any]) -> Callable[..., Any]:
 def open_store(directory: Path) -> Iterator[Engine]:
     """The engine of a stopped store. Errors: DiskError, also for errors of the engine in the body; UsageError."""
     if not (directory / "CURRENT").exists():
-        raise click.UsageError(f"{directory} is no data directory of a store: name its storage.data-dir")
+        raise click.UsageError(f"{directory} is not the data directory of a store: give its storage.data-dir")
     try:
         check_format(directory)
         engine = open_rocks(directory)
         try:
             if read_store_ident(engine) is None:
-                raise click.UsageError(f"{directory} holds no store; PD's directory has none of users' data")
+                raise click.UsageError(f"{directory} holds no store; PD's directory contains no user data")
             yield engine
         finally:
             engine.close()

@@ -91,7 +91,7 @@ def export(
         for other in CLIENT_CFS:
             if not cf and other != family and data.has_rows(other):
                 advice = "leave --txn out" if other == CF_DEFAULT else f"use --cf {other}"
-                _tell(f"not exported: plain keys in the column family {other}; {advice}")
+                _tell(f"not exported: raw keys in the column family {other}; {advice}")
     if "-" not in (name, undecided):
         caveat = f"; may be incomplete: see {count(data.doubts, 'doubt')} on standard error" if data.doubts else ""
         session.show({"pairs": pairs, "doubts": data.doubts}, f"exported {pairs:,} pairs{caveat}")
@@ -132,7 +132,9 @@ class _Data:
                 self._doubt(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
         self._spans = Spans([span for some in spans if some is not None for span in some.all()])
         if gaps := [format_range(*gap) for gap in self._gaps() if self._overlaps(*gap)]:
-            self._doubt(f"this directory has no whole replica of {_listed(gaps)}: export those keys from another store")
+            self._doubt(
+                f"this directory has no complete replica of {_listed(gaps)}: export those keys from another store"
+            )
 
     def has_rows(self, cf: str) -> bool:
         """Whether a plain column family has a row in the range."""

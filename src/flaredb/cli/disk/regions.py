@@ -92,12 +92,12 @@ def tombstone(session: Session, directory: Path, region_id: int, peer_id: int | 
             raise click.UsageError(f"{directory} has no replica of region {region_id}; see flaredb disk regions")
         buried_id = replica.peer_id or peer_id
         if not buried_id:
-            raise click.UsageError("its record is damaged: name its id by --peer; flaredb ctl region shows it")
+            raise click.UsageError("its record is damaged: give its id with --peer; flaredb ctl region shows it")
         if not yes:
             click.confirm(f"Delete the replica of region {region_id} from {directory}?", abort=True, err=True)
         bury_replica(engine, replica, PeerId(buried_id))
         store_id = read_store_ident(engine)[1]  # type: ignore[index]  # checked by open_store
     session.say(
-        f"The replica of region {region_id} is deleted. Start the store again, then let PD make up the replica: "
+        f"The replica of region {region_id} is deleted. Start the store again, then let PD re-create the replica: "
         f"flaredb ctl operator add remove-peer {region_id} {store_id}"
     )

@@ -33,10 +33,12 @@ def examine_files(files: TlsFiles, hosts: list[str]) -> Iterator[Finding]:
                 yield found
         if not is_signed_by(Path(files.cert), Path(files.ca)):
             yield warning(
-                "tls", f"no CA in {files.ca} has signed {files.cert} itself", "check that others have the CA that did"
+                "tls",
+                f"no CA in {files.ca} has signed {files.cert} itself",
+                "check that the other machines have the CA that signed it",
             )
     except ConfigError as error:
-        yield problem("tls", str(error), "mend that: without it the process does not start")
+        yield problem("tls", str(error), "fix that, or the process will not start")
         return
     mode = Path(files.key).stat().st_mode & 0o777
     if mode & 0o077 and mode != _MOUNTED_KEY_MODE:

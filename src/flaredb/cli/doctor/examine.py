@@ -45,7 +45,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
             subject = load_subject(config)
             yield ok("config", f"{config} can be used: it is for a {'store' if subject.kind == 'store' else 'PD'}")
         except ConfigError as error:
-            yield problem("config", str(error), "mend that, and look again")
+            yield problem("config", str(error), "fix that, and run flaredb doctor again")
     where = urls or (",".join(subject.pd_addresses) if subject else DEFAULT_PD)
     pd = Pd(where)
     stores: list[Store] = []
@@ -79,8 +79,8 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
     elif DENIED in str(failure):
         yield problem("pd", str(failure), "use an operator's certificate: --cert FILE --key FILE")
     else:
-        what, is_silent = str(failure).partition(": name its address")[0], str(failure).startswith("PD does not answer")
-        name = "name where it is by --pd or FLAREDB_URL"
+        what, is_silent = str(failure).partition(": give its address")[0], str(failure).startswith("PD does not answer")
+        name = "give its address with --pd or FLAREDB_URL"
         yield problem("pd", what, f"start PD there, or {name}" if is_silent else name)
     if subject is not None:
         yield from _advertised(subject, stores, pd, running)
@@ -156,7 +156,7 @@ def _ports(subject: Subject, running: bool) -> Iterator[Finding]:
         findings.append(addresses.judge_port(setting, address, Port.OURS if running and port == Port.TAKEN else port))
     where = ", ".join(subject.listens.values())
     yield from _bad_or_summary(
-        findings, "ports", f"it runs already, at {where}" if running else f"free to listen on: {where}"
+        findings, "ports", f"it is already running at {where}" if running else f"free to listen on: {where}"
     )
 
 
@@ -167,7 +167,7 @@ def _advertised(subject: Subject, stores: list[Store], pd: Pd, running: bool) ->
     looks = [_look(setting, address, running) for setting, address in subject.advertised.items()]
     findings = [addresses.judge_advertised(look, others, own, running) for look in looks]
     alone = all(look.is_loopback for look in looks)
-    summary = "this machine alone, as is everybody it has to do with" if alone else "can be reached"
+    summary = "local to this machine, like all processes that use it" if alone else "can be reached"
     yield from _bad_or_summary(findings, "advertise", f"{', '.join(subject.advertised.values())}: {summary}")
 
 

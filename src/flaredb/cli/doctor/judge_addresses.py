@@ -57,12 +57,15 @@ def judge_port(setting: str, address: str, port: Port) -> Finding:
     if port == Port.FREE:
         return ok("ports", f"{address} is free for {setting}")
     if port == Port.OURS:
-        return ok("ports", f"{address} ({setting}) is held by the process that this configuration is for: it runs")
+        return ok(
+            "ports",
+            f"{address} ({setting}) is in use by the process that this configuration is for, which is already running",
+        )
     if port == Port.TAKEN:
         return problem(
             "ports",
             f"{address} is taken by another process, so {setting} cannot be served",
-            f"see who has it by: ss -ltnp 'sport = :{number}'; end that process, or give {setting} another port",
+            f"find that process with: ss -ltnp 'sport = :{number}'; stop it, or give {setting} another port",
         )
     if port == Port.FORBIDDEN:
         return problem(
@@ -71,11 +74,11 @@ def judge_port(setting: str, address: str, port: Port) -> Finding:
             f"give {setting} a port above 1023",
         )
     if port == Port.UNKNOWN_HOST:
-        return problem("ports", f"the host of {setting} = {address} is not known here", f"write an address for {host}")
+        return problem("ports", f"the host of {setting} = {address} cannot be resolved", f"write an address for {host}")
     return problem(
         "ports",
-        f"{host} is no address of this machine, so {setting} cannot be served",
-        f"set {setting} to 0.0.0.0:{number}, and its advertise- twin to {address}",
+        f"{host} is not an address of this machine, so {setting} cannot be served",
+        f"set {setting} to 0.0.0.0:{number}, and the corresponding advertise- setting to {address}",
     )
 
 
@@ -91,17 +94,19 @@ def judge_advertised(item: Advertised, others: Collection[str], own_address: str
     if not own_address:
         better += ", where HOST is how the others reach this machine"
     if address.is_wildcard:
-        return problem("advertise", f"{item.name} = {item.address}: a wildcard cannot be dialled", better)
+        return problem(
+            "advertise", f"{item.name} = {item.address}: other processes cannot connect to a wildcard address", better
+        )
     if item.dialled == Dialled.UNKNOWN_HOST:
-        return problem("advertise", f"{item.name} = {item.address}: this host is not known", better)
+        return problem("advertise", f"{item.name} = {item.address}: this host name cannot be resolved", better)
     if item.is_loopback:
         if others:
             return problem(
                 "advertise",
-                f"{item.name} = {item.address} is this machine alone, but {_some(others)} must reach it",
+                f"{item.name} = {item.address} is local to this machine, but {_some(others)} must reach it",
                 better,
             )
-        return ok("advertise", f"{item.name} = {item.address}: this machine alone, as is everybody it has to do with")
+        return ok("advertise", f"{item.name} = {item.address}: local to this machine, like all processes that use it")
     if is_running and item.dialled in (Dialled.REFUSED, Dialled.SILENT):
         return problem(
             "advertise",
@@ -111,7 +116,7 @@ def judge_advertised(item: Advertised, others: Collection[str], own_address: str
     if not item.is_own and item.dialled != Dialled.CONNECTED:
         return warning(
             "advertise",
-            f"{item.name} = {item.address} is no address of this machine",
+            f"{item.name} = {item.address} is not an address of this machine",
             f"make sure that port {port} there is forwarded here, or {better}",
         )
     return ok("advertise", f"{item.name} = {item.address} can be reached")
@@ -166,35 +171,35 @@ def _unreached(store_id: int, name: str, where: str, trouble: _Trouble, is_neede
     advertise = "set its server.advertise- addresses to what others reach, and start it again"
     restart = (
         "start it; if its disk is lost, start it with an empty --data-dir; "
-        "if it never comes back and others can take its replicas, let it go by flaredb ctl store delete "
+        "if it never comes back and others can take its replicas, remove it with flaredb ctl store delete "
         f"{store_id}"
     )
     if is_needed:
         restart = "start it again with the data directory it had: regions without a majority may need its replicas"
     what, fix = {
-        _Trouble.WILDCARD: (f"{name} is known as {where}, which cannot be dialled", advertise),
+        _Trouble.WILDCARD: (f"{name} is known as {where}, which is not an address to connect to", advertise),
         _Trouble.LOOPBACK: (
             f"{name} is known as {where}, which on every other machine is that machine itself",
             advertise,
         ),
         _Trouble.UNKNOWN_HOST: (
-            f"{name} is known as {where}, and that host is not known here",
-            "add it to the name service (or /etc/hosts), or advertise a number",
+            f"{name} is known as {where}, and that host name cannot be resolved here",
+            "add it to DNS (or /etc/hosts), or advertise an IP address",
         ),
         _Trouble.REFUSED: (
-            f"{name} cannot be reached at {where}: nobody listens there",
+            f"{name} cannot be reached at {where}: nothing is listening there",
             restart,
         ),
         _Trouble.SILENT: (
             f"{name} cannot be reached at {where}: no answer",
-            "look whether that machine runs, and whether a firewall stands before it",
+            "check that the machine is running, and that no firewall blocks the port",
         ),
     }[trouble]
     return problem("reach", what, fix)
 
 
 def _dialled(dialled: Dialled) -> str:
-    return {Dialled.REFUSED: "nobody listens there", Dialled.SILENT: "no answer"}.get(dialled, "not tried")
+    return {Dialled.REFUSED: "nothing is listening there", Dialled.SILENT: "no answer"}.get(dialled, "not tried")
 
 
 def _some(hosts: Collection[str]) -> str:

@@ -10,7 +10,7 @@ from flaredb.security.certificates import CertificateFacts
 
 SOON = timedelta(days=30)
 MAKE_NODE = "make a new one with all its hosts: flaredb cert create-node HOST... --overwrite"
-COMPARE_CLOCKS = "compare `date` on both machines, and keep the clocks set by NTP"
+COMPARE_CLOCKS = "compare `date` on both machines, and keep the clocks synchronised with NTP"
 
 
 def judge_certificate(
@@ -26,7 +26,7 @@ def judge_certificate(
             COMPARE_CLOCKS,
         )
     if now > facts.valid_until:
-        return problem("tls", f"{name} has expired on {until}: others refuse it", fix)
+        return problem("tls", f"{name} expired on {until}: others refuse it", fix)
     missing = [host for host in hosts if not names_host(facts.alternative_names, host)]
     if missing:
         known = ", ".join(facts.alternative_names) or "no host"

@@ -67,7 +67,7 @@ def judge_clock(samples: Sequence[ClockSample], pd_clock_ahead_s: float | None =
         return _timestamps_ahead(-best.ahead_s - pd_clock_ahead_s)
     shown = f"{abs(best.ahead_s) * 1_000:,.0f} ms {'ahead of' if best.ahead_s > 0 else 'behind'} PD's"
     sure_s = abs(best.ahead_s) - best.doubt_s
-    fix = "keep it set by NTP: timedatectl set-ntp true, or install chrony, on this machine and on PD's"
+    fix = "keep it synchronised with NTP: timedatectl set-ntp true, or install chrony, on this machine and on PD's"
     if sure_s > CLOCK_PROBLEM_S:
         return problem(
             "clock", f"this machine's clock is {shown}: times in logs and timestamps cannot be compared", fix
@@ -85,7 +85,7 @@ def _timestamps_ahead(ahead_s: float) -> Finding:
         "clock",
         f"PD's timestamps are {ago(ahead_s)} ahead of its clock: PD was recovered, or its clock was ahead; "
         "they never go back, and the difference slowly shrinks",
-        "nothing has to be done: reads, writes, transactions and expiry work. With a client or PD before 0.4, "
+        "nothing has to be done: reads, writes, transactions and expiry work. With a client or PD older than 0.4, "
         "a snapshot of a given time lacks what was written since, and backups cannot be restored as of one",
     )
 
@@ -100,7 +100,7 @@ def judge_sync(path: str, seconds: Sequence[float], filesystem: str, setting: st
     if filesystem in MEMORY_FILESYSTEMS:
         return problem(
             "fsync",
-            f"{path} is in memory ({filesystem}): all data is lost with the machine's next start",
+            f"{path} is in memory ({filesystem}): all data is lost when the machine restarts",
             f"set {setting} to a directory on a disk",
         )
     if filesystem in NETWORK_FILESYSTEMS:
@@ -116,8 +116,8 @@ def judge_sync(path: str, seconds: Sequence[float], filesystem: str, setting: st
     if median_ms < SYNC_SUSPICIOUS_MS:
         return warning(
             "fsync",
-            f"{shown}: no disk is that quick",
-            "look whether syncs are switched off (mount options, libeatmydata, the hypervisor's cache mode)",
+            f"{shown}: no real disk is that fast",
+            "check whether fsync is disabled (mount options, libeatmydata, the hypervisor's cache mode)",
         )
     return ok("fsync", shown)
 
@@ -129,7 +129,7 @@ def judge_unwritable(path: str, error: OSError, setting: str) -> Finding:
         errno.EPERM: f"give it to the user that runs the server, or choose another {setting}",
         errno.ENOSPC: f"make room there, or choose another {setting}",
         errno.EROFS: f"mount it for writing, or choose another {setting}",
-    }.get(error.errno or 0, f"mend that, or choose another {setting}")
+    }.get(error.errno or 0, f"fix that, or choose another {setting}")
     return problem("fsync", f"{path} cannot be written: {error.strerror or error}", fix)
 
 
@@ -156,7 +156,7 @@ def judge_disk(path: str, free_bytes: int, total_bytes: int, low_space_ratio: fl
     if share < FREE_PROBLEM or free_bytes < FREE_BYTES_PROBLEM:
         return problem(
             "disk",
-            f"{shown}, which leaves little above the reserve; a full store takes no more data",
+            f"{shown}, which leaves little above the reserve; a full store refuses new data",
             "make room, delete data, or use a larger disk (docs/recovery.md, A disk is full)",
         )
     if share < 1 - low_space_ratio:
@@ -188,10 +188,10 @@ def judge_python(running: tuple[int, int], least: tuple[int, int] = (3, 11)) -> 
     text = ".".join(map(str, running))
     if running < least:
         wanted = ".".join(map(str, least))
-        return problem("versions", f"Python {text} runs this, {wanted} is needed", f"install Python {wanted} or newer")
+        return problem("versions", f"this is Python {text}, {wanted} is needed", f"install Python {wanted} or newer")
     if running > NEWEST_PYTHON:
         wanted = ".".join(map(str, NEWEST_PYTHON))
-        return problem("versions", f"Python {text} runs this, {wanted} is the newest supported", f"use Python {wanted}")
+        return problem("versions", f"this is Python {text}, {wanted} is the newest supported", f"use Python {wanted}")
     return ok("versions", f"Python {text}")
 
 

@@ -89,7 +89,7 @@ def _watch(session: Session) -> int:
         facts, verdict = look(session)
         if sys.stdout.isatty() and session.form in ("", "table"):
             click.clear()
-            echo(f"{time.strftime('%H:%M:%S')}  every {WATCH_S:g} s, Ctrl-C ends it\n")
+            echo(f"{time.strftime('%H:%M:%S')}  every {WATCH_S:g} s, Ctrl-C quits\n")
             _print(session, facts, verdict)
         elif session.form:
             _print(session, facts, verdict)

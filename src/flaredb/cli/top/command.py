@@ -119,5 +119,5 @@ def _live(poller: Poller, sort: str, interval: float) -> int:
 
 
 def _help(sort: str, interval: float, is_held: bool) -> str:
-    held = "held; space goes on" if is_held else "space holds"
-    return f"q ends   s sorts stores (by {sort})   {held}   every {interval:g} s"
+    held = "paused; space resumes" if is_held else "space holds"
+    return f"q quits   s sorts stores (by {sort})   {held}   every {interval:g} s"

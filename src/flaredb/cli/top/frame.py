@@ -97,7 +97,7 @@ def _head(view: View) -> list[Text]:
         failures = sum(item.failures_per_s for item in known)
         shown.append(Text(text + (f"; {failures:,.1f} failures/s" if failures else "")))
     else:
-        shown.append(Text("rates are known after a second look", style="dim"))
+        shown.append(Text("rates appear after the next refresh", style="dim"))
     return shown
 
 

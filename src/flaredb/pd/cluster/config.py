@@ -78,7 +78,7 @@ class PdConfig:
                 "each replica needs a store of its own"
             )
         if self.split_keys and not self.split_keys[0]:
-            raise ConfigError("the empty key is no split key: nothing lies below it")
+            raise ConfigError("the empty key cannot be a split key, because no key sorts before it")
         for left, right in itertools.pairwise(self.split_keys):
             if left >= right:
                 raise ConfigError(f"split keys must ascend: {format_key(left)} comes before {format_key(right)}")

@@ -186,7 +186,7 @@ class GcSafePoints:
             raise _invalid(f"too late for a barrier at {ts}: the txn safe point is at {self._txn}")
         if name not in barriers and len(barriers) >= BARRIERS_MAX:
             raise _invalid(
-                f"{BARRIERS_MAX} barriers are set, the most that PD keeps. Each backup takes one, and each client with "
+                f"{BARRIERS_MAX} barriers are set, which is PD's limit. Each backup uses one, as does each client with "
                 "a long transaction, a snapshot or a watch: close some, or delete their barriers"
             )
         expires_at_s = _NEVER if ttl_s >= FOREVER_S - now_s else now_s + ttl_s

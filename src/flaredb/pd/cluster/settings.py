@@ -45,7 +45,7 @@ class ReplicationConfig(Section, frozen=True, kw_only=True):
 
     location_labels: tuple[str, ...] = DEFAULT_LABELS
     """Store labels from the widest location to the narrowest, such as zone, host; replicas are spread by them. Stores
-    without these labels count as being in the same place. PD: none. Clusters made before 0.4: host."""
+    without these labels count as being in the same location. PD: none."""
 
     def validate(self) -> None:
         """Raise ConfigError for labels that are too long or named twice."""
@@ -59,15 +59,15 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """[schedule]: values for a new cluster. PD saves them at its first start; `flaredb ctl config set` changes them."""
 
     max_store_down_time_ms: DurationMs = 30 * 60_000
-    """Time without a heartbeat after which a store is down and its replicas are replaced. At least as long as three
-    heartbeats of the stores take, which is 30s unless they are configured otherwise."""
+    """Time without a heartbeat after which a store is down and its replicas are replaced. It must be at least three of
+    the stores' heartbeat intervals, which is 30s by default."""
 
     leader_zones: tuple[str, ...] = ()
     """Zones that are preferred for the leaders of regions and of PD, such as that of the application. Each region keeps
     a replica in one of them. Leaders are elsewhere only while no store there can lead. Not in PD."""
 
     leader_schedule_limit: Count = 4
-    """Maximum number of concurrent leader transfers that PD begins by itself; 0: none."""
+    """Maximum number of concurrent leader transfers that PD starts automatically; 0: none."""
 
     region_schedule_limit: Count = 2_048
     """Maximum number of concurrent replica moves for balance; 0: none."""
@@ -82,8 +82,7 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """A store with more lagging replicas than this gets no new ones meanwhile."""
 
     store_limit: Number = 240.0
-    """Peers per minute that may be added to a store; the same number may be removed from it. PD, and clusters that
-    have run 0.2: 15."""
+    """Peers per minute that may be added to a store; the same number may be removed from it. PD: 15."""
 
     max_merge_region_size: Count = 54
     """Regions of at most this many MiB, and at most a quarter of the size at which stores split, are merged into a
@@ -101,8 +100,8 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     1h."""
 
     low_space_ratio: Share = 0.8
-    """A store whose disk is fuller than this gets no new replicas. When a quarter of the rest is used, too, replicas
-    leave it."""
+    """A store whose disk is fuller than this gets no new replicas. Once a quarter of the remaining space is used as
+    well (85 % by default), PD moves replicas away."""
 
     tolerant_size_ratio: Number = 0.0
     """Difference in size between stores that balance tolerates, in average regions; 0: two."""
@@ -129,12 +128,12 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """Move replicas so that location-labels keep them further apart."""
 
     gc_life_time_ms: LifeMs = 10 * 60_000
-    """Old versions of transactional data are kept for at least this long, and transactions may run for as long; 0s: for
-    ever, unless another program collects garbage."""
+    """Old versions of transactional data are kept for at least this long, and longer while an open transaction or
+    snapshot of FlareDB's client needs them. 0s: forever, unless another program runs garbage collection."""
 
     backup_place: str = ""
-    """Where PD keeps backups of all data: a directory that its members share, or s3://BUCKET/PREFIX; "": it makes none.
-    The first one begins at once."""
+    """The backup location, where PD stores backups of all data: a directory that its members share, or
+    s3://BUCKET/PREFIX; "": no scheduled backups. The first backup starts at once."""
 
     backup_interval_ms: IntervalMs = 86_400_000
     """Time between two backups: 1d is every day at backup-time, 7d every Sunday, 6h four times a day."""
@@ -149,18 +148,18 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """Bytes that a backup reads per second. 0B: a quarter of the full speed."""
 
     backup_window_ms: LifeMs = 0
-    """Also back up every commit of the database to backup-place within seconds, and keep enough to restore any moment
-    of so long a time, such as 7d; 0s: do not. Raw data is only in the periodic backups."""
+    """Turns the continuous backup on: every commit of the database is copied to backup-place within seconds, and any
+    moment within this time, such as 7d, can be restored. 0s: off. Raw data is only in the periodic backups."""
 
     halt_scheduling: bool = False
-    """Stop automatic scheduling; operators that people add still run."""
+    """Stop automatic scheduling; operators that are added manually still run."""
 
     def validate(self) -> None:
         """Raise ConfigError if ``backup_place`` is none that all members of PD understand alike."""
         place = self.backup_place
         if "@" in place.removeprefix("s3://").partition("/")[0]:
             raise ConfigError(
-                "backup-place must not have credentials: PD's machines have them where Amazon's tools look"
+                "backup-place must not have credentials: PD reads them from its environment, as the AWS tools do"
             )
         if place and not re.match("/|s3://[^/]", place):
             raise ConfigError(f"backup-place = {place} is not allowed: it must be s3://BUCKET/PREFIX or begin with /")

@@ -86,16 +86,17 @@ def copy_refusal(store_id: int, address: str, silence_ms: int | None) -> PdError
     """
     if silence_ms is not None:
         text = (
-            f"store {store_id} runs already, at {address}, heard {silence_ms // 1000} s ago: this process has a copy "
-            "of its data directory. Stop this process; to add a store, start it with an empty --data-dir"
+            f"store {store_id} is already running at {address}, with a heartbeat {silence_ms // 1000} s ago: this "
+            "process has a copy of its data directory. Stop this process; to add a store, start it with an empty "
+            "--data-dir"
         )
     else:
         text = (
-            f"this data directory is an older copy of that of store {store_id}, or its disk has lost synced writes: it "
-            "misses votes and writes that the store has acknowledged, so it must not serve. Start the store with its "
-            "newest data directory. If there is none and `flaredb status` reports a majority for every region, start "
-            "it with an empty --data-dir, and PD replaces the lost replicas; keep this directory until then. If "
-            "regions have no majority without it, --accept-older-copy serves what is left: acknowledged writes may be "
-            "lost"
+            f"this data directory is an older copy of that of store {store_id}, or its disk has lost synced writes: "
+            "it lacks votes and writes that the store has acknowledged, so it must not serve. Start the store with "
+            "its newest data directory. If there is none and `flaredb status` reports a majority for every region, "
+            "start it with an empty --data-dir, and PD replaces the lost replicas; keep this directory until then. "
+            "If regions have no majority without it, --accept-older-copy serves what is left: acknowledged writes "
+            "may be lost"
         )
     return PdError(PdErrorKind.DUPLICATED_ENTRY, text)

@@ -12,7 +12,7 @@ TEXT_CHARACTERS_MAX = 1024
 def check_addresses(store: StoreMeta) -> None:
     """Refuse a store whose addresses are missing or invalid. Errors: PdError naming the address."""
     if not store.address:
-        raise PdError(PdErrorKind.UNKNOWN, f"store {store.id} names no address that clients can dial")
+        raise PdError(PdErrorKind.UNKNOWN, f"store {store.id} has no address that clients can connect to")
     for text in filter(None, (store.address, store.peer_address, store.status_address)):
         try:
             address = Address.parse(text)
@@ -21,7 +21,7 @@ def check_addresses(store: StoreMeta) -> None:
         if address.is_wildcard or not address.port:
             raise PdError(
                 PdErrorKind.INVALID_VALUE,
-                f"store {store.id} has the address {text}, which cannot be dialled: let it advertise another",
+                f"store {store.id} has the address {text}, which others cannot connect to: let it advertise another",
             )
 
 

@@ -280,10 +280,10 @@ class Stores:
             if not (other.is_replaced or other.meta.id in request.moved_out or silence_ms > self._disconnected_ms):
                 raise AddressTaken(
                     other.meta,
-                    f"duplicated store address: store {store.id} comes at {shared.pop()}, the address of store "
-                    f"{other.meta.id}, which was heard {silence_ms // 1000} s ago. Give each store an address of its "
-                    f"own (--addr, --advertise-addr, --peer-addr); if store {other.meta.id} is gone, its address is "
-                    f"free after {self._disconnected_ms // 1000} s of silence",
+                    f"duplicated store address: store {store.id} uses {shared.pop()}, the address of store "
+                    f"{other.meta.id}, which sent a heartbeat {silence_ms // 1000} s ago. Give each store an address "
+                    f"of its own (--addr, --advertise-addr, --peer-addr); if store {other.meta.id} is gone, its "
+                    f"address is free after {self._disconnected_ms // 1000} s of silence",
                 )
             left.append(other)
         return left

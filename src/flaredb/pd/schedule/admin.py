@@ -45,7 +45,7 @@ def start(view: View, scatterer: Scatterer, spec: OperatorSpec) -> Operator:
         raise _refused(spec.region_id, str(error)) from error
     if _stays_learner(view, record, spec) and not view.settings.make_room_for_learner(_peer_ids(view)):
         if isinstance(spec, AddLearnerOp):  # a move leaves their number as it is
-            raise _refused(spec.region_id, f"{KEPT_LEARNERS_MAX} learners were added by hand, all that PD can keep")
+            raise _refused(spec.region_id, f"{KEPT_LEARNERS_MAX} learners were added manually, which is the maximum")
     reason = view.controller.add(operator, obey_limits=False)
     if reason:
         raise _refused(spec.region_id, reason)
@@ -110,9 +110,9 @@ def _planned(
 def _split(view: View, record: RegionRecord, policy: SplitPolicy, keys: tuple[bytes, ...]) -> Operator:
     ordered = tuple(view.split_points(keys))
     if (policy == SplitPolicy.USEKEY) != bool(ordered):
-        raise BuildError("keys go with the policy usekey, and only with it")
+        raise BuildError("the policy usekey needs keys, and no other policy takes them")
     if len(ordered) > KEYS_PER_ORDER_MAX:
-        raise BuildError(f"one order splits at {KEYS_PER_ORDER_MAX} keys at most; SplitRegions takes more")
+        raise BuildError(f"one operator splits at {KEYS_PER_ORDER_MAX} keys at most; SplitRegions takes more")
     for key in ordered:
         if key == record.region.start_key or not record.region.contains(key):
             raise BuildError(f"the key {format_key(key)} does not lie inside it")

@@ -79,7 +79,7 @@ def build(record: RegionRecord, wanted: Wanted, context: BuildContext, leader: S
     draft = _Draft(record, wanted, context, leader)
     steps = draft.steps()
     if not steps:
-        raise BuildError("the region is as wanted already")
+        raise BuildError("the region already has the requested replicas and leader")
     check_quorum(record, steps, context.is_live)
     return Plan(tuple(steps), _kind(steps), _brief(steps))
 
@@ -140,7 +140,7 @@ class _Draft:
             if peer is not None and peer.role == PeerRole.VOTER and role == PeerRole.LEARNER:
                 raise BuildError(f"a voter, here on store {store_id}, is not made a learner; remove it instead")
             if peer is not None and peer.role != role and not self._counts(_at(peer)):
-                raise BuildError(f"the learner on store {store_id} does not keep up, so it cannot vote yet")
+                raise BuildError(f"the learner on store {store_id} is lagging, so it cannot vote yet")
 
     def _pick_leader(self, wanted: Wanted, leader: StoreId | None) -> StoreId:
         """Choose the store that leads after the last step."""
@@ -161,7 +161,7 @@ class _Draft:
             new = [store for store in able if region.peer_on(store) is None]
             return min((bridge.store_id, *new), key=self._drawbacks)
         if not able:
-            raise BuildError("no living replica could lead in its leader's place")
+            raise BuildError("no healthy replica could take over from its leader")
         return min(able, key=lambda store: (self._drawbacks(store), context.leader_load(store), store))
 
     def _drawbacks(self, store_id: StoreId) -> tuple[bool, bool]:

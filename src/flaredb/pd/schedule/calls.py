@@ -124,7 +124,9 @@ class ScheduleCalls:
             return self._waiting_scatter(request)
         operator = operator or controller.last_ended(region_id)
         if operator is None:
-            raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {region_id}: no operator runs, and none ran lately")
+            raise PdError(
+                PdErrorKind.REGION_NOT_FOUND, f"region {region_id}: no operator is running, and none ran recently"
+            )
         return operator.view(self._view.now_ms)
 
     def _waiting_scatter(self, request: GetOperator) -> OperatorView:
@@ -151,7 +153,7 @@ class ScheduleCalls:
     def _cancel_operator(self, request: CancelOperator) -> OperatorView:
         operator = self._scheduling.controller.cancel(request.region_id, "it was cancelled by request")
         if operator is None:
-            raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {request.region_id}: no operator runs")
+            raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {request.region_id}: no operator is running")
         return operator.view(self._view.now_ms)
 
     # ------------------------------------------------------------ schedulers

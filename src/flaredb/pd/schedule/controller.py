@@ -156,16 +156,16 @@ class OperatorController:
             return "the region's leader is not known"
         other = self._running.get(operator.region_id)
         if other is not None and other.priority >= operator.priority:
-            return f"operator {other.desc} runs for the region already"
+            return f"operator {other.desc} is already running for the region"
         source_id = self._merge_targets.get(operator.region_id)
         if source_id is not None and self._running[source_id].priority >= operator.priority:
             return f"region {source_id} is being merged into it"
         if operator.merges_into is not None and (
             operator.merges_into in self._running or operator.merges_into in self._merge_targets
         ):
-            return f"an operator runs for region {operator.merges_into}"
+            return f"an operator is running for region {operator.merges_into}"
         if len(self._running) >= RUNNING_MAX:
-            return f"{RUNNING_MAX} operators run already"
+            return f"{RUNNING_MAX} operators are already running"
         return self._limit_in_the_way(operator) if obey_limits else ""
 
     def add(self, operator: Operator, *, obey_limits: bool = True) -> str:

@@ -51,13 +51,13 @@ def is_disconnected(view: View, store: StoreRecord) -> str:
     if not view.stores.is_disconnected(store, view.now_ms):
         return ""
     if store.heard_at_ms is None:
-        return "it was not heard since PD started"
+        return "it has sent no heartbeat since PD started"
     return f"it is disconnected: no heartbeat for {(view.now_ms - store.heard_at_ms) // 1000} s"
 
 
 def is_busy(_view: View, store: StoreRecord) -> str:
     """The store reports that it is busy."""
-    return "it says it is busy" if store.stats is not None and store.stats.is_busy else ""
+    return "it reports that it is busy" if store.stats is not None and store.stats.is_busy else ""
 
 
 def is_stopping(_view: View, store: StoreRecord) -> str:
@@ -90,7 +90,7 @@ def too_many_snapshots(view: View, store: StoreRecord) -> str:
         return ""
     most = max(stats.sending_snap_count, stats.receiving_snap_count, stats.applying_snap_count)
     limit = view.config.max_snapshot_count
-    return f"it has {most} snapshots on the way, max-snapshot-count is {limit}" if most > limit else ""
+    return f"it has {most} snapshots in progress, max-snapshot-count is {limit}" if most > limit else ""
 
 
 def too_many_pending(view: View, store: StoreRecord) -> str:
@@ -105,7 +105,7 @@ def is_catching_up(view: View, store: StoreRecord) -> str:
     tally = view.tally(store.meta.id)
     coming = view.controller.adding_to(store.meta.id) or (store.stats is not None and store.stats.applying_snap_count)
     if coming and tally.peer_count < FILLED_REPLICAS:
-        return "it is getting replicas"
+        return "it is receiving replicas"
     if len(tally.pending) > LAGGING_SHARE * tally.peer_count:
         return f"it is catching up: {len(tally.pending)} of its replicas lag"
     return ""
@@ -205,4 +205,6 @@ def _isolation_refusal(view: View, record: RegionRecord, store: StoreRecord, rep
     loss = locations.score(replaced, others) - locations.score(store.meta.id, others)
     if loss == 1:
         return "no replica would be left in the leader-zones"
-    return f"the replicas would be less far apart by {', '.join(view.replication.location_labels)}" if loss > 0 else ""
+    return (
+        f"the replicas would be less well spread by {', '.join(view.replication.location_labels)}" if loss > 0 else ""
+    )

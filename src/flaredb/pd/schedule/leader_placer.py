@@ -84,7 +84,9 @@ class LeaderPlacer:
         if self._target(record) is not None:
             return f"Its leader {fault}, and is about to move."
         if wait_ms := self._returns.wait_ms(record.region.id, self._view.now_ms):
-            return f"Its leader {fault}. It has left them again after a return, so it stays for {wait_ms // 1000} s."
+            return (
+                f"Its leader {fault}. It has had to leave again after moving back, so it stays for {wait_ms // 1000} s."
+            )
         view = self._view
         others = (meta.store_id for meta in record.region.peers if not self._fault(meta.store_id))
         reasons = ((store_id, leader_target_refusal(view, store_id, BALANCE_TARGET)) for store_id in others)

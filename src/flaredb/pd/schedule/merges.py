@@ -41,7 +41,7 @@ def bound_between(one: RegionRecord, other: RegionRecord) -> bytes:
 
 def _refusal(view: View, source: RegionRecord, target: RegionRecord) -> str:
     if source is target or not adjoin(source.region, target.region):
-        return f"region {target.region.id} does not adjoin it"
+        return f"region {target.region.id} is not adjacent to it"
     for record in (source, target):
         if not record.is_healthy():
             return f"region {record.region.id} has replicas that are down, lag or do not vote, or no leader"

@@ -125,7 +125,7 @@ class Operator:
         moved = record.region.epoch.conf_ver - self.epoch.conf_ver
         explained = sum(step.conf_ver_delta for step in self.steps[: self.current]) + self.step.conf_ver_seen(record)
         if moved > explained:
-            return f"its members changed otherwise: conf_ver moved by {moved}, the steps done explain {explained}"
+            return f"its members changed unexpectedly: conf_ver moved by {moved}, the steps done explain {explained}"
         return self.step.problem(record)
 
     def add_influence(self, record: RegionRecord, totals: dict[StoreId, Influence]) -> None:

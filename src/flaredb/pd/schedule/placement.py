@@ -50,10 +50,10 @@ def store_to_add(view: View, record: RegionRecord, replaced: StoreId | None = No
         elif score == best:
             ready.append((region_score(view, store_id, influences.get(store_id, NO_INFLUENCE)), store_id))
         else:
-            reasons.append(f"store {store_id}: another store is better apart from the other replicas")
+            reasons.append(f"store {store_id}: another store would spread the replicas better")
     if ready:
         return min(ready)[1], ""
-    return None, "; ".join(reasons) or "no other store is there"
+    return None, "; ".join(reasons) or "there is no other store"
 
 
 def peer_to_remove(view: View, record: RegionRecord, among: Iterable[Peer]) -> Peer:

@@ -107,7 +107,7 @@ class Splitter:
                     job.old_ids.update([before.region.id] if before else [])
         self._settle(job)
         if job.open_keys and len(self._jobs) >= JOBS_MAX:
-            raise PdError(PdErrorKind.UNKNOWN, f"{JOBS_MAX} splits are under way; wait for some to end")
+            raise PdError(PdErrorKind.UNKNOWN, f"{JOBS_MAX} splits are in progress; wait for some to finish")
         if not may_merge:
             self._view.settings.kept_bounds.keep(wanted)
         if not job.open_keys:

@@ -144,7 +144,7 @@ class PromoteLearner:
 
     def problem(self, record: RegionRecord, /) -> str:
         """The learner no longer exists."""
-        return "" if self.at.role_in(record) is not None else f"{self.at} is not there any more"
+        return "" if self.at.role_in(record) is not None else f"{self.at} no longer exists"
 
     def order(self) -> Order:
         """One simple change."""
@@ -213,9 +213,9 @@ class TransferLeader:
         """The replica no longer exists, is down, or does not vote."""
         role = self.at.role_in(record)
         if role is None:
-            return f"{self.at} is not there any more"
+            return f"{self.at} no longer exists"
         if record.is_down(self.at.peer_id):
-            return f"{self.at} is not heard"
+            return f"{self.at} does not respond"
         return f"{self.at} is a learner" if role == PeerRole.LEARNER else ""
 
     def order(self) -> Order:
@@ -257,7 +257,7 @@ class EnterJoint:
         """One of the replicas no longer exists, or the leader would be demoted."""
         for at in (*self.promotes, *self.demotes):
             if at.role_in(record) is None:
-                return f"{at} is not there any more"
+                return f"{at} no longer exists"
         if record.leader is not None and any(at.peer_id == record.leader.id for at in self.demotes):
             return (
                 f"peer {record.leader.id} on store {record.leader.store_id}, which is to be removed, leads the region"
@@ -393,7 +393,7 @@ class MergeRegion:
             return f"region {self.target_id} is not on the same stores any more"
         if any(peer.role in (PeerRole.INCOMING_VOTER, PeerRole.DEMOTING_VOTER) for peer in target.region.peers):
             return f"region {self.target_id} is changing its members"
-        return "" if adjoin(target.region, record.region) else f"region {self.target_id} does not adjoin it any more"
+        return "" if adjoin(target.region, record.region) else f"region {self.target_id} is not adjacent to it any more"
 
     def order(self) -> Order:
         """The neighbour as it is now. Pre: ``problem`` has found it."""

@@ -60,8 +60,8 @@ class StoreKeeper:
         if stuck is not None:
             raise PdError(
                 PdErrorKind.UNKNOWN,
-                f"store {store_id} cannot be removed: region {stuck} has a replica there and no majority of replicas "
-                "that live, so none of them can be moved. Start the stores that are down, with their data directories",
+                f"store {store_id} cannot be removed: region {stuck} has a replica there and no majority of live "
+                "replicas, so none of them can be moved. Start the stores that are down, with their data directories",
             )
         staying = sum(
             other.meta.state == StoreState.UP and not view.stores.is_down(other, view.now_ms)
@@ -115,7 +115,7 @@ class StoreKeeper:
         for store in lost:
             if store.meta.state != StoreState.TOMBSTONE:
                 view.stores.set_state(store, StoreState.TOMBSTONE)
-                self._note("a lost store was buried with its replicas", store.meta, "WARNING")
+                self._note("a lost store was marked as Tombstone with its replicas", store.meta, "WARNING")
         self.next_due_ms = view.now_ms
 
     def forget_tombstones(self) -> tuple[StoreId, ...]:

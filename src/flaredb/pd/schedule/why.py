@@ -25,7 +25,9 @@ from flaredb.pd.schedule.view import View
 
 _SPACE = {
     SpaceState.MOVING: " Replicas are being moved to other stores.",
-    SpaceState.BLOCKED: " Its replicas cannot be moved: that needs a store with room, as far apart from the others.",
+    SpaceState.BLOCKED: (
+        " Its replicas cannot be moved: that needs a store that has room and spreads the replicas equally well."
+    ),
 }
 
 
@@ -63,13 +65,13 @@ class Explainer:
         store_id = store.meta.id
         name = f"Store {store_id}"
         if store.meta.state == StoreState.TOMBSTONE:
-            return f"{name} was removed from the cluster and its id never comes back."
+            return f"{name} was removed from the cluster and its id is never reused."
         if store.meta.state == StoreState.OFFLINE:
             return self._leaving(name, store)
         if view.stores.is_down(store, view.now_ms):
             return self._down(name, store)
         if store.heard_at_ms is None:
-            return f"{name} has not been heard since PD started."
+            return f"{name} has sent no heartbeat since PD started."
         reason = refusal(REGION_TARGET, view, store)
         if reason:
             return f"{name} gets no further replicas: {reason}.{_SPACE.get(space_state(view, store), '')}"
@@ -100,7 +102,7 @@ class Explainer:
         if isinstance(step, AddLearner) and step.at.store_id not in self._view.living():
             waits = f" It waits for store {step.at.store_id}, which is silent."
         elif isinstance(step, AddLearner) and step.at.role_in(record) is not None:
-            waits = " The new replica is there and catches up."
+            waits = " The new replica exists and is catching up."
         return (
             f"{name} is being changed by {operator.desc} ({operator.brief}): step {operator.current + 1} of "
             f"{len(operator.steps)}, {step}, for {age_s} s.{waits}"
@@ -117,7 +119,7 @@ class Explainer:
     def _well(self, name: str, record: RegionRecord) -> str:
         stores = ", ".join(str(store_id) for store_id in sorted(peer.store_id for peer in record.region.peers))
         lead = f"store {record.leader.store_id} leads" if record.leader else "its leader is not known"
-        text = f"{name} is as it should be: replicas on stores {stores}, {lead}."
+        text = f"{name} is healthy: replicas on stores {stores}, {lead}."
         told = {down.peer.store_id for down in record.down_peers}
         untold = [peer.store_id for peer in record.region.peers if self._view.is_down(peer.store_id)]
         if record.leader and untold and not told.issuperset(untold):
@@ -136,16 +138,16 @@ class Explainer:
         patience_s = self._view.config.max_store_down_time_ms // 1000
         if silent:
             return (
-                f"{name} waits: its replica on store {which} is not heard; it is replaced once the store has been "
+                f"{name} waits: its replica on store {which} does not respond; it is replaced once the store has been "
                 f"silent for {patience_s} s."
             )
-        return f"{name} waits: its replica on store {which} lags and catches up."
+        return f"{name} waits: its replica on store {which} lags and is catching up."
 
     def _last(self, record: RegionRecord) -> str:
         last = self._view.controller.last_ended(record.region.id)
         if last is None or last.status in (OperatorStatus.SUCCESS, OperatorStatus.REPLACE):
             return ""
-        how = "took too long" if last.status == OperatorStatus.TIMEOUT else "was given up"
+        how = "took too long" if last.status == OperatorStatus.TIMEOUT else "was cancelled"
         return f" Its last operator, {last.desc}, {how}: {last.reason}."
 
     def _held_back(self, operator: Operator) -> str:
@@ -156,7 +158,7 @@ class Explainer:
             return self._startup_wait.in_words()
         limit = view.config.replica_schedule_limit
         if view.controller.count(Kind.REPLICA) >= limit:
-            return f"It has to wait, because {limit} repairs run already (replica-schedule-limit)."
+            return f"It has to wait, because {limit} repairs are already running (replica-schedule-limit)."
         reason = view.controller.refusal(operator)
         return f"It has to wait: {reason}." if reason else f"It is about to be repaired ({operator.desc})."
 
@@ -171,7 +173,7 @@ class Explainer:
             return f"{text}. {self._startup_wait.in_words()}"
         stuck = self._first_stuck(store.meta.id)
         moving = sum(operator.kind.counts_as() == Kind.REPLICA for operator in self._view.controller)
-        return f"{text}, {moving} repairs run in the cluster.{stuck}"
+        return f"{text}, {moving} repairs are running in the cluster.{stuck}"
 
     def _down(self, name: str, store: StoreRecord) -> str:
         view = self._view
@@ -181,7 +183,7 @@ class Explainer:
         if store.is_replaced:
             text = f"{name} was replaced by store {store.meta.replaced_by}, which serves at its address with a new disk"
         if not left:
-            return f"{text}. It holds nothing any more."
+            return f"{text}. It has no replicas left."
         return f"{text}, so its {left} replicas are replaced.{self._first_stuck(store.meta.id)}"
 
     def _first_stuck(self, store_id: StoreId) -> str:
@@ -204,4 +206,4 @@ class Explainer:
                 return f"No {things} are moved for balance: {name} was removed."
         summaries = [self._schedulers.summary(name) for name in (BalanceRegion.name, BalanceLeader.name)]
         known = [summary for summary in summaries if summary]
-        return f"No move is due: {'; '.join(known)}." if known else "Moves for balance are under way."
+        return f"No move is needed: {'; '.join(known)}." if known else "Moves for balance are in progress."

@@ -80,13 +80,18 @@ def histogram_samples(labels: dict[str, str], item: Histogram) -> list[Sample]:
 def process_metrics(tls: Tls = NO_TLS) -> list[Metric]:
     """The standard metrics of a process, and when its certificate expires. Without /proc only some of them."""
     metrics: list[Metric] = [
-        ("flaredb_build_info", "gauge", "1, with the version of FlareDB", [({"version": __version__}, 1.0)]),
-        plain("process_cpu_seconds_total", "counter", "CPU time of user and system", time.process_time()),
+        (
+            "flaredb_build_info",
+            "gauge",
+            "Always 1; the label is the version of FlareDB",
+            [({"version": __version__}, 1.0)],
+        ),
+        plain("process_cpu_seconds_total", "counter", "User and system CPU time", time.process_time()),
     ]
     if tls:
         until_s = tls.valid_until_s()
         metrics.append(
-            plain("flaredb_certificate_expires_seconds", "gauge", "End of the certificate, unix time", until_s)
+            plain("flaredb_certificate_expires_seconds", "gauge", "Unix time at which the certificate expires", until_s)
         )
     try:
         with open("/proc/self/statm", encoding="ascii") as statm:
@@ -101,7 +106,7 @@ def process_metrics(tls: Tls = NO_TLS) -> list[Metric]:
         *metrics,
         counter("tikv_thread_cpu_seconds_total", "CPU time of threads", threads, label="name"),
         plain("process_resident_memory_bytes", "gauge", "Memory in use", resident_bytes),
-        plain("process_start_time_seconds", "gauge", "Start of the process, unix time", started_s),
+        plain("process_start_time_seconds", "gauge", "Unix time at which the process started", started_s),
         plain("process_open_fds", "gauge", "Open file descriptors", open_files),
     ]
 
@@ -136,4 +141,4 @@ def _escape(text: str) -> str:
 
 def disk_stalled(is_slow: bool) -> Metric:
     """The same metric for stores and PD."""
-    return plain("flaredb_disk_stalled", "gauge", "1: the disk hangs or is slow, or was a moment ago", int(is_slow))
+    return plain("flaredb_disk_stalled", "gauge", "1 if the disk hangs or is slow, or recently was", int(is_slow))

@@ -31,7 +31,13 @@ class ForeignCluster:
         if not cluster_id:
             return
         if cluster_id != self._cluster_id:
-            log_event(log, logging.WARNING, "processes of another cluster call", cluster_id=cluster_id, advice=ADVICE)
+            log_event(
+                log,
+                logging.WARNING,
+                "processes of another cluster are calling this PD",
+                cluster_id=cluster_id,
+                advice=ADVICE,
+            )
         self._cluster_id, self._heard_s = cluster_id, time.monotonic()
 
     @property

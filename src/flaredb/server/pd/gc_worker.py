@@ -75,7 +75,7 @@ class GcWorker:
         except m.PdError:
             return  # the cluster has no regions yet
         except (FlareDBError, CallFailed) as error:
-            log_event(log, logging.WARNING, "garbage collection goes on later", error=str(error))
+            log_event(log, logging.WARNING, "garbage collection is postponed", error=str(error))
             return
         took_ms = int((time.monotonic() - started_s) * 1000)
         event = "old versions can be removed"

@@ -35,7 +35,7 @@ async def join(addresses: Sequence[str], name: str, peer_url: str, tls: Tls = NO
             except RpcError as error:
                 text = error.details or error.code.name
                 if error.code is Status.FAILED_PRECONDITION or error.is_denied:
-                    raise ConfigError(f"join: PD at {address} does not take this member: {text}") from error
+                    raise ConfigError(f"join: PD at {address} refuses this member: {text}") from error
                 log_event(log, logging.WARNING, "PD cannot be joined yet", address=address, error=text)
         await asyncio.sleep(RETRY_SECONDS)
 

@@ -38,7 +38,7 @@ class KnownProcesses:
             if said.generation <= latest.generation:
                 return (
                     f"the data directory of this process is an older copy of that of store {hello.from_store}, or its "
-                    "disk has lost synced writes: it misses what the store has acknowledged, and must not serve"
+                    "disk has lost synced writes: it lacks writes that the store has acknowledged, and must not serve"
                 )
         if hello.from_store in self._latest or len(self._latest) < STORES_MAX:
             self._latest[hello.from_store] = said

@@ -29,7 +29,7 @@ def shifted(address: str, by: int, setting: str) -> str:
     """Return the address with its port increased by ``by``. Port 0 (any free one) stays 0."""
     host, port = read_address(address, setting)
     if port and port + by > 65535:
-        raise ConfigError(f"{setting}: the port after {address} by {by} does not exist; name the address yourself")
+        raise ConfigError(f"{setting}: port {address} plus {by} is out of range; set the address explicitly")
     return str(Address(host, port + by if port else 0))
 
 
@@ -44,15 +44,15 @@ def check_listener(setting: str, bound: str, advertised: str) -> None:
         advertised_address = read_address(advertised, name)
         if advertised_address.is_wildcard:
             raise ConfigError(
-                f'{name} = "{advertised}": a wildcard is no address that others can dial; '
+                f'{name} = "{advertised}": other processes cannot connect to a wildcard address; '
                 "write the name or IP address by which other machines reach this one"
             )
         if advertised_address.port == 0:
-            raise ConfigError(f'{name} = "{advertised}": port 0 is no port that others can dial; write the real one')
+            raise ConfigError(f'{name} = "{advertised}": other processes cannot connect to port 0; write the real one')
     elif address.is_wildcard:
         name = advertise_key(setting)
         raise ConfigError(
-            f'{setting} = "{bound}" listens everywhere, and is no address that others can dial: set {name} too, '
+            f'{setting} = "{bound}" is a wildcard address, which others cannot connect to: set {name} too, '
             "to the name or IP address by which other machines reach this one"
         )
 

@@ -16,7 +16,7 @@ from flaredb.server.observe.log_format import Redaction
 
 
 class SecuritySettings(Section, frozen=True, kw_only=True):
-    """[security]: TLS, and who may connect. All three files or none; see docs/security.md."""
+    """[security]: TLS, and who may connect. Give all three files or none; see docs/security.md."""
 
     cert_path: str = ""
     """This process's certificate (PEM), for connections in both directions. Read again when the file changes."""
@@ -25,32 +25,33 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
     """The certificate's private key (PEM)."""
 
     cert_allowed_cn: tuple[str, ...] = ()
-    """Common names of the certificates that may connect as clients, compared exactly. Without this list and
-    cert-allowed-san: every certificate of the CA."""
+    """Common names of the certificates that may connect as clients, compared exactly. If this list and cert-allowed-san
+    are empty, every certificate of the CA may connect."""
 
     cert_allowed_san: tuple[str, ...] = ()
-    """The same by alternative names: DNS names, IP addresses and URIs."""
+    """The same for subject alternative names: DNS names, IP addresses and URIs."""
 
     cert_allowed_stores: tuple[str, ...] = ()
-    """Common or alternative names of the certificates that may speak as stores. Empty: every certificate of the CA that
-    is for servers."""
+    """Common or alternative names of the certificates that may act as stores. Empty: every server certificate of the
+    CA."""
 
     cert_allowed_pd: tuple[str, ...] = ()
     """The same for members of PD."""
 
     cert_allowed_operators: tuple[str, ...] = ("operator",)
-    """The same for those who may give orders to PD, besides PD's members."""
+    """The same for operators, who may change the cluster through PD. PD's members always may."""
 
     allow_plain_from: tuple[str, ...] = ()
-    """Networks, such as 10.0.0.0/8, from which connections without TLS are still accepted, with all rights. For the
-    time in which a cluster changes to TLS. "local" is this machine."""
+    """Networks, such as 10.0.0.0/8, from which connections without TLS are still accepted, with all rights. Use it
+    while a cluster switches to TLS. "local" is this machine."""
 
     allow_plain_clients_from: tuple[str, ...] = ()
-    """The same with the rights of clients, for clients that know no TLS, such as the official Python client."""
+    """The same, but only with the rights of clients. Use it for clients that do not support TLS, such as the official
+    Python client."""
 
     dial_plain: bool = False
-    """Connect to other processes without TLS, as long as some of them have no certificates yet. For the first step of
-    the change to TLS."""
+    """Connect to other processes without TLS, as long as some of them have no certificates yet. Use it in the first
+    step of the switch to TLS."""
 
     insecure: bool = False
     """Allow addresses that other machines can reach although there are no certificates: everyone who reaches them can
@@ -101,7 +102,7 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
             if not _is_loopback(Address.given(address).host):
                 raise ConfigError(
                     f"{setting} = {address} can be reached by other machines, and without certificates everyone there "
-                    "can read and delete all data: set up TLS (docs/security.md), or allow it by --insecure"
+                    "can read and delete all data: set up TLS (docs/security.md), or allow it with --insecure"
                 )
 
     def load(self, own_hosts: Iterable[str]) -> Security:
@@ -129,7 +130,7 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
 
 
 class StoreSecuritySettings(SecuritySettings, frozen=True, kw_only=True):
-    """[security]: TLS, and who may connect. All three files or none; see docs/security.md."""
+    """[security]: TLS, and who may connect. Give all three files or none; see docs/security.md."""
 
     ca_path: str = ""
     """Certificates (PEM) of the CAs whose certificates are accepted."""
@@ -141,7 +142,7 @@ class StoreSecuritySettings(SecuritySettings, frozen=True, kw_only=True):
 
 
 class PdSecuritySettings(SecuritySettings, frozen=True, kw_only=True):
-    """[security]: TLS, and who may connect. All three files or none; see docs/security.md."""
+    """[security]: TLS, and who may connect. Give all three files or none; see docs/security.md."""
 
     cacert_path: str = ""
     """Certificates (PEM) of the CAs whose certificates are accepted. In a store's file this key is called ca-path."""
@@ -162,7 +163,9 @@ def _networks(setting: str, given: Iterable[str], own_hosts: Iterable[str]) -> N
         try:
             found.append(ipaddress.ip_network(text))
         except ValueError as error:
-            raise ConfigError(f'{setting}: "{text}" is no network: write "local", or one such as 10.0.0.0/8') from error
+            raise ConfigError(
+                f'{setting}: "{text}" is not a network: write "local", or one such as 10.0.0.0/8'
+            ) from error
     return tuple(found)
 
 

@@ -74,7 +74,7 @@ class ServerSettings(Section, frozen=True, kw_only=True):
     """Address given to others, if it differs from status-addr."""
 
     grpc_server: Literal["built-in", "library"] = "built-in"
-    """Has no effect: the built-in server is always used. Accepted for the files of version 0.1."""
+    """Has no effect: the built-in server is always used. Accepted so that older files still load."""
 
     peer_addr: str = ""
     """Address to listen on for other stores (Raft). Empty: the host of addr, and its port plus 10."""
@@ -83,9 +83,9 @@ class ServerSettings(Section, frozen=True, kw_only=True):
     """Address given to other stores, if it differs from peer-addr."""
 
     idle_poll_ms: Annotated[int, msgspec.Meta(ge=0, le=10)] = 2
-    """Longest time that a store with a single active client polls its sockets before it sleeps. This makes a single put
-    a tenth faster, for a third more CPU time. The store does not poll if recent waits were longer, if other processes
-    need the CPU, or if a sync takes more than 1 ms. 0: never. Not in TiKV."""
+    """Longest time that a store with a single active client polls its sockets before it sleeps. This lowers that
+    client's latency, and costs CPU time. The store does not poll if recent waits were longer, if other processes need
+    the CPU, or if a sync takes more than 1 ms. 0: never. Not in TiKV."""
 
     max_answer_size_bytes: Positive = CORE.answer_bytes_max
     """Largest response, counted in keys and values. A scan or batch of gets that finds more is refused. Not in TiKV."""
@@ -106,7 +106,8 @@ class ServerSettings(Section, frozen=True, kw_only=True):
     a thread that shares one interpreter with everything else."""
 
     concurrent_recv_snap_limit: Positive = 3
-    """Snapshots received at the same time; further ones are refused and sent again later. TiKV's default is 32."""
+    """Snapshots received at the same time. Further ones wait for up to 30s, and are then refused and sent again later.
+    TiKV's default is 32."""
 
     snap_io_max_bytes_per_sec_bytes: Count = 100 * MIB
     """Rate limit for snapshots, sent and received together. 0: no limit."""
@@ -118,7 +119,7 @@ class ServerSettings(Section, frozen=True, kw_only=True):
     raw_scan_region_error: Literal["auto", "status", "region-error"] = "auto"
     """How RawScan reports a region error: as gRPC status UNAVAILABLE (status), in the response (region-error), or
     whichever the client understands (auto). The official Python client reads a region error in the response as an empty
-    range and loses rows (wire facts 3.5)."""
+    range and loses rows."""
 
 
 class StorageSettings(Section, frozen=True, kw_only=True):
@@ -133,8 +134,8 @@ class StorageSettings(Section, frozen=True, kw_only=True):
     """Longest key; longer ones are refused."""
 
     replace_damaged: bool = True
-    """When files of the data directory turn out to be damaged, and every region has a majority without this store: set
-    the directory aside at the next start, and join as a new store, which gets its data from the others."""
+    """If files of the data directory are damaged, and every region has a majority without this store, the store sets
+    its data aside at the next start and joins as a new store, which gets its data from the others."""
 
     accept_older_copy: bool = False
     """Set this for one start to serve although PD says that the data directory is an older copy. Writes acknowledged
@@ -176,13 +177,13 @@ class StoreSettings(Section, frozen=True, kw_only=True):
     """A file with the process's addresses as JSON, written once it serves; empty: none."""
 
     slow_log_threshold_ms: Count = 1_000
-    """A request that takes this long is logged, with where the time went, if it is among the eight slowest of its
-    minute. 0: none."""
+    """A request that takes this long is logged with a breakdown of its time, if it is among the eight slowest of its
+    minute. 0: no slow log."""
 
     memory_usage_limit_bytes: MemorySize = 0
-    """Memory that the store's caches, memtables and queues are sized for, unless they are set themselves; with
-    --processes, of all stores together. At least 256MiB for each. 0: a quarter of the machine's memory, at most half
-    of the limit of a container (cgroup)."""
+    """Memory that the store's caches, memtables and queues are sized for, unless their own settings are given. With
+    --processes, the stores share it. Each needs at least 256MiB. 0: a quarter of the machine's memory, at most half of
+    the limit of a container (cgroup)."""
 
     server: ServerSettings = ServerSettings()
     storage: StorageSettings = StorageSettings()
@@ -301,7 +302,7 @@ class PdSettings(Section, frozen=True, kw_only=True):
 
     initial_cluster: str = ""
     """The members of a new group as NAME=PEER-URL, separated by commas; the same on all of them. Empty: this member
-    alone. Once the data directory has data, it only tells the members' new addresses, if all have changed."""
+    alone. Once the data directory has data, it is only used to give the members' new addresses if all have changed."""
 
     join: str = ""
     """Client URLs of a running PD that this member is to join, separated by commas. It has no effect once the data
@@ -311,7 +312,7 @@ class PdSettings(Section, frozen=True, kw_only=True):
     """Distinguishes groups whose members have the same names and URLs."""
 
     tick_interval_ms: Positive = 100
-    """Between two heartbeats of PD's leader to the other members. PD: 500ms."""
+    """Interval between the heartbeats of PD's leader to the other members. PD: 500ms."""
 
     election_interval_ms: Positive = 1_000
     """After this long without a heartbeat the other members elect a new leader. PD: 3s."""
@@ -345,7 +346,7 @@ class PdSettings(Section, frozen=True, kw_only=True):
     """URL given to those clients, if it differs from txn-client-urls. Not in PD."""
 
     labels: dict[str, str] = {}
-    """Location of this member, as that of a store: zone and host. `flaredb status` and leader-zones use it."""
+    """Location of this member, like that of a store: zone and host. `flaredb status` and leader-zones use it."""
 
     def _host_port(self, url: str, setting: str) -> str:
         return from_url(url, setting, self.security.has_tls)
@@ -460,10 +461,12 @@ class PdSettings(Section, frozen=True, kw_only=True):
         if self.election_interval_ms < 4 * self.tick_interval_ms:
             raise ConfigError(
                 f"election-interval = {self.election_interval_ms} ms must be at least four times tick-interval = "
-                f"{self.tick_interval_ms} ms: a late heartbeat would depose the leader"
+                f"{self.tick_interval_ms} ms: otherwise one late heartbeat would cause an election"
             )
         if self.join and self.initial_cluster:
-            raise ConfigError("join and initial-cluster exclude each other: a member joins a running PD, or begins one")
+            raise ConfigError(
+                "join and initial-cluster exclude each other: a member either joins a running PD or starts a new one"
+            )
         if self.join:
             check_listener("peer-urls", self.peer_address, self.advertised_peer_address)
         members = self.initial_members

@@ -57,12 +57,20 @@ def store_metrics(
         rise(counters.bytes_moved, direction, size)
     return [
         counter(
-            "flaredb_region_keys_total", "Keys read and written in regions led here", counters.keys_moved, "direction"
+            "flaredb_region_keys_total",
+            "Keys read and written in the regions that this store leads",
+            counters.keys_moved,
+            "direction",
         ),
-        counter("flaredb_region_bytes_total", "Bytes of those keys and values", counters.bytes_moved, "direction"),
+        counter(
+            "flaredb_region_bytes_total",
+            "Bytes read and written in the regions that this store leads",
+            counters.bytes_moved,
+            "direction",
+        ),
         gauge(
             "tikv_raftstore_region_count",
-            "Replicas on this store, and those that lead",
+            "Replicas and leaders on this store",
             {"region": len(peers), "leader": sum(peer.is_leader for peer in peers)},
         ),
         plain(
@@ -92,12 +100,20 @@ def store_metrics(
         plain(
             "flaredb_leases_suspended",
             "gauge",
-            "1: clocks differ too much for leases",
+            "1 if leader leases are suspended because clocks differ too much",
             int(not store.lease_clock.is_trusted),
         ),
-        plain("flaredb_lease_suspensions_total", "counter", "Suspensions of leases", store.lease_suspensions),
         plain(
-            "flaredb_prefetched_keys_total", "counter", "Keys read from the disk in threads", counters.keys_prefetched
+            "flaredb_lease_suspensions_total",
+            "counter",
+            "Times that leader leases were suspended",
+            store.lease_suspensions,
+        ),
+        plain(
+            "flaredb_prefetched_keys_total",
+            "counter",
+            "Keys prefetched from disk by background threads",
+            counters.keys_prefetched,
         ),
         plain("flaredb_idle_poll_seconds_total", "counter", "Time spent in idle polling", loop.idle_poll.polled_s),
         plain("flaredb_raft_messages_refused_total", "counter", "Raft messages refused", store.dropped.refused),
@@ -125,8 +141,15 @@ def store_metrics(
             "Size of the disk and of the data",
             {"capacity": stats.capacity_bytes, "available": stats.available_bytes, "used": stats.used_size_bytes},
         ),
-        plain("flaredb_disk_reserve_bytes", "gauge", "With less available the store is full", stats.reserve_bytes),
-        plain("flaredb_disk_full", "gauge", "1: the store takes no more data", int(stats.is_full)),
+        plain(
+            "flaredb_disk_reserve_bytes",
+            "gauge",
+            "The store counts as full when less space than this is available",
+            stats.reserve_bytes,
+        ),
+        plain(
+            "flaredb_disk_full", "gauge", "1 if the store refuses new data because its disk is full", int(stats.is_full)
+        ),
         gauge("flaredb_engine_stats", "Statistics of the storage engine", engine),
     ]
 
@@ -137,21 +160,29 @@ def _from_zero(names: Iterable[str], counts: Mapping[str, float]) -> dict[str, f
 
 def _requests(counters: Counters) -> list[Metric]:
     return [
-        histogram("tikv_pd_request_duration_seconds", "Calls to PD", counters.pd_calls),
+        histogram("tikv_pd_request_duration_seconds", "Duration of calls to PD", counters.pd_calls),
         histogram("tikv_grpc_msg_duration_seconds", "Time from request to response", counters.calls),
         counter("tikv_grpc_msg_fail_total", "Requests that failed", counters.failures),
         counter(
-            "flaredb_connections_refused_total", "Connections over the limit", counters.connections_refused, "port"
+            "flaredb_connections_refused_total",
+            "Connections refused because of the limit",
+            counters.connections_refused,
+            "port",
         ),
         counter("flaredb_region_errors_total", "Responses with a region error", counters.region_errors),
         counter(
-            "flaredb_replica_checks_total", "Regions compared", _from_zero(CHECKS, counters.replica_checks), "result"
+            "flaredb_replica_checks_total",
+            "Consistency checks of regions",
+            _from_zero(CHECKS, counters.replica_checks),
+            "result",
         ),
         plain_histogram(
-            "tikv_raftstore_append_log_duration_seconds", "Making log entries durable", counters.append_log
+            "tikv_raftstore_append_log_duration_seconds", "Time to sync Raft log entries to disk", counters.append_log
         ),
         histogram(
-            "tikv_raftstore_raft_process_duration_secs", "Steps of the store, with effects", {"ready": counters.step}
+            "tikv_raftstore_raft_process_duration_secs",
+            "Time of one iteration of the store's loop",
+            {"ready": counters.step},
         ),
     ]
 
@@ -167,7 +198,7 @@ def _traffic(counters: Counters) -> list[Metric]:
         ("tikv_server_report_failure_msg_total", "counter", "Failures to send to a store", unreached),
         counter(
             "flaredb_peer_link_bytes_total",
-            "Bytes between stores",
+            "Bytes sent to and received from other stores",
             {"sent": peers.bytes_sent, "received": peers.bytes_received},
             label="direction",
         ),

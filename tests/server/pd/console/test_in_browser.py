@@ -58,7 +58,7 @@ async def test_a_region_is_found_explained_and_split(page: Browser) -> None:
     for key in "zebra":
         await page.press(key)
     await page.press("Enter")
-    await page.until("document.querySelector('#chosen').textContent.includes('is as it should be')")
+    await page.until("document.querySelector('#chosen').textContent.includes('is healthy')")
     assert await page.run("document.querySelector('#chosen dd').textContent") == HOSTILE
 
     await page.click("#chosen .buttons button:nth-child(1)")

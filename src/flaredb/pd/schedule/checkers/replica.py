@@ -30,7 +30,9 @@ def check(view: View, record: RegionRecord) -> Finding | None:
         for peer in record.region.peers:
             store = view.store(peer.store_id)
             if store is not None and store.meta.state != StoreState.UP:
-                return _fix(view, record, peer, "offline", f"store {peer.store_id}, which holds a replica, leaves")
+                return _fix(
+                    view, record, peer, "offline", f"store {peer.store_id}, which holds a replica, is being removed"
+                )
     wanted = [peer for peer in record.region.peers if not _is_kept(view, peer)]
     if config.enable_make_up_replica and len(wanted) < view.replication.max_replicas:
         return _make_up(view, record, len(wanted))
@@ -107,7 +109,7 @@ def _improve(view: View, record: RegionRecord) -> Finding | None:
     place = better_place(view, record)
     if place is None:
         return None
-    reason = f"its replica on store {place[0]} is close to others"
+    reason = f"its replica on store {place[0]} shares a zone or host with another replica"
     if all(map(view.locations().is_remote, voter_stores(record))) and not view.locations().is_remote(place[1]):
         reason = "it has no replica in the leader-zones"
     return moved(view, record, "move-to-better-location", place, reason)

@@ -41,7 +41,9 @@ class BalanceHotRegion:
             operator = _transfer(view, load.keys_per_s, record, loads)
             if operator is not None:
                 return Outcome([operator])
-        return Outcome([], "the load of hot regions is even, as far as their replicas allow" if hot else "none is hot")
+        return Outcome(
+            [], "the load of hot regions is balanced, as far as their replicas allow" if hot else "no region is hot"
+        )
 
 
 def _transfer(view: View, keys_per_s: float, record: RegionRecord, loads: dict[StoreId, float]) -> Operator | None:

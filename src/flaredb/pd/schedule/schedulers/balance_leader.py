@@ -41,7 +41,7 @@ class BalanceLeader:
             operator = _Run(view, leader_scores(view, sources), targets).find() if targets else None
             if operator is not None:
                 return Outcome([operator])
-        return Outcome([], "leaders are even, as far as the replicas allow")
+        return Outcome([], "leaders are balanced, as far as the replicas allow")
 
 
 class _Run:

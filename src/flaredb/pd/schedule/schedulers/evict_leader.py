@@ -52,5 +52,5 @@ class EvictLeader:
                 if len(outcome.operators) >= BATCH:
                     return outcome
         if not outcome.operators:
-            outcome.summary = stuck or "the stores lead nothing"
+            outcome.summary = stuck or "the stores have no leaders"
         return outcome

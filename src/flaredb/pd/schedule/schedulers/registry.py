@@ -104,7 +104,7 @@ class Schedulers:
         if name == EvictLeader.name:
             self._add_evicted(store_id)
         elif name in self._entries:
-            raise PdError(PdErrorKind.INVALID_VALUE, f"{name} is there already")
+            raise PdError(PdErrorKind.INVALID_VALUE, f"{name} already exists")
         else:
             self._entries[name] = _Entry(_make(name, []))
         self._save()
@@ -115,7 +115,7 @@ class Schedulers:
         evict = self._entries.get(EvictLeader.name)
         if head == EvictLeader.name and tail.isdigit() and evict and isinstance(evict.scheduler, EvictLeader):
             if int(tail) not in evict.scheduler.stores:
-                raise PdError(PdErrorKind.INVALID_VALUE, f"{head} is not there for store {tail}")
+                raise PdError(PdErrorKind.INVALID_VALUE, f"{head} does not exist for store {tail}")
             evict.scheduler.stores.discard(StoreId(int(tail)))
             if not evict.scheduler.stores:
                 del self._entries[head]
@@ -150,7 +150,7 @@ class Schedulers:
         entry = self._entries.setdefault(EvictLeader.name, _Entry(EvictLeader(set())))
         assert isinstance(entry.scheduler, EvictLeader)
         if store_id in entry.scheduler.stores:
-            raise PdError(PdErrorKind.INVALID_VALUE, f"{EvictLeader.name} is there for store {store_id} already")
+            raise PdError(PdErrorKind.INVALID_VALUE, f"{EvictLeader.name} already exists for store {store_id}")
         entry.scheduler.stores.add(store_id)
 
     def _save(self) -> None:

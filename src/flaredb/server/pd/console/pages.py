@@ -90,7 +90,7 @@ class ConsolePages:
         """
         start, end = (hex_key(request.query.get(name, "")) for name in ("start", "end"))
         if end and end <= start:
-            raise BadRequest("end must lie behind start")
+            raise BadRequest("end must be after start")
         measure = request.query.get("measure", "keys_read")
         if measure not in Traffic._fields:
             raise BadRequest(f'measure "{measure}" is not known: write one of {", ".join(Traffic._fields)}')

@@ -133,7 +133,7 @@ async def _explain_refusals(request: web.Request, handler: Page) -> web.StreamRe
     except PdUnreachable as error:
         return refusal(503, str(error))
     except LeadershipLost:
-        return refusal(503, "this member of PD leads no longer: try again")
+        return refusal(503, "this member is no longer PD's leader: try again")
     except web.HTTPRequestEntityTooLarge:
         return refusal(413, f"the body is larger than {BODY_BYTES_MAX} bytes: ask in smaller parts")
     except web.HTTPMethodNotAllowed as error:

@@ -17,11 +17,16 @@ def member_metrics(is_leader: bool, connections_refused: int, is_slow: bool, is_
     """What every member knows."""
     leads = float(is_leader)
     return [
-        gauge("service_member_role", "1: this member leads PD", {"PD": leads}, label="service"),
-        plain("etcd_server_is_leader", "gauge", "1: this member leads PD", leads),
-        plain("flaredb_connections_refused_total", "counter", "Connections over the limit", connections_refused),
+        gauge("service_member_role", "1 if this member is PD's leader", {"PD": leads}, label="service"),
+        plain("etcd_server_is_leader", "gauge", "1 if this member is PD's leader", leads),
+        plain(
+            "flaredb_connections_refused_total",
+            "counter",
+            "Connections refused because of the limit",
+            connections_refused,
+        ),
         disk_stalled(is_slow),
-        plain("flaredb_pd_disk_full", "gauge", "1: the disk of this member is full or nearly so", int(is_full)),
+        plain("flaredb_pd_disk_full", "gauge", "1 if the disk of this member is full or nearly so", int(is_full)),
     ]
 
 
@@ -32,36 +37,38 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
         ({"type": desc, "event": event}, count) for (desc, event), count in core.scheduling.controller.events.items()
     ]
     return [
-        gauge("pd_cluster_health_status", "1: the member answers", health, label="name"),
+        gauge("pd_cluster_health_status", "1 if the member responds", health, label="name"),
         gauge("pd_cluster_status", "State of the cluster", _cluster(core, now_ms)),
         gauge("pd_regions_status", "Regions in an abnormal state", _regions(core)),
-        ("pd_scheduler_store_status", "gauge", "What a store holds", list(_stores(core))),
-        ("pd_schedule_operators_count", "counter", "Operators of PD", moves),
+        ("pd_scheduler_store_status", "gauge", "Regions, leaders and space of each store", list(_stores(core))),
+        ("pd_schedule_operators_count", "counter", "Scheduling operators, by type and event", moves),
         gauge("pd_cluster_metadata", "Newest id and cluster id", metadata),
-        gauge("pd_cluster_tso", "Newest millisecond of timestamps", {"tso": core.tso.physical_ms}),
-        counter("flaredb_pd_orders_total", "Orders to stores, sent or dropped", orders, label="outcome"),
+        gauge(
+            "pd_cluster_tso", "Physical part of the newest timestamp, in milliseconds", {"tso": core.tso.physical_ms}
+        ),
+        counter("flaredb_pd_orders_total", "Scheduling commands to stores, sent or dropped", orders, label="outcome"),
         plain(
             "flaredb_backup_timestamp_seconds",
             "gauge",
-            "The moment of the newest backup of all data; 0: there is none",
+            "Unix time of the newest backup of all data; 0 if there is none",
             core.backed_up_at_ms / 1_000,
         ),
         plain(
             "flaredb_backup_failed",
             "gauge",
-            "1: the newest backup that PD has begun by itself failed",
+            "1 if the last scheduled backup failed",
             int(bool(core.backups.newest.error)),
         ),
         gauge(
             "flaredb_backup_loss_seconds",
-            "The writes of so long a time would be lost with the cluster; its whole age if there is no backup",
+            "Seconds of writes that no backup contains; the age of the cluster if there is no backup",
             _losses(core, now_ms),
             label="data",
         ),
         plain(
             "flaredb_backup_window_seconds",
             "gauge",
-            "How long the continuous backup keeps every moment; 0: there is none",
+            "Retention time of the continuous backup; 0 if it is off",
             core.backups.window_ms / 1_000,
         ),
         plain(
@@ -72,12 +79,18 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
         ),
         gauge(
             "flaredb_low_space_stores",
-            "Stores that get no more replicas (low), lose some (moving), or should and cannot (blocked)",
+            "Stores short of space: they get no new replicas (low), give some up (moving), or need to but cannot "
+            "(blocked)",
             _space(core),
             label="state",
         ),
-        plain("flaredb_stranded_replicas", "gauge", "Replicas that belong to no region any more", _stranded(core)),
-        plain("flaredb_pd_held_calls", "gauge", "Calls that wait for an answer", core.held_calls),
+        plain(
+            "flaredb_stranded_replicas",
+            "gauge",
+            "Replicas that were removed from their region but not yet deleted",
+            _stranded(core),
+        ),
+        plain("flaredb_pd_held_calls", "gauge", "Calls that PD has not responded to yet", core.held_calls),
     ]
 
 
@@ -85,7 +98,12 @@ def clock_metrics(ahead_s: dict[str, float]) -> list[Metric]:
     """``ahead_s``: the error of each wrong clock, by process."""
     return [
         plain("flaredb_wrong_clocks", "gauge", "Processes whose clock differs from the cluster time", len(ahead_s)),
-        gauge("flaredb_clock_ahead_seconds", "Error of a wrong clock; negative: behind", ahead_s, label="process"),
+        gauge(
+            "flaredb_clock_ahead_seconds",
+            "How far a wrong clock is ahead; negative if it is behind",
+            ahead_s,
+            label="process",
+        ),
     ]
 
 

@@ -74,7 +74,7 @@ class RegionPages:
         """Regions between ?key= and ?end_key=, at most ?limit=."""
         start, end = query_key(request, "key"), query_key(request, "end_key")
         if end and end <= start:
-            raise BadRequest("end_key must lie behind key")
+            raise BadRequest("end_key must be after key")
         return await _list(self._api.core.regions.scan(start, end, limit(request, LIST_DEFAULT, LIST_MAX)))
 
     async def holes(self, _request: web.Request) -> web.Response:

@@ -83,7 +83,7 @@ async def _ask_leader(loop: PdLoop, request: web.Request, tls: Tls) -> web.Respo
     except Deposed:
         if is_read:
             return refusal(503, NO_LEADER)
-        return refusal(503, "PD's leader was replaced before it answered: check whether the order was carried out")
+        return refusal(503, "PD's leader was replaced before it answered: check whether the command took effect")
 
 
 async def _ask(loop: PdLoop, leader: MemberRecord, request: web.Request, tls: Tls) -> web.Response:
