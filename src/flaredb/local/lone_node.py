@@ -87,7 +87,6 @@ def _store_settings(pd_address: str) -> StoreSettings:
         "server": {"addr": ANY_PORT, "peer-addr": ANY_PORT, "status-addr": ANY_PORT},
         "storage": {"data-dir": layout.STORE, "replace-damaged": False},
         "pd": {"endpoints": [pd_address]},
-        "coprocessor": {"region-split-size-limit": "256MiB"},
         "security": CERTIFICATES.settings("ca-path"),
     }
     return load_fitted_settings(None, tables)

@@ -11,10 +11,12 @@ from typing import Annotated, Literal
 import msgspec
 
 from flaredb.engine.rocks_options import RocksOptions
-from flaredb.model.limits import ENTRY_SIZE_BYTES_MAX, GIB, MIB, lease_ms_max
+from flaredb.model.limits import ENTRY_SIZE_BYTES_MAX, GIB, KIB, MIB, lease_ms_max
 from flaredb.model.sections import Count, Positive, Section
 
 REGIONS_PER_DOUBLING = 4
+LOG_BYTES_MIN = 72 * MIB
+LOG_BYTES_PER_ENTRY = KIB
 
 
 class RaftstoreConfig(Section, frozen=True, kw_only=True):
@@ -69,11 +71,13 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
     """The log is also compacted once those entries reach this size, so that most never reach a table file. Not in
     TiKV."""
 
-    raft_log_gc_count_limit: Positive = 73_728
-    """A log with more entries is compacted even if a replica still lacks them; that replica then needs a snapshot."""
+    raft_log_gc_count_limit: Count = 0
+    """A log with more entries is compacted even if a replica still lacks them; that replica then needs a snapshot. 0:
+    one for every 2KiB of the region, at least 73,728, and four times as many for a replica that is catching up."""
 
-    raft_log_gc_size_limit_bytes: Positive = 72 * MIB
-    """The same limit, for the size of the log."""
+    raft_log_gc_size_limit_bytes: Count = 0
+    """The same limit, for the size of the log. 0: half the size of the region, at least 72MiB, and four times as much
+    for a replica that is catching up."""
 
     pd_heartbeat_tick_interval_ms: Positive = 60_000
     """Interval between a region's heartbeats to PD while nothing changes."""
@@ -151,6 +155,12 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
         longest_ms = max(lease_ms_max(self.election_timeout_ticks_min, self.raft_base_tick_interval_ms), 0)
         return min(self.raft_store_max_leader_lease_ms or longest_ms, longest_ms) if self.reads_by_lease else 0
 
+    def log_limits(self, region_bytes: int, factor: int = 1) -> tuple[int, int]:
+        """Entries and bytes beyond which a snapshot is quicker than the log. ``factor`` raises the unset ones."""
+        size_bytes = factor * max(region_bytes // 2, LOG_BYTES_MIN)
+        count = self.raft_log_gc_count_limit or size_bytes // LOG_BYTES_PER_ENTRY
+        return count, self.raft_log_gc_size_limit_bytes or size_bytes
+
     def problems(self) -> Iterator[str]:
         """What contradicts itself, each with both values."""
         heartbeat, election = self.raft_heartbeat_ticks, self.raft_election_timeout_ticks
@@ -176,9 +186,9 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
                 f"raftstore.raft-store-max-leader-lease = {lease_ms} ms must be less than the shortest election "
                 f"timeout of {timeout_ms} ms: after that another leader may have been elected"
             )
-        if self.raft_log_gc_count_limit <= self.raft_log_gc_threshold:
+        if (count_limit := self.log_limits(0)[0]) <= self.raft_log_gc_threshold:
             yield (
-                f"raftstore.raft-log-gc-count-limit = {self.raft_log_gc_count_limit} must be greater than "
+                f"raftstore.raft-log-gc-count-limit = {count_limit} must be greater than "
                 f"raftstore.raft-log-gc-threshold = {self.raft_log_gc_threshold}: replicas that are only a little "
                 "behind would need snapshots"
             )
@@ -203,18 +213,22 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
 class CoprocessorConfig(Section, frozen=True, kw_only=True):
     """[coprocessor]: when regions split. TiKV keeps these keys here; its own sizes are 256MiB and 384MiB."""
 
-    region_split_size_bytes: Count = 32 * MIB
-    """What a piece of a split should hold, on a store with few regions; 0: no region splits by itself."""
+    region_split_size_bytes: Count = GIB
+    """What a piece of a split should hold, on a store with few regions; 0: no region splits by itself. If it is not
+    set, it is two thirds of region-max-size if that is set. Otherwise it is at most region-split-size-limit, and on a
+    small disk a 32nd of its size, but at least 32MiB."""
 
     region_split_size_limit_bytes: Count = 0
     """The split size doubles with every four regions of the store, up to this size, and the three limits below grow
-    with it. 0: 256MiB, but no growth if region-split-size or one of those three is set. No setting of TiKV's."""
+    with it. 0: 2GiB, or less on a small disk, but no growth if region-split-size or one of those three is set. No
+    setting of TiKV's."""
 
     region_max_size_bytes: Count = 0
     """A region larger than this is split; 0: one and a half times region-split-size."""
 
     region_split_keys: Count = 0
-    """Keys that a piece should hold at most; 0: 10,000 for each MiB of region-split-size."""
+    """Keys that a piece should hold at most; 0: 10,000 for each MiB of region-split-size, or two thirds of
+    region-max-keys if that is less than those."""
 
     region_max_keys: Count = 0
     """A region of more keys is split; 0: one and a half times region-split-keys."""
@@ -230,15 +244,24 @@ class CoprocessorConfig(Section, frozen=True, kw_only=True):
     @property
     def split_keys(self) -> int:
         """region-split-keys, or what stands for it."""
-        return self.region_split_keys or max(self.region_split_size_bytes * 10_000 // MIB, 1)
+        keys = self.region_split_size_bytes * 10_000 // MIB
+        return self.region_split_keys or max(
+            self.region_max_keys * 2 // 3 if 0 < self.region_max_keys < keys else keys, 1
+        )
 
     @property
     def max_keys(self) -> int:
         """region-max-keys, or what stands for it."""
         return self.region_max_keys or self.split_keys * 3 // 2
 
+    def without_split_size(self) -> CoprocessorConfig:
+        """These sizes if region-split-size is not set: it follows the limits that are."""
+        size_bytes = max(self.region_max_size_bytes * 2 // 3, 1) if self.region_max_size_bytes else GIB
+        size_bytes = min(size_bytes, self.region_split_size_limit_bytes or size_bytes)
+        return msgspec.structs.replace(self, region_split_size_bytes=size_bytes)
+
     def grown(self, regions: int) -> CoprocessorConfig:
-        """The sizes for a store with so many regions (docs/adr/0060)."""
+        """The sizes for a store with so many regions (docs/adr/0011)."""
         first_bytes = self.region_split_size_bytes
         size_bytes = min(first_bytes << min(regions // REGIONS_PER_DOUBLING, 40), self.region_split_size_limit_bytes)
         if size_bytes <= first_bytes:

@@ -8,8 +8,10 @@ from typing import Any
 
 import pytest
 
+from flaredb.engine.ballast import FileSystem
 from flaredb.model.errors import ConfigError
 from flaredb.model.limits import GIB, MIB
+from flaredb.server.settings import fitting
 from flaredb.server.settings.fitting import load_fitted_settings
 from flaredb.server.settings.memory import budget_of_each, default_budget_bytes
 
@@ -105,16 +107,56 @@ def test_a_number_too_large_for_the_engine_is_refused_by_name(name, flags) -> No
 @pytest.mark.parametrize(
     ("given", "sizes_mib"),
     [
-        ({}, [32, 64, 128, 256, 256]),
+        ({}, [1024, 2048, 2048, 2048, 2048]),
+        ({"region-max-size": "48MiB"}, [32] * 5),
+        ({"region-max-size": "6GiB"}, [4096] * 5),
+        ({"region-max-size": "48MiB", "region-split-size-limit": "256MiB"}, [32, 64, 128, 256, 256]),
         ({"region-split-size": "32MiB"}, [32] * 5),
-        ({"region-max-keys": 500_000}, [32] * 5),
+        ({"region-max-keys": 500_000}, [1024] * 5),
         ({"region-split-size": 0}, [0] * 5),
-        ({"region-split-size-limit": "100MiB"}, [32, 64, 100, 100, 100]),
+        ({"region-split-size-limit": "100MiB"}, [100] * 5),
         ({"region-split-size": "8MiB", "region-split-size-limit": "1GiB"}, [8, 16, 32, 64, 1024]),
     ],
 )
-def test_regions_grow_unless_their_size_is_set(given: dict[str, Any], sizes_mib: list[int]) -> None:
-    limits = load_fitted_settings(None, {"coprocessor": given}).coprocessor
+def test_regions_grow_unless_their_size_is_set(monkeypatch, given: dict[str, Any], sizes_mib: list[int]) -> None:
+    limits = sizes_on_disk(monkeypatch, 1024 * GIB, given)
     grown = [limits.grown(regions) for regions in (3, 4, 8, 12, 100_000)]
     assert [each.region_split_size_bytes // MIB for each in grown] == sizes_mib
     assert [each.max_size_bytes for each in grown] == [size * MIB * 3 // 2 for size in sizes_mib]
+
+
+def sizes_on_disk(monkeypatch, capacity_bytes, given):
+    monkeypatch.setattr(fitting, "file_system", lambda _path: FileSystem(capacity_bytes, 0, 0))
+    return load_fitted_settings(None, {"coprocessor": given}).coprocessor
+
+
+@pytest.mark.parametrize(
+    ("disk_mib", "given", "first_mib", "last_mib"),
+    [
+        (100, {}, 32, 32),
+        (8_192, {}, 256, 256),
+        (49_152, {}, 1_024, 1_536),
+        (0, {}, 1_024, 2_048),
+        (8_192, {"region-split-keys": 1_000}, 256, 256),
+        (8_192, {"region-split-size-limit": "4GiB"}, 256, 4_096),
+        (100, {"region-split-size": "1GiB"}, 1_024, 1_024),
+        (100, {"region-max-size": "96MiB"}, 64, 64),
+    ],
+)
+def test_a_small_disk_has_small_regions_unless_their_size_is_set(monkeypatch, disk_mib, given, first_mib, last_mib):
+    limits = sizes_on_disk(monkeypatch, disk_mib * MIB, given)
+    assert [limits.grown(count).region_split_size_bytes // MIB for count in (1, 1_000)] == [first_mib, last_mib]
+
+
+def test_a_limit_of_keys_that_is_set_alone_holds(monkeypatch):
+    limits = sizes_on_disk(monkeypatch, 1024 * GIB, {"region-max-keys": 600_000}).grown(1_000)
+    assert (limits.split_keys, limits.max_keys) == (400_000, 600_000)
+
+
+@pytest.mark.parametrize(
+    ("budget", "given", "size_mib"),
+    [("256MiB", {}, 64), ("8GiB", {}, 256), ("8GiB", {"max-answer-size": "1MiB"}, 1)],
+)
+def test_much_memory_allows_larger_answers(budget, given, size_mib):
+    settings = load_fitted_settings(None, {"memory-usage-limit": budget, "server": given})
+    assert settings.server.max_answer_size_bytes == size_mib * MIB

@@ -37,7 +37,7 @@ def test_sizes_fall(deletion, split_bytes):
 
 @pytest.mark.parametrize("size_mib", [0, 100, 200, 600, 3_000, 5_000, 10**6])
 def test_regions_of_the_size_that_pd_is_told_are_not_split_again(size_mib):
-    config = CoprocessorConfig(region_split_size_limit_bytes=256 * MIB)
+    config = CoprocessorConfig(region_split_size_bytes=32 * MIB, region_split_size_limit_bytes=256 * MIB)
     told = lasting_limits(config, size_mib * MIB).region_split_size_bytes
     assert config.grown(size_mib * MIB // told).region_split_size_bytes >= told
     assert (told == 256 * MIB) == (size_mib >= 5_000)

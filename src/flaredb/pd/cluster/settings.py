@@ -84,13 +84,13 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     store_limit: Number = 240.0
     """Peers per minute that may be added to a store; the same number may be removed from it. PD: 15."""
 
-    max_merge_region_size: Count = 54
+    max_merge_region_size: Count = 512
     """Regions of at most this many MiB, and at most a quarter of the size at which stores split, are merged into a
     neighbour; 0: none are. Bounds that a person has split at stay; those of the first regions only while this has its
-    default. Clusters made before 0.3: 0."""
+    default, or is 54. Clusters made by 0.3: 54; earlier ones: 0."""
 
-    max_merge_region_keys: Count = 540_000
-    """Regions with more keys than this are not merged."""
+    max_merge_region_keys: Count = 5_120_000
+    """Regions with more keys than this are not merged. Clusters made before 0.4: 540000."""
 
     merge_schedule_limit: Count = 8
     """Maximum number of concurrent merges; 0: none."""

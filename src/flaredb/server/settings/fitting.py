@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from flaredb.model.limits import KIB, MIB
+from flaredb.engine.ballast import file_system
+from flaredb.model.limits import GIB, KIB, MIB
 from flaredb.server.descriptors import highest_descriptor_limit
 from flaredb.server.settings.memory import default_budget_bytes
 from flaredb.server.settings.profiles import profile_tables
@@ -22,8 +24,13 @@ _MEMTABLES_BYTES_MAX = 640 * MIB
 _BYTES_PER_OPEN_FILE = 256 * KIB
 """An open table file takes a few kilobytes. A read from a closed one has to open it, and load its index and filter."""
 
-_SPLIT_SIZE_BYTES_MAX = 256 * MIB
-_REGION_SIZES = ("region-split-size", "region-max-size", "region-split-keys", "region-max-keys")
+_SPLIT_SIZE_BYTES_MIN = 32 * MIB
+_SPLIT_SIZE_BYTES_MAX = 2 * GIB
+_PIECES_PER_DISK = 32
+"""The largest region is one and a half pieces, and its snapshot needs twice that room: a tenth of the disk."""
+
+_ANSWER_BYTES_MAX = 256 * MIB
+"""Official clients ask for all rows of a region at once if the program sets no limit."""
 
 
 def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSettings:
@@ -52,10 +59,25 @@ def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSe
         fitted["rocksdb"]["max-open-files"] = max(files, rocks.max_open_files)
     if "max-answers-size" not in given.get("server", {}):
         fitted["server"] = {"max-answers-size": min(share(8), settings.server.max_answers_size_bytes)}
+        if "max-answer-size" not in given.get("server", {}):
+            answer_bytes = min(share(16), _ANSWER_BYTES_MAX)
+            fitted["server"]["max-answer-size"] = max(answer_bytes, settings.server.max_answer_size_bytes)
     if "max-waiting-writes-size" not in given.get("raftstore", {}):
         waiting_bytes = max(share(16), raftstore.region_max_waiting_writes_size_bytes)
         fitted["raftstore"] = {"max-waiting-writes-size": min(waiting_bytes, raftstore.max_waiting_writes_size_bytes)}
-    if not any(key in given.get("coprocessor", {}) for key in _REGION_SIZES):
-        limit_bytes = settings.coprocessor.region_split_size_limit_bytes or _SPLIT_SIZE_BYTES_MAX
-        fitted["coprocessor"] = {"region-split-size-limit": limit_bytes}
+    fitted["coprocessor"] = _region_sizes(settings, given.get("coprocessor", {}))
     return load_store_settings(path, merge(flags, fitted))
+
+
+def _region_sizes(settings: StoreSettings, given: Mapping[str, Any]) -> dict[str, int]:
+    """Sizes of regions that the store's disk can take in, as far as they are not set (docs/adr/0011)."""
+    if "region-split-size" in given or "region-max-size" in given:
+        return {}
+    directory = Path(settings.storage.data_dir).absolute()
+    capacity_bytes = file_system(next(filter(os.path.exists, (directory, *directory.parents)))).capacity
+    fitting_bytes = capacity_bytes // _PIECES_PER_DISK // MIB * MIB if capacity_bytes else _SPLIT_SIZE_BYTES_MAX
+    most_bytes = min(max(fitting_bytes, _SPLIT_SIZE_BYTES_MIN), _SPLIT_SIZE_BYTES_MAX)
+    sizes = {"region-split-size": min(settings.coprocessor.region_split_size_bytes, most_bytes)}
+    if "region-split-keys" not in given and "region-max-keys" not in given:
+        sizes["region-split-size-limit"] = settings.coprocessor.region_split_size_limit_bytes or most_bytes
+    return sizes

@@ -88,7 +88,8 @@ class ServerSettings(Section, frozen=True, kw_only=True):
     the CPU, or if a sync takes more than 1 ms. 0: never. Not in TiKV."""
 
     max_answer_size_bytes: Positive = CORE.answer_bytes_max
-    """Largest response, counted in keys and values. A scan or batch of gets that finds more is refused. Not in TiKV."""
+    """Largest response, counted in keys and values. A scan or batch of gets that finds more is refused. If it is not
+    set, a large memory-usage-limit raises it, up to 256MiB. Not in TiKV."""
 
     max_answers_size_bytes: Positive = CORE.answers_bytes_max
     """Memory for all responses together: those being read and those not sent yet. Beyond it reads wait, and continue
@@ -499,8 +500,11 @@ def load_store_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSet
 
     Errors: ConfigError that names the file.
     """
-    named = flags.get("profile") or (toml_file.read_toml(path).get("profile") if path is not None else None)
-    settings = _load(StoreSettings, path, flags, profile_tables(named or "default"))
+    in_file = toml_file.read_toml(path) if path is not None else {}
+    profile = profile_tables(flags.get("profile") or in_file.get("profile") or "default")
+    settings = _load(StoreSettings, path, flags, profile)
+    if not any("region-split-size" in tables.get("coprocessor", {}) for tables in (profile, in_file, flags)):
+        settings = msgspec.structs.replace(settings, coprocessor=settings.coprocessor.without_split_size())
     settings.validate()
     return settings
 

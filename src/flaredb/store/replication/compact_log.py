@@ -1,9 +1,12 @@
 """Log compaction: the leader proposes how far every replica may drop its log.
 
 Normally that is up to the slowest replica, because the log is the cheapest way to bring it up to date. Once the log
-exceeds its limits, more is dropped, and replicas that lack those entries get a snapshot. Three kinds of entries are
-always kept: those that are not durably applied on the leader, those that are not durably applied on the replica that
-drops its log (see applier.py), and those after a snapshot that is being sent, because its receiver needs them.
+exceeds its limits, more is dropped, and replicas that lack those entries get a snapshot. The limits are higher for a
+replica that is catching up: much is written while a large snapshot travels, and a second one would fare no better.
+
+Three kinds of entries are always kept: those that are not durably applied on the leader, those that are not durably
+applied on the replica that drops its log (see applier.py), and those after a snapshot that is being sent, because its
+receiver needs them.
 """
 
 from __future__ import annotations
@@ -22,6 +25,10 @@ from flaredb.wire.entries import encode_compact_log
 FULL_DISK_ENTRIES_MIN = 4
 """So many entries are worth a compaction while a replica is on a full store. The compaction itself is one."""
 
+CATCH_UP_FACTOR = 4
+HEARD_ELECTIONS = 5
+"""A replica is catching up if it was heard within so many election timeouts, and can follow from the log."""
+
 
 def compactable_index(config: StoreConfig, peer: Peer) -> int:
     """Last index that can be dropped: what all replicas have, or more if the log exceeds its limits."""
@@ -29,6 +36,8 @@ def compactable_index(config: StoreConfig, peer: Peer) -> int:
     applied = peer.synced_applied_index
     if _is_too_long(config, peer):
         waited_for = [pr.pending_snapshot for pr in progress.values() if pr.state is ProgressState.Snapshot]
+        if not _is_too_long(config, peer, CATCH_UP_FACTOR):
+            waited_for += _catching_up(config, peer)
         return min([applied, *waited_for])
     return min(applied, *(member.matched for member in progress.values()))
 
@@ -50,13 +59,22 @@ def is_compactable(config: StoreConfig, peer: Peer) -> bool:
     )
 
 
-def _is_too_long(config: StoreConfig, peer: Peer) -> bool:
+def _is_too_long(config: StoreConfig, peer: Peer, factor: int = 1) -> bool:
     storage = peer.storage
-    count = storage.last - storage.apply_state.truncated_index
-    return (
-        count > config.raftstore.raft_log_gc_count_limit
-        or storage.log_size_bytes > config.raftstore.raft_log_gc_size_limit_bytes
-    )
+    count_max, bytes_max = config.raftstore.log_limits(peer.stats.size_bytes, factor)
+    return storage.last - storage.apply_state.truncated_index > count_max or storage.log_size_bytes > bytes_max
+
+
+def _catching_up(config: StoreConfig, peer: Peer) -> list[int]:
+    """The last entries of the replicas that follow from the log. One that has just got a snapshot has matched none."""
+    raftstore, truncated = config.raftstore, peer.storage.apply_state.truncated_index
+    election_ms = raftstore.election_timeout_ticks_min * raftstore.raft_base_tick_interval_ms
+    since_ms = peer.parts.clock.now - HEARD_ELECTIONS * election_ms
+    return [
+        max(progress.matched, truncated)
+        for peer_id, progress in peer.node.progress.items()
+        if progress.next_idx > truncated and peer.contacts.last_heard_ms.get(peer_id, since_ms) > since_ms
+    ]
 
 
 def index_for_space(store: StoreState, peer: Peer) -> int:

@@ -16,7 +16,8 @@ SIZE_FACTOR = 4
 """Both regions together may be this many times as large as a region that is merged, and no larger than the pieces into
 which stores split. Those split a region only when it is half as large again, so no merge is undone."""
 
-_DEFAULT_SIZE = ScheduleConfig().max_merge_region_size
+_DEFAULT_SIZES = (ScheduleConfig().max_merge_region_size, 54)
+"""Clusters keep the default of the version that made them."""
 
 
 def check(view: View, record: RegionRecord) -> Finding | None:
@@ -57,7 +58,7 @@ def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
 
 def _is_spared(view: View, bound: bytes) -> bool:
     kept = view.settings.kept_bounds
-    if kept.is_initial(bound) and view.config.max_merge_region_size == _DEFAULT_SIZE:
+    if kept.is_initial(bound) and view.config.max_merge_region_size in _DEFAULT_SIZES:
         return True  # whoever chooses a size of their own asks for merges, also of the first regions
     return bound in kept or view.splits.is_held(bound, view.now_ms)
 
