@@ -56,14 +56,14 @@ def test_a_watch_goes_on_after_a_revision(rig, db):
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("get row", "row exists as a transactional key; add --txn"),
-        ("get row none", "row exists as a transactional key"),
-        ("ttl row", "row exists as a transactional key"),
-        ("scan --prefix r", "has 1 transactional key"),
-        ("get plain --txn", "plain exists as a plain key; leave --txn out"),
-        ("get plain --db pd:1", "plain exists as a plain key; add --no-txn"),
-        ("scan --prefix p --db pd:1", "has 1 plain key"),
-        ("count --prefix p --db pd:1", "has 1 plain key"),
+        ("get row", "row exists as a database key; use --data database"),
+        ("get row none", "row exists as a database key"),
+        ("ttl row", "row exists as a database key"),
+        ("scan --prefix r", "has 1 database key"),
+        ("get plain --txn", "plain exists as a raw key; use --data raw"),
+        ("get plain --db pd:1", "plain exists as a raw key; use --data raw"),
+        ("scan --prefix p --db pd:1", "has 1 raw key"),
+        ("count --prefix p --db pd:1", "has 1 raw key"),
     ],
 )
 def test_a_read_that_finds_nothing_names_the_other_kind(rig, db, line, said):

@@ -60,11 +60,11 @@ def test_everything_comes_back(form, rig, tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("line", "note"),
     [
-        ("count", "not counted: 3 transactional keys"),
-        ("export - --start b", "not exported: 2 transactional keys"),
-        ("export - --txn", "not exported: 2 plain keys"),
-        ("delete --all --yes", "not deleted: 3 transactional keys"),
-        ("delete a s", "not deleted: 1 transactional key;"),
+        ("count", "not counted: 3 database keys"),
+        ("export - --start b", "not exported: 2 database keys"),
+        ("export - --txn", "not exported: 2 raw keys"),
+        ("delete --all --yes", "not deleted: 3 database keys"),
+        ("delete a s", "not deleted: 1 database key;"),
     ],
 )
 def test_what_is_left_out_is_named(line, note, rig):
@@ -111,7 +111,7 @@ def test_any_file_can_become_transactional(rig):
 def test_the_size_is_that_of_the_transactional_data(rig):
     size_bytes = sum(len(key) + len(value) for key, value in TXN.items())
     assert rig.done("size") == f"about {len(TXN)} keys and {size_bytes:,} bytes\n"
-    assert "the range has 1 plain key" in rig.kv("size", "--prefix", "s").err
+    assert "the range has 1 raw key" in rig.kv("size", "--prefix", "s").err
 
 
 def test_expired_pairs_are_left_out_and_counted(rig):
@@ -128,7 +128,7 @@ def test_expired_pairs_are_left_out_and_counted(rig):
     ("cells", "options", "cause"),
     [
         ("raw,", [], "write plain or txn"),
-        ("plain,", ["--txn"], "leave --txn out"),
+        ("plain,", ["--txn"], "is raw data"),
         ("txn,", ["--cf", "lock"], "leave --cf out"),
         ("plain,2999-01-01T00:00Z", ["--cf", "lock"], "--no-expiry"),
         ("plain,2999-01-01 00:00", [], "with its zone"),

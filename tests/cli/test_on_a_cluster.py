@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from flaredb.local.waiting import wait_until
 from flaredb.testing import Cluster
+from tests.cli.rig import run
 from tests.integration.cluster import CALM
 from tests.patience import HANG_S
 
@@ -106,3 +108,33 @@ def test_a_closed_standard_input_is_no_empty_value(cluster: Cluster) -> None:
     assert (ran.returncode, ran.stdout) == (2, "")
     assert "standard input is closed" in ran.stderr
     assert done(cluster, "kv", "get", "kept") == "value\n"
+
+
+def test_keys_of_the_database_are_looked_up_where_they_are_stored(cluster: Cluster, monkeypatch) -> None:
+    def region(line: str) -> int:
+        ran = run(*line.split(), "--pd", cluster.url, "-o", "json")
+        assert ran.code == 0, ran
+        found = json.loads(ran.out)
+        return found.get("region_id") or found.get("id") or found["regions"][0]["id"]
+
+    monkeypatch.setenv("FLAREDB_DATA", "database")
+    low, high = "zone/east/1", "zone/east/2"  # encoded, both are above the raw keys
+    split = run(
+        "ctl", "region", "split", str(region(f"ctl why key {low}")), "--keys", high, "--wait", "-u", cluster.url
+    )
+    assert split.code == 0, split
+    assert wait_until(lambda: region(f"ctl why key {low}") != region(f"ctl why key {high}"), HANG_S)
+    for command in ("ctl why key", "ctl region key", "ctl region keys"):
+        assert region(f"{command} {low}") == region(f"{command} {high} --data raw") != region(f"{command} {high}")
+    where = run("shell", "-u", cluster.url, "-e", f"where {high} -o json")
+    assert json.loads(where.out)["region"] == region(f"ctl why key {high}")
+
+
+def test_the_database_can_be_measured(cluster: Cluster, monkeypatch) -> None:
+    monkeypatch.setenv("FLAREDB_DATA", "database")
+    options = ["--seconds", "0.2", "--warm-up", "0", "--keys", "50", "--concurrency", "2", "--timeout", str(HANG_S)]
+    assert json.loads(flaredb(cluster, "bench", "mixed", *options, "-o", "json").stdout)["load"]["data"] == "database"
+    with cluster.connect() as raw:
+        assert raw.count(prefix=b"flaredb-bench/") == 0
+    assert done(cluster, "bench", "clean").startswith("50 keys below")
+    assert run("kv", "count", "--prefix", "flaredb-bench/", "-u", cluster.url).out == "0\n"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import itertools
 import json
+from types import SimpleNamespace
 
 import pytest
 
@@ -64,7 +65,7 @@ def test_the_only_cell_of_a_row_is_not_taken_for_headings_in_another_case(rig):
 def test_empty_columns_of_a_sheet_are_left_out(rig):
     ran = imported(rig, ",sku,,item\n,7,,crème\nnew,8,,rye\n", SKU)
     assert dict(rig.db.scan()) == OBJECTS
-    assert "line 3: column 1 has text but no heading" in ran.err
+    assert "line 3: column 1 has text but no name" in ran.err
 
 
 def test_a_key_may_be_json(rig):
@@ -95,7 +96,7 @@ READ = {
     "a wide empty row": ("key,value\n,,,\nrye,2\n", "", {b"rye": b"2"}, ""),
     "an empty column": (CLEAN.replace("\n", ",\n"), "", PAIRS, ""),
     "spaces after commas": ('key, value\nrye, "2,40"\noat, crème\n', "", PAIRS, ""),
-    "joined files": (CLEAN + '\ufeff"Key","Value"\noat,crème\n', "", PAIRS, "line 4: the headings are repeated"),
+    "joined files": (CLEAN + '\ufeff"Key","Value"\noat,crème\n', "", PAIRS, "line 4: the header row is repeated"),
     "headings among sorted rows": ("key,value\nb,1\nkey,value\nc,2\n", "", {b"b": b"1", b"c": b"2"}, "repeated"),
     "one more column": ("key,value,by\nrye,2,me\n", "", {b"rye": b"2"}, 'not imported: "by"'),
     "other headings": ("sku,item\n7,oat\n", "", {b"sku": b"item", b"7": b"oat"}, 'line 1: "sku,item" is taken as data'),
@@ -109,6 +110,13 @@ READ = {
     "objects with headings twice": ("sku,item\nsku,item\n7,crème\n", SKU, OBJECTS, "repeated"),
     "objects with mixed line ends": ("sku,item\n7,crème\r\n", SKU, OBJECTS, "line ends are mixed"),
     "data like a sep line": ("a,sku\nsep=,;\n", SKU, {b";": b'{"a":"sep=","sku":";"}'}, ""),
+    "a header in another case": ("item;SKU\noat;7\n", SKU, {b"7": b'{"item":"oat","SKU":"7"}'}, ""),
+    "the exact header first": ("SKU,sku\n6,7\n", SKU, {b"7": b'{"SKU":"6","sku":"7"}'}, ""),
+    "a cell like the key's name": ("SKU,of\n7,sku\n", SKU, {b"7": b'{"SKU":"7","of":"sku"}'}, ""),
+    "the same in skipped rows": ("SKU,of\n6,sku\n7,a\n", f"{SKU} --skip 2", {b"7": b'{"SKU":"7","of":"a"}'}, ""),
+    "skipped labels above the header": ("SKU,Name\nsku,item\n7,crème\n", f"{SKU} --skip 1", OBJECTS, ""),
+    "a rounded key in another case": ("a,SKU\nx,7.0\n", SKU, {b"7.0": b'{"a":"x","SKU":"7.0"}'}, "decimal point"),
+    "many delimiters in quotes": ('key,value\na,"""' + "," * 200_000 + '"\n', "", {b"a": b'"' + b"," * 200_000}, ""),
     "objects in UTF-16": ("sku,item\n7,crème\n".encode("utf-16"), SKU, OBJECTS, ""),
     "objects in cp1252": ("sku,item\n7,crème\n".encode("cp1252"), f"{SKU} --encoding cp1252", OBJECTS, ""),
 }
@@ -124,10 +132,13 @@ def test_a_file_is_read(data, options, rows, note, rig):
 
 
 REFUSED = {
-    "a title": ("Stock,\n" + CLEAN, "", "line 2: these look like headings"),
+    "a title": ("Stock,\n" + CLEAN, "", "line 2: this looks like the header row"),
     "a title above objects": ("Stock\nof May\n\nsku;item\n7;oat\n", SKU, "--skip 2"),
-    "a column twice": ("sku,fax,fax\n7,x,y\n", SKU, '2 columns have the heading "fax"'),
-    "another spelling": ("SKU;Item\n7;oat\n", SKU, 'no "sku", only SKU, Item'),
+    "a column twice": ("sku,fax,fax\n7,x,y\n", SKU, '2 columns are named "fax"'),
+    "another name": ("SKU no;Item\n7;oat\n", SKU, 'no "sku", only SKU no, Item'),
+    "two spellings": ("SKU;Sku\n7;8\n", SKU, '"SKU" and "Sku"'),
+    "a title in another case": ("SKU\nsku;item\n7;oat\n", SKU, "--skip 1"),
+    "a title above another case": ("Stock\nSKU;item\n7;oat\n", SKU, "--skip 1"),
     "two possible delimiters": ("rye;2,40\n", "", "commas or semicolons"),
     "the same below skipped headings": ("item;price\nrye;big;2,40\n", "--skip 1", "commas or semicolons"),
     "cp1252": ("sku,item\n7,crème\n".encode("cp1252"), SKU, "--encoding cp1252"),
@@ -136,6 +147,9 @@ REFUSED = {
     "a wrong encoding": (CLEAN.encode("utf-8-sig"), "--encoding cp1252", "byte order mark says utf-8"),
     "a cut character": ("key,value\nrye,2".encode("utf-16")[:-1], "", "line 2: this is not valid utf-16-le"),
     "endless columns": ("key,value\n" + "," * 100_000, "", "more than 100,000 columns"),
+    "the same behind a quoted cell": ('key,value\n"a",' + "," * 100_000, "", "more than 100,000 columns"),
+    "the same over many lines": ("key,value\n" + ('"\n"' + "," * 999) * 101, "", "more than 100,000 columns"),
+    "the same behind a stray quote": ('key,value\na"b' + "," * 100_000, "", "more than 100,000 columns"),
     "gzip": (gzip.compress(CLEAN.encode()), "", "gzip"),
     "a missing key": ("key;value\n;2\n", "", "the key is empty"),
     "mixed line ends": ("key,value\nrye,2\roat,\n", "", "one kind of line end"),
@@ -159,6 +173,46 @@ def test_a_file_is_refused(data, options, cause, rig):
 def test_wrong_options(options, cause, rig):
     ran = imported(rig, CLEAN, options)
     assert (ran.code, cause in ran.err) == (2, True)
+
+
+def test_a_field_of_json_in_another_case(rig):
+    ran = imported(rig, '{"SKU":7}\n{"Sku":1,"sku":8}\n{"SKU":9,"Sku":2}\n', SKU, "jsonl")
+    assert (list(rig.db.keys()), 'line 3: "sku" could mean "SKU" and "Sku"' in ran.err) == ([b"7", b"8"], True)
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "rows"),
+    [
+        ("key;value\nrye;2,40\noat;crème\n", "", PAIRS),
+        (CLEAN, "", PAIRS),
+        ("sep=;\nrye;2,40\noat;crème\n", "", PAIRS),
+        ("sku,item\n7,crème\n", SKU, OBJECTS),
+        ("a,b\t1\nc,d\t2\n", "", {b"a,b": b"1", b"c,d": b"2"}),
+        ("sku\n7,5\n", SKU, {b"7,5": b'{"sku":"7,5"}'}),
+    ],
+)
+def test_the_delimiter_of_a_tsv_is_detected_and_tabs_win(text, options, rows, rig, tmp_path):
+    (tmp_path / "stock.tsv").write_text(text, encoding="utf-8")
+    ran = rig.kv("import", str(tmp_path / "stock.tsv"), *options.split())
+    assert (ran.code, dict(rig.db.scan())) == (0, rows)
+
+
+@pytest.mark.parametrize("skip", [0, 3])
+@pytest.mark.parametrize("start", [b'"a"\n"b"', b'"a\n"'])
+def test_endless_columns_are_never_collected(start, skip, monkeypatch):
+    def watched(*arguments, **options):
+        for row in reader(*arguments, **options):
+            assert len(row) < 2_000_000
+            yield row
+
+    reader = csv_rows.csv.reader
+    lines = (b"key,value\n" + start.replace(b'"a"', b'"a",0') + b"," * 2_000_000 + b"\nc,1\n").splitlines(True)
+    monkeypatch.setattr(csv_rows, "csv", SimpleNamespace(**vars(csv_rows.csv) | {"reader": watched}))
+    if skip:
+        assert [entry.key for entry in read_entries(lines, "csv", False, skip)] == [b"c"]
+    else:
+        with pytest.raises(BadLine, match="line 3: more than 100,000 columns"):
+            list(read_entries(lines, "csv", False))
 
 
 def test_numbers_keep_their_digits(rig):

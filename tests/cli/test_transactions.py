@@ -20,7 +20,7 @@ def test_the_data_of_transactions_is_apart(rig: Rig) -> None:
     assert rig.done("get", "--txn", "k", "l", "-o", "tsv").splitlines()[1:] == ["k\tnew", "l\t2"]
     rig.done("delete", "--txn", "--prefix", "k", "--yes")
     assert (rig.done("count", "--txn"), rig.done("get", "k")) == ("1\n", "raw\n")
-    assert "without column families" in rig.kv("get", "--txn", "--cf", "lock", "k").err
+    assert "has no column families" in rig.kv("get", "--txn", "--cf", "lock", "k").err
     rig.done("put", "--txn", "--ttl", "1h", "k", "v")
     assert 3_000 < float(rig.done("ttl", "--txn", "k")) <= 3_600
 

@@ -129,9 +129,9 @@ def first_screen(cluster: LocalCluster, region_count: int, options: DemoOptions,
     endpoints = ", ".join(f'"{ports.address}"' for ports in plan.pds)
     scheme = "http" if certificates is None else "https"
     other_clients = (
-        f"            (or any TiKV client: RawClient.connect([{endpoints}]))"
+        f"  raw data  is separate, for TiKV's raw clients: RawClient.connect([{endpoints}])"
         if certificates is None
-        else f"  tls       first  . {certificates.environment}  which tells commands and clients their certificates"
+        else f"  tls       first run  . {certificates.environment}  to give commands and clients their certificates"
     )
     return [
         f"flaredb {__version__}   {pds} PD{'s' * (pds > 1)}, {count} store{'s' * (count > 1)}, {region_count} "
@@ -144,8 +144,8 @@ def first_screen(cluster: LocalCluster, region_count: int, options: DemoOptions,
         f"  data      {cluster.directory}   ({'kept' if kept else 'deleted on exit; --data-dir DIR keeps it'})",
         f"  logs      {cluster.directory}/*.log",
         "",
-        f'  python    import flaredb; db = flaredb.connect("{plan.pd_address}")',
-        '            db.put(b"hello", b"world"); print(db.get(b"hello"))',
+        f'  python    import flaredb; db = flaredb.open("{plan.pd_address}"); db.put(b"hello", b"world")',
+        f"  commands  export FLAREDB_URL={plan.pd_address} FLAREDB_DATA=database; flaredb kv get hello",
         other_clients,
         "",
         f"Ready in {took_s:.2f} s. Ctrl-C stops it.",

@@ -6,6 +6,7 @@ As in pd-ctl, the common options ``-u/--pd/--url`` and ``-o`` may stand anywhere
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ from click.core import ParameterSource
 
 from flaredb.cli.lazy import HintingGroup, LazyCommands
 from flaredb.cli.output import FORMS, Facts, Table, show
+from flaredb.model.errors import ConfigError
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -27,6 +29,10 @@ ENVIRONMENT = ("FLAREDB_URL", "FLAREDB_PD")
 """Environment variables with the cluster's address, used without --pd; the first one that is set counts."""
 
 DEFAULT_PD = "127.0.0.1:2379"
+
+DATA_VARIABLE = "FLAREDB_DATA"
+DATABASE, RAW = "database", "raw"
+"""The values of that variable and of --data."""
 
 
 @dataclass(slots=True)
@@ -51,10 +57,40 @@ class Session:
     """Paths of the certificates given as options, by parameter of a client's URL: ca, cert and key."""
 
     is_database: bool = False
-    """Data commands use the transactional data by default: --db was given, or a directory."""
+    """The location names a database: --db was given, or a directory."""
 
     may_create: bool = False
     """The command writes data, so it makes a database directory that is missing."""
+
+    data: str = ""
+    """The value of --data; "" if it was not given."""
+
+    default_data: str = field(default_factory=lambda: os.environ.get(DATA_VARIABLE, ""))
+    """The data to use if neither --data nor the location chooses; "" means raw data."""
+
+    @property
+    def uses_database(self) -> bool:
+        """Whether to use the database instead of raw data. Errors: ConfigError for an invalid FLAREDB_DATA."""
+        if self.default_data not in ("", DATABASE, RAW):
+            raise ConfigError(f'{DATA_VARIABLE} is "{self.default_data}": set it to {DATABASE} or {RAW}, or unset it')
+        if self.data:
+            return self.data == DATABASE
+        return self.is_database or self.default_data == DATABASE
+
+    def chosen_data(self, txn: bool | None) -> bool | None:
+        """True if the options choose the database, False if raw data, else None. ``txn``: --txn or --no-txn."""
+        if not self.data:
+            return txn
+        if txn is not None and txn != (self.data == DATABASE):
+            raise click.UsageError(f"--data {self.data} contradicts --{'txn' if txn else 'no-txn'}: leave one out")
+        return self.data == DATABASE
+
+    def stored_key(self, key: bytes) -> bytes:
+        """A key as the bounds of regions have it: those of the database are encoded. An open end stays empty."""
+        from flaredb.model.keys import encode_memcomparable
+
+        is_in_transaction = self.caller is not None and self.caller.txn is not None
+        return encode_memcomparable(key) if (self.uses_database or is_in_transaction) and key else key
 
     @property
     def addresses(self) -> str:
@@ -148,6 +184,20 @@ def _set_certificate(context: click.Context, option: click.Parameter, value: str
         context.ensure_object(Session).certificates[(option.name or "").removeprefix("tls_")] = value
 
 
+def _set_data(context: click.Context, _option: click.Parameter, value: str | None) -> None:
+    if value:
+        context.ensure_object(Session).data = value
+
+
+data_option = click.option(
+    "--data",
+    type=click.Choice((DATABASE, RAW)),
+    expose_value=False,
+    callback=_set_data,
+    help=f"which data to use  [default: the database with --db, else {DATA_VARIABLE}, else raw]",
+)
+"""For the commands that choose between the database and raw data."""
+
 _CERTIFICATE_OPTIONS = {
     "ca": (["--cacert", "--ca"], "certificate of the cluster's CA, for TLS; also FLAREDB_CA"),
     "cert": (["--cert"], "this client's certificate; also FLAREDB_CERT"),
@@ -155,7 +205,7 @@ _CERTIFICATE_OPTIONS = {
 }
 """Names and help by parameter of a client's URL."""
 
-_OPTIONS_WITH_VALUE = ("-u", "--pd", "--url", "--db", "-o", "--output", "--cacert", "--ca", "--cert", "--key")
+_OPTIONS_WITH_VALUE = ("-u", "--pd", "--url", "--db", "--data", "-o", "--output", "--cacert", "--ca", "--cert", "--key")
 
 
 def _url_option(is_root: bool) -> click.Option:
@@ -166,7 +216,7 @@ def _url_option(is_root: bool) -> click.Option:
         expose_value=False,
         callback=_set_urls,
         hidden=not is_root,
-        help=f"PD's address, several with commas between; also {ENVIRONMENT[0]}  [default: {DEFAULT_PD}]",
+        help=f"PD's addresses, separated by commas  [default: {ENVIRONMENT[0]}, else {DEFAULT_PD}]",
     )
 
 
@@ -177,7 +227,7 @@ def _database_option(is_root: bool) -> click.Option:
         expose_value=False,
         callback=_set_database,
         hidden=not is_root,
-        help="a database as flaredb.open takes it: its directory, or its cluster's URL",
+        help="the database to use: its directory, or the URL of its cluster",
     )
 
 
@@ -188,7 +238,7 @@ def _form_option(is_root: bool) -> click.Option:
         expose_value=False,
         callback=_set_form,
         hidden=not is_root,
-        help="form of the answer  [default: table on a terminal, else tsv]",
+        help="output format  [default: table on a terminal, else tsv]",
     )
 
 

@@ -29,10 +29,13 @@ _labels_option = click.option(
 @click.argument("hosts", metavar="[HOST HOST HOST]", nargs=-1)
 @_labels_option
 def grow(path: str, hosts: tuple[str, ...], labels: str) -> int:
-    """Make the database in DIR a cluster of three nodes, with its data in place, and run it as `flaredb node` does.
+    """Turn the database in DIR into a cluster of three nodes, and run it until Ctrl-C. The data is kept.
 
-    Without hosts, all nodes are on this machine. With them, this machine is the first: move DIR/node-2 and DIR/node-3
-    to the others, and run `flaredb node` on them there. HOST:PORT uses five ports from PORT on.
+    Close the database in all programs first. To start the cluster again later, run `flaredb node DIR`.
+
+    Without hosts, all nodes run on this machine. With hosts, this machine is the first one: move DIR/node-2 and
+    DIR/node-3 to the other two, and run `flaredb node` on them there. HOST:PORT uses five ports, starting
+    at PORT.
     """
     from flaredb.cli.startup import keep_files_private
     from flaredb.local import growing
@@ -44,13 +47,14 @@ def grow(path: str, hosts: tuple[str, ...], labels: str) -> int:
     return _serve(path, labels)
 
 
-@click.command(short_help="run the nodes of a directory that has grown")
+@click.command(short_help="start the nodes that grow has made")
 @click.argument("path", metavar="DIR")
 @_labels_option
 def node(path: str, labels: str) -> int:
-    """Run this machine's nodes of the cluster that `flaredb grow` has made, until SIGTERM.
+    """Run this machine's nodes of the cluster that `flaredb grow` has made, until Ctrl-C or SIGTERM.
 
-    A node is a member of PD and a store, configured by its pd.toml and store.toml. One that ends is started again.
+    A node is a store, which holds data, and a member of the placement driver (PD), which tracks where the data is.
+    Their settings are in store.toml and pd.toml. A process that exits is restarted.
     """
     return _serve(path, labels)
 

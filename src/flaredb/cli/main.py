@@ -24,11 +24,13 @@ from flaredb.cli.startup import begin_process, end_process
 from flaredb.cli.terminal import echo
 
 COMMANDS: Places = {
-    "demo": ("flaredb.cli.demo_command:demo", "start a whole cluster to try"),
-    "pd": ("flaredb.cli.pd_command:pd", "run one placement driver"),
-    "server": ("flaredb.cli.server_command:server", "run one store"),
+    "kv": ("flaredb.cli.kv.command:kv", "read and write data"),
+    "shell": ("flaredb.cli.shell.command:shell", "read and write data interactively"),
     "grow": ("flaredb.cli.grow_command:grow", "grow a database directory into a cluster of three"),
-    "node": ("flaredb.cli.grow_command:node", "run the nodes of a directory that has grown"),
+    "node": ("flaredb.cli.grow_command:node", "start the nodes that grow has made"),
+    "demo": ("flaredb.cli.demo_command:demo", "start a temporary cluster on this machine"),
+    "pd": ("flaredb.cli.pd_command:pd", "run one member of the placement driver (PD)"),
+    "server": ("flaredb.cli.server_command:server", "run one store"),
     "status": ("flaredb.cli.status.command:status", "show the cluster's health, and what failures it survives"),
     "top": ("flaredb.cli.top.command:top", "watch stores, regions, load and moves live"),
     "bench": ("flaredb.cli.bench.command:bench", "measure the speed of a cluster"),
@@ -36,8 +38,6 @@ COMMANDS: Places = {
     "ctl": ("flaredb.cli.ctl.command:ctl", "show a cluster in detail, and give it orders"),
     "backup": ("flaredb.cli.backup.command:backup", "back a cluster up while it serves, and restore it"),
     "disk": ("flaredb.cli.disk.command:disk", "read and repair the directory of a stopped store"),
-    "kv": ("flaredb.cli.kv.command:kv", "read and write data"),
-    "shell": ("flaredb.cli.shell.command:shell", "read and write data interactively"),
     "cert": ("flaredb.cli.cert_command:cert", "make certificates for TLS"),
     "config": ("flaredb.cli.config.command:config", "check and explain configuration files"),
     "completion": ("flaredb.cli.completion_command:completion", "complete commands in your shell"),
@@ -95,10 +95,19 @@ def _runs_itself(command: click.Command, rest: list[str]) -> bool:
 @click.version_option(__version__, prog_name="flaredb", message="%(prog)s %(version)s")
 @click.pass_context
 def cli(context: click.Context) -> None:
-    """FlareDB: a replicated key-value store that speaks TiKV's protocol.
+    """FlareDB: a transactional key-value database that starts as a directory and grows into a cluster.
 
-    `flaredb demo` starts a whole cluster on this machine. `flaredb kv` and `flaredb shell` read and write data.
-    `flaredb status` shows a cluster's health, and `flaredb doctor` how to fix it.
+    \b
+      flaredb kv put hello world --db ./shop    write to the database in ./shop, and create it if necessary
+      flaredb shell --db ./shop                 read and write it interactively
+      flaredb grow ./shop                       turn it into a cluster of three nodes
+      flaredb status --db ./shop                check its health
+
+    Programs open the same database with flaredb.open("./shop"). In place of the directory, both take the URL of a
+    cluster, such as flaredb://127.0.0.1:2379.
+
+    Without --db, commands use the cluster that FLAREDB_URL names. Set FLAREDB_DATA=database as well, or they use its
+    raw data, which is separate from the database and meant for TiKV's raw clients.
     """
     if context.invoked_subcommand is None:
         echo(context.get_help())

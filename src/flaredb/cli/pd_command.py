@@ -18,7 +18,7 @@ PLACES = {"cacert": "security.cacert-path", "split_keys": "bootstrap.split-keys"
     cls=LazyCommands,
     places={"recover": ("flaredb.cli.pd_recover:recover", "rebuild PD from what is left of it")},
     invoke_without_command=True,
-    short_help="run one placement driver",
+    short_help="run one member of the placement driver (PD)",
 )
 @click.option("--name", help="name of this member  [default: pd]")
 @click.option("--client-urls", metavar="URL", help="what to listen on  [default: http://127.0.0.1:2379]")

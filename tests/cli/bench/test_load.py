@@ -119,7 +119,7 @@ def test_lateness_of_the_load_itself_is_told() -> None:
 
 def test_sentences_for_people() -> None:
     assert describe(Load("scan", scan_rows=10)) == (
-        "scans of 10 rows of 128 B; 10,000 keys; 64 callers at a time, for 10 s after 2 s of warm-up"
+        "scans of 10 rows of 128 B; 10,000 keys of raw data; 64 callers at a time, for 10 s after 2 s of warm-up"
     )
     assert "2,000 calls due a second" in describe(Load("mixed", rate=2_000))
     second = results_of_two_seconds().seconds[1]

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE
-from flaredb.cli.grammar import RootCommand, Session, pass_session
+from flaredb.cli.grammar import RootCommand, Session, data_option, pass_session
 from flaredb.cli.terminal import echo, rewrite_line
 
 if TYPE_CHECKING:
-    from flaredb.aio import Client
+    from flaredb.aio import Client, Database
     from flaredb.cli.bench.load import Load, Results, Second
 
 CLEAN = "clean"
@@ -25,24 +25,27 @@ KEYS_MAX = 10**12
 @click.command(cls=RootCommand, short_help="measure the speed of a cluster")
 @click.argument("workload", type=click.Choice(["put", "get", "mixed", "scan", CLEAN]))
 @click.option("--concurrency", type=click.IntRange(1, 100_000), metavar="N", help="callers at a time  [default: 64]")
-@click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="open loop: calls due a second")
+@click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="calls per second (open loop)")
 @click.option("--keys", type=click.IntRange(1, KEYS_MAX), default=10_000, show_default=True, metavar="N")
 @click.option("--value-bytes", type=click.IntRange(0), default=128, show_default=True, metavar="N")
 @click.option("--seconds", type=click.FloatRange(min=0, min_open=True), default=10.0, show_default=True, metavar="S")
 @click.option("--warm-up", "warm_up_s", type=click.FloatRange(min=0), default=2.0, show_default=True, metavar="S")
-@click.option("--read-percent", type=click.FloatRange(0, 100), metavar="P", help="of mixed: gets  [default: 50]")
-@click.option("--scan-rows", type=click.IntRange(1), metavar="N", help="of scan: rows of each  [default: 100]")
+@click.option("--read-percent", type=click.FloatRange(0, 100), metavar="P", help="gets in mixed  [default: 50]")
+@click.option("--scan-rows", type=click.IntRange(1), metavar="N", help="rows of each scan  [default: 100]")
 @click.option("--timeout", type=click.FloatRange(min=0, min_open=True), default=5.0, show_default=True, metavar="S")
 @click.option("--name", default="default", show_default=True, help="its keys are below flaredb-bench/NAME/")
-@click.option("--seed", type=int, default=1, show_default=True, help="same seed, same keys and values")
+@click.option("--seed", type=int, default=1, show_default=True, help="seed for keys and values")
 @click.option("--cleanup", is_flag=True, help="delete what was written, at the end")
+@data_option
 @pass_session
 def bench(session: Session, /, workload: str, name: str, timeout: float, cleanup: bool, **numbers: Any) -> int:
-    """Measure the speed of a cluster by put, get, mixed (gets and puts) or scan; clean deletes what earlier runs left.
+    """Measure the speed of the database or of raw data.
 
-    Without --rate each of --concurrency callers asks again once it is answered (closed loop). With --rate calls are due
-    at fixed times, whatever the answers take, and latencies count from then (open loop); --concurrency is then the most
-    calls under way, by default 1024.
+    The workloads are put, get, mixed (gets and puts) and scan; clean deletes the keys that earlier runs have left.
+
+    Without --rate, each of --concurrency callers sends its next call when the last one is answered (closed loop). With
+    --rate, calls are due at fixed times, and latencies count from those times (open loop). --concurrency then limits
+    the calls in flight, by default to 1024.
 
     Only keys below flaredb-bench/NAME/ are written or deleted. get, mixed and scan write all --keys first. The exit
     status is 1 if any call failed or could not be sent in time.
@@ -57,7 +60,8 @@ def bench(session: Session, /, workload: str, name: str, timeout: float, cleanup
     from flaredb.cli.bench.load import CLOSED_CONCURRENCY, OPEN_CONCURRENCY, Load
 
     given.setdefault("concurrency", OPEN_CONCURRENCY if "rate" in given else CLOSED_CONCURRENCY)
-    return _run_loop(_bench(session, Load(workload, name=name, **given), timeout, cleanup))
+    load = Load(workload, name=name, is_database=session.uses_database, **given)
+    return _run_loop(_bench(session, load, timeout, cleanup))
 
 
 def _run_loop(work: object) -> int:
@@ -72,11 +76,12 @@ def _run_loop(work: object) -> int:
 
 
 async def _bench(session: Session, load: Load, timeout: float, cleanup: bool) -> int:
-    from flaredb.aio import connect
+    from flaredb.aio import Database, connect
     from flaredb.cli.bench.run import clean
     from flaredb.cli.kv.calls import unreachable
 
-    async with connect(session.addresses, timeout=timeout) as db:
+    async with connect(session.addresses, timeout=timeout) as client:
+        db = Database(client) if load.is_database else client
         try:
             await db.get(load.prefix)
         except ConnectionError as error:
@@ -95,13 +100,13 @@ async def _bench(session: Session, load: Load, timeout: float, cleanup: bool) ->
             rows = await clean(db, load.prefix)
             _tell(f"{rows:,} keys below {load.prefix!r} deleted")
         else:
-            _tell(f"its keys stay below {load.prefix!r}; flaredb bench clean{_name_option(load)} deletes them")
+            _tell(f"its keys stay below {load.prefix!r}; {_clean_command(session, load)} deletes them")
     if was_broken_off:
         return EXIT_INTERRUPTED
     return EXIT_FAILURE if results.failed or results.unsent or not results.done else EXIT_DONE
 
 
-async def _fill(db: Client, load: Load) -> None:
+async def _fill(db: Client | Database, load: Load) -> None:
     from flaredb.cli.bench.run import fill
 
     watched = sys.stderr.isatty()
@@ -115,7 +120,7 @@ async def _fill(db: Client, load: Load) -> None:
     rewrite_line(written, is_last=True) if watched else _tell(written)
 
 
-async def _measure(db: Client, load: Load) -> tuple[Results, bool]:
+async def _measure(db: Client | Database, load: Load) -> tuple[Results, bool]:
     from flaredb.cli.bench.report import describe, second_line
     from flaredb.cli.bench.run import Runner
 
@@ -155,5 +160,6 @@ def _tell(text: str) -> None:
     echo(text, err=True)
 
 
-def _name_option(load: Load) -> str:
-    return "" if load.name == "default" else f" --name {load.name}"
+def _clean_command(session: Session, load: Load) -> str:
+    name = "" if load.name == "default" else f" --name {load.name}"
+    return f"flaredb bench clean{name}" + (f" --data {session.data}" if session.data else "")

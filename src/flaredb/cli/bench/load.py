@@ -38,6 +38,7 @@ class Load:
     scan_rows: int = 100
     name: str = "default"
     seed: int = 1
+    is_database: bool = False
 
     @property
     def prefix(self) -> bytes:

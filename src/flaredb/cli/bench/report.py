@@ -24,7 +24,8 @@ def describe(load: Load) -> str:
         "scan": f"scans of {load.scan_rows:,} rows of {load.value_bytes:,} B",
     }[load.workload]
     how = f"{load.rate:,.0f} calls due a second" if load.rate else f"{count(load.concurrency, 'caller')} at a time"
-    return f"{what}; {load.keys:,} keys; {how}, for {load.seconds:g} s after {load.warm_up_s:g} s of warm-up"
+    keys = f"{load.keys:,} keys {'in the database' if load.is_database else 'of raw data'}"
+    return f"{what}; {keys}; {how}, for {load.seconds:g} s after {load.warm_up_s:g} s of warm-up"
 
 
 def result_table(results: Results) -> Table:
@@ -72,6 +73,7 @@ def result_json(load: Load, results: Results) -> dict[str, Any]:
     return {
         "load": {
             "workload": load.workload,
+            "data": "database" if load.is_database else "raw",
             "loop": "open" if load.rate else "closed",
             "rate_per_s": load.rate or None,
             "concurrency": load.concurrency,

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from time import perf_counter
 
-from flaredb.aio import Client
+from flaredb.aio import Client, Database
 from flaredb.cli.bench.load import Call, Calls, Load, Results, Second, batches
 from flaredb.client.core.errors import ClientError
 
@@ -21,7 +21,7 @@ Tell = Callable[[int, Second], None]
 """Called after each second with its number, from 1 on, and its results."""
 
 
-async def fill(db: Client, load: Load, told: Callable[[int], None]) -> None:
+async def fill(db: Client | Database, load: Load, told: Callable[[int], None]) -> None:
     """Write every row; ``told`` is called with the number written so far. Errors: ClientError."""
     pieces = batches(load, Calls(load))
     written = 0
@@ -38,10 +38,12 @@ async def fill(db: Client, load: Load, told: Callable[[int], None]) -> None:
             group.create_task(filler())
 
 
-async def clean(db: Client, prefix: bytes) -> int:
+async def clean(db: Client | Database, prefix: bytes) -> int:
     """Delete all rows below a prefix and return their number. Errors: ClientError."""
     rows = await db.count(prefix=prefix, timeout=60)
-    if rows:
+    if rows and isinstance(db, Database):
+        await db.delete_range(prefix=prefix, in_batches=True, timeout=60)
+    elif rows:
         await db.delete_range(prefix=prefix, idempotent=True, timeout=60)
     return rows
 
@@ -51,7 +53,7 @@ class Runner:
 
     def __init__(
         self,
-        db: Client,
+        db: Client | Database,
         load: Load,
         tell: Tell,
         now_s: Callable[[], float] = perf_counter,

@@ -9,7 +9,7 @@ import click
 from flaredb.cli.ctl.operator_view import operator_facts, operator_table
 from flaredb.cli.ctl.waiting import DEFAULT_TIMEOUT_S, order_and_wait
 from flaredb.cli.flags import waiting_options
-from flaredb.cli.grammar import ID, CommonGroup, Session, pass_session
+from flaredb.cli.grammar import ID, CommonGroup, Session, data_option, pass_session
 from flaredb.cli.notation import KEYS
 from flaredb.cli.output import Column, Table
 from flaredb.status.operator_line import ended_operator
@@ -106,6 +106,7 @@ _order(
 @click.argument("region_id", metavar="REGION", type=ID)
 @click.option("--policy", type=click.Choice(POLICIES), help="how to find where to cut  [default: scan]")
 @click.option("--keys", type=KEYS, metavar="K1,K2", help="cut at these keys (policy usekey)")
+@data_option
 @wait_options
 @pass_session
 def split_region(
@@ -120,7 +121,7 @@ def split_region(
         "name": "split-region",
         "region_id": region_id,
         "policy": "usekey" if keys else policy or "scan",
-        "keys": [key.hex() for key in keys or ()],
+        "keys": [session.stored_key(key).hex() for key in keys or ()],
     }
     give(session, body, wait, timeout_s)
 

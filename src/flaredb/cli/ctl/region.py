@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from flaredb.cli.ctl.operator import split_region
-from flaredb.cli.grammar import ID, CommonGroup, Session, pass_session
+from flaredb.cli.grammar import ID, CommonGroup, Session, data_option, pass_session
 from flaredb.cli.notation import KEY
 from flaredb.cli.output import Column, Facts, Table
 from flaredb.model.keys import format_bounds
@@ -52,13 +52,14 @@ def show_region(session: Session, region_id: int | None) -> None:
 
 
 @region.command("key")
-@click.option("--format", "form", type=click.Choice(["raw", "hex"]), help="read KEY as pd-ctl does  [default: raw]")
+@click.option("--format", "form", type=click.Choice(["raw", "hex"]), help="KEY is as stored, as for pd-ctl")
 @click.argument("key")
+@data_option
 @pass_session
 def region_of_key(session: Session, form: str | None, key: str) -> None:
     """The region that holds a key."""
     read: bytes = KEY.convert(f"hex:{key}" if form == "hex" else key, None, click.get_current_context())
-    answer = session.pd.region_of(read)
+    answer = session.pd.region_of(read if form else session.stored_key(read))
     session.show(answer.raw, _facts(answer))
 
 
@@ -66,10 +67,11 @@ def region_of_key(session: Session, form: str | None, key: str) -> None:
 @click.argument("start", type=KEY)
 @click.argument("end", type=KEY, required=False)
 @click.argument("limit", type=click.IntRange(min=1), default=LIST_DEFAULT)
+@data_option
 @pass_session
 def region_keys(session: Session, start: bytes, end: bytes | None, limit: int) -> None:
     """Regions from the one with a key on, in order."""
-    _show_list(session, session.pd.regions_between(start, end or b"", limit))
+    _show_list(session, session.pd.regions_between(session.stored_key(start), session.stored_key(end or b""), limit))
 
 
 @region.command("scan")

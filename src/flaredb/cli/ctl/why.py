@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from flaredb.cli.grammar import ID, CommonGroup, Session, pass_session
+from flaredb.cli.grammar import ID, CommonGroup, Session, data_option, pass_session
 from flaredb.cli.notation import KEY
 from flaredb.cli.output import Prose
 from flaredb.status.pd_http import key_path
@@ -34,10 +34,11 @@ def why_store(session: Session, store_id: int) -> None:
 
 @why.command("key")
 @click.argument("key", type=KEY)
+@data_option
 @pass_session
 def why_key(session: Session, key: bytes) -> None:
     """As region, for the region that holds a key."""
-    _show(session, f"/why/key/{key_path(key)}")
+    _show(session, f"/why/key/{key_path(session.stored_key(key))}")
 
 
 def _show(session: Session, path: str) -> None:

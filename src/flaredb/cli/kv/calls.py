@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from flaredb.cli.flags import SECONDS
-from flaredb.cli.grammar import ENVIRONMENT, CommonCommand, Session, is_directory, pass_session
+from flaredb.cli.grammar import ENVIRONMENT, CommonCommand, Session, data_option, is_directory, pass_session
 from flaredb.cli.kv.caller import Caller, Work
 from flaredb.cli.startup import closed_streams, loading
 from flaredb.model.errors import FlareDBError
@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from flaredb.client.core.limits import ClientOptions
 
 FAMILIES = ("default", "lock", "write")
-TXN_HELP = "use the data of databases and transactions, or the plain data  [default: --txn with --db]"
+NO_FAMILIES = "the database has no column families: leave --cf out, or use --data raw"
+TXN_HELP = "the same as --data database / --data raw"
 
 
 @dataclass(slots=True)
@@ -138,19 +139,21 @@ def data_command(
     """Decorator that makes a command of an async function.
 
     The function takes a Call and the command's own parameters and returns the exit status. Its ValueErrors, which mean
-    invalid arguments, are shown as usage errors. ``has_txn``: with the option --txn, or on a database, its ``db`` is
-    the database. ``creates``: it makes a database directory that is missing. With a parameter ``dry_run`` that is
+    invalid arguments, are shown as usage errors. ``has_txn``: its ``db`` is the database if the options choose
+    that. ``creates``: it makes a database directory that is missing. With a parameter ``dry_run`` that is
     true, it opens no directory, and its ``db`` may be None.
     """
 
     def decorate(work: DataCommand) -> click.Command:
+        @data_option
         @click.option("--timeout", "timeout_s", type=SECONDS, help="deadline of each call  [default: 5s]")
-        @click.option("--cf", type=click.Choice(FAMILIES), help="column family  [default: default]")
+        @click.option("--cf", type=click.Choice(FAMILIES), help="column family of raw data  [default: default]")
         @pass_session
         @functools.wraps(work)
         def run(
             session: Session, /, timeout_s: float | None, cf: str | None, txn: bool | None = None, **parameters: Any
         ) -> int | None:
+            uses_database, txn = session.uses_database, session.chosen_data(txn)
             caller: Caller = session.caller or OneCall(session.location)
             if caller.addresses != session.location:
                 raise click.UsageError(f"this shell stays with its cluster at {caller.addresses}: leave --pd out")
@@ -160,13 +163,15 @@ def data_command(
 
                 served(session.location, create=True)
             if txn is False and caller.txn is not None:
-                raise click.UsageError("--no-txn cannot be used in a transaction")
+                raise click.UsageError("a transaction cannot use raw data: commit it or roll it back")
 
             async def working(db: Any) -> int | None:
                 if caller.txn is not None:
                     return await work(Call(caller.txn, session, cf, timeout_s, db, True), **parameters)
-                if not (has_txn and (session.is_database if txn is None else txn)):
+                if not (has_txn and (uses_database if txn is None else txn)):
                     return await work(Call(db, session, cf, timeout_s, db), **parameters)
+                if cf not in (None, "default"):
+                    raise click.UsageError(NO_FAMILIES)
                 from flaredb.client.database.aio_database import Database
 
                 return await work(Call(Database(db), session, cf, timeout_s, db, True), **parameters)
@@ -194,7 +199,7 @@ def unreachable(addresses: str, error: Exception) -> Unreachable:
     """The error to show if the cluster cannot be reached. It names what listens there instead of PD, if known."""
     if is_directory(addresses):
         return Unreachable(str(error))
-    text = f"{addresses.partition('?')[0]}: {error}; name PD's address by --pd or {ENVIRONMENT[0]}"
+    text = f"{addresses.partition('?')[0]}: {error}; name PD's address with --pd or {ENVIRONMENT[0]}"
     return Unreachable(strangers_at(addresses) or text)
 
 

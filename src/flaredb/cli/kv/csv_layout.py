@@ -7,7 +7,7 @@ import csv
 import json
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from flaredb.cli.kv.exact_json import printable
@@ -31,6 +31,8 @@ Note = Callable[[str, int, str], None]
 """Is told of a doubt: its topic, the line, and a sentence."""
 
 _Rows = list[tuple[int, list[str]]]
+_Place = tuple[str, int]
+"""A delimiter, and the index of one of the rows that it gives."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,9 @@ class Reading:
     note: Note
     has_quotes: bool = True
     """False: a quote is text like any other character."""
+
+    prefers_tabs: bool = False
+    """The file's name says tsv, so tabs separate its columns unless most lines have none."""
 
     @property
     def quote(self) -> str | None:
@@ -83,6 +88,20 @@ def folded(cell: str) -> str:
     return (cell[1:].strip('"') if cell.startswith("\ufeff") else cell).strip().lower()
 
 
+def columns_named(wanted: str, names: Collection[str]) -> list[str]:
+    """The name that is exactly ``wanted``; or else all that differ from it only in case and surrounding spaces."""
+    for name in (wanted, wanted.strip()):
+        if name in names:
+            return [name]
+    loosely = wanted.strip().casefold()
+    return [name for name in names if name.strip().casefold() == loosely]
+
+
+def ambiguous(wanted: str, names: list[str]) -> str:
+    """The error for a result of :func:`columns_named` with several names."""
+    return f'"{wanted}" could mean "{names[0]}" and "{names[1]}": give --key-column one of them exactly'
+
+
 def trimmed(row: list[str], width: int) -> list[str]:
     """A row without the empty cells at its end beyond ``width``."""
     end = len(row)
@@ -95,19 +114,27 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
     """The layout of a file that begins with the lines ``head``. Errors: BadFile."""
     sep = SEP_LINE.fullmatch(head[0]) if head else None
     named = reading.delimiter or (sep[1] if sep else None)
+    lines = [line for line in head if line.strip()]
+    if not named and reading.prefers_tabs and sum("\t" in line for line in lines) * 2 > len(lines):
+        named = "\t"
     if not named and not reading.skip:
         _check_not_json(head)
     before = 1 if sep else 0
-    tables = {delimiter: _rows(head, before, delimiter, reading.quote) for delimiter in named or DELIMITERS}
+    marks = named or sorted(DELIMITERS, key=lambda mark: reading.prefers_tabs and mark != "\t")
+    tables = {delimiter: _rows(head, before, delimiter, reading.quote) for delimiter in marks}
     # If commas make a pair of every row, what other delimiters find further down is inside a value.
     are_pairs = not named and reading.key_field is None and all(len(row) == 2 for _, row in tables[","])
-    found = [
-        (rows[at][0], len(rows[at][1]) == 1, order, delimiter, at)
-        for order, (delimiter, rows) in enumerate(tables.items())
-        if (at := _headings_at(rows, reading)) is not None and not (at and are_pairs and delimiter != ",")
-    ]
-    if found:
-        *_, delimiter, at = min(found)
+
+    def first_header(is_exact: bool) -> _Place | None:
+        found = [
+            (rows[at][0], len(rows[at][1]) == 1, order, delimiter, at)
+            for order, (delimiter, rows) in enumerate(tables.items())
+            if (at := _headings_at(rows, reading, is_exact)) is not None and not (at and are_pairs and delimiter != ",")
+        ]
+        return min(found)[3:] if found else None
+
+    if header := _likelier(first_header(True), first_header(False), tables, reading):
+        delimiter, at = header
         return _with_headings(head, tables[delimiter], at, delimiter, reading)
     if reading.key_field is not None and all(tables.values()):
         line, row = max((rows[0] for rows in tables.values()), key=lambda first: len(first[1]))
@@ -119,7 +146,7 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
     delimiter = named or _delimiter_of_pairs(tables, reading)
     for line, row in tables[delimiter][:1]:
         if line > reading.skip and _may_start_with_headings(tables[delimiter]):
-            text = f'"{delimiter.join(row)[:80]}" is taken as data; if it is a heading, use --skip {line}'
+            text = f'"{delimiter.join(row)[:80]}" is taken as data; if it is a header row, use --skip {line}'
             reading.note("headings", line, f"{text} or --key-column")
     return Layout(delimiter, ["key", "value"], before)
 
@@ -156,11 +183,26 @@ def _rows(head: list[str], before: int, delimiter: str, quote: str | None) -> _R
     return rows
 
 
-def _headings_at(rows: _Rows, reading: Reading) -> int | None:
+def _likelier(exact: _Place | None, loose: _Place | None, tables: dict[str, _Rows], reading: Reading) -> _Place | None:
+    """The header row, of the first row that has the key's name exactly and the first that has it in any case.
+
+    The loose one is a title if it is narrower, and a row of labels if it is skipped and has the name in the same
+    column. Otherwise the exact one is data, in which a cell happens to be that name.
+    """
+    if exact is None or loose is None or exact == loose or reading.key_field is None:
+        return exact or loose
+    (_, below), (line, above) = (tables[delimiter][at] for delimiter, at in (exact, loose))
+    below, above = (_names(trimmed(row, 0), reading) for row in (below, above))
+    columns = {row.index(name) for row in (below, above) for name in columns_named(reading.key_field, row)[:1]}
+    return exact if len(below) > len(above) or (line <= reading.skip and len(columns) == 1) else loose
+
+
+def _headings_at(rows: _Rows, reading: Reading, is_exact: bool) -> int | None:
     for at, (_, row) in enumerate(rows):
         names = set(_names(row, reading))
         if reading.key_field is not None:
-            if reading.key_field in names or reading.key_field.strip() in names:
+            found = columns_named(reading.key_field, names)
+            if found and (not is_exact or found[0].strip() == reading.key_field.strip()):
                 return at
         elif (names & {"key", "key_hex"} and names & {"value", "value_hex"}) or (not at and names <= FIELDS):
             return at
@@ -177,13 +219,15 @@ def _with_headings(head: list[str], rows: _Rows, at: int, delimiter: str, readin
     line, row = rows[at]
     if at and (above := rows[at - 1][0]) > reading.skip:
         raise BadFile(
-            line, f"these look like headings, below a title or other lines: leave those out by --skip {above}"
+            line, f"this looks like the header row, below a title or other lines: leave those out with --skip {above}"
         )
     _check_decoded(line, row)
     names = _names(trimmed(row, 0), reading)
     for name, times in Counter(names).items():
         if name and times > 1:
-            raise BadFile(line, f'{times} columns have the heading "{name}": give each its own')
+            raise BadFile(line, f'{times} columns are named "{name}": give each its own name')
+    if reading.key_field is not None and len(keys := columns_named(reading.key_field, names)) > 1:
+        raise BadFile(line, ambiguous(reading.key_field, keys))
     written = head[line - 1]
     if reading.key_field is not None and reading.is_plain:
         exact = next(csv.reader([written], delimiter=delimiter, quotechar=reading.quote))[: len(names)]
@@ -194,7 +238,7 @@ def _with_headings(head: list[str], rows: _Rows, at: int, delimiter: str, readin
         if others := [f'"{name}"' for name in names if name not in FIELDS]:
             reading.note("columns", line, f"not imported: {', '.join(others)[:200]}; --key-column keeps all columns")
     elif gaps or written.startswith(" ") or any(cell != cell.strip() for cell in row):
-        where = "around headings and after delimiters" if is_spaced else "around headings"
+        where = "around column names and after delimiters" if is_spaced else "around column names"
         reading.note("spaced", line, f"spaces {where} are left out; --plain keeps them")
     return Layout(delimiter, names, line, True, is_spaced)
 
@@ -216,7 +260,7 @@ def _delimiter_of_pairs(tables: dict[str, _Rows], reading: Reading) -> str:
             len(row) > 1 for _, row in tables[other]
         ):
             marks = f"{DELIMITERS[best]} or {DELIMITERS[other]}"
-            raise BadFile(line, f"{marks} may separate the columns: say which by --delimiter")
+            raise BadFile(line, f"{marks} may separate the columns: say which with --delimiter")
     if best != "," or sum(len(rows) == len(pairs[best]) for rows in pairs.values()) > 1:
         reading.note("delimiter", line, f"columns are split at {DELIMITERS[best]}; --delimiter chooses")
     return best

@@ -11,7 +11,7 @@ import itertools
 import re
 from collections.abc import Iterable, Iterator
 
-from flaredb.cli.kv.csv_layout import Layout, Note, Reading, find_layout, folded, trimmed, unescaped
+from flaredb.cli.kv.csv_layout import Layout, Note, Reading, columns_named, find_layout, folded, trimmed, unescaped
 from flaredb.cli.kv.lines import LINE_BYTES_MAX, NAME_ENCODING, BadLine
 from flaredb.model.keys import parse_key
 from flaredb.status.words import count
@@ -25,8 +25,10 @@ _EXPORT_STARTS = {b"key,value\n": "", b"key_hex,value_hex\n": "hex:"}
 _RETURN = "\ud800"
 """Stands for a carriage return inside a line, which the csv module refuses without quotes. UTF-8 cannot have it."""
 
+_QUOTES = re.compile('"+')
 _ROUNDED = re.compile(r"-?\d(?:[.,]\d+)?E\+[1-9]\d")
 _WITH_POINT = re.compile(r"\d+\.0")
+_TOO_WIDE = f"more than {COLUMNS_MAX:,} columns"
 _TOTALS = ("total", "totals", "grand total", "sum")
 
 Row = tuple[int, list[str]]
@@ -52,7 +54,7 @@ def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, d
         fields = dict(zip(names, map(unescaped, row) if has_escapes else row, strict=True))
         for at in gaps:
             if row[at].strip():
-                raise BadLine(line, f"column {at + 1} has text but no heading: give it one")
+                raise BadLine(line, f"column {at + 1} has text but no name in the header row: give it one")
             fields.pop("", None)
         yield line, fields
     if last is not None and folded(last[1][0]).rstrip(":") in _TOTALS:
@@ -61,12 +63,12 @@ def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, d
 
 def _misfit(row: list[str], layout: Layout) -> str:
     if not layout.names:
-        return f"there are no headings in the first {HEAD_LINES} lines"
+        return f"there is no header row in the first {HEAD_LINES} lines"
     reason = f"{count(len(row), 'column')}, not {len(layout.names)} ({', '.join(layout.names)})"
     if row[0].startswith("```"):
         return f"{reason}: remove this Markdown code fence"
     if len(row) > len(layout.names):
-        more = ", or add a heading" if layout.has_headings else ", or import a table with headings by --key-column"
+        more = ", or add a column to the header row" if layout.has_headings else ", or use --key-column"
         return f"{reason}: put quotes around a text with {layout.delimiter!r}{more}"
     return f"{reason}; check --delimiter" if len(row) == 1 and re.search(r"[,;\t|:= ]", row[0]) else reason
 
@@ -101,10 +103,10 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
     ``may_be_exported``: as objects by version 0.2, which wrote carriage returns without quotes.
     """
     number = ended = layout.lines_before
-    row_bytes, has_return, width = 0, False, len(layout.names)
+    row_bytes, delimiters, has_return, width = 0, 0, False, len(layout.names)
 
     def texts() -> Iterator[str]:
-        nonlocal number, row_bytes, has_return
+        nonlocal number, row_bytes, delimiters, has_return
         for line in lines:
             number += 1
             row_bytes += len(line)
@@ -117,9 +119,17 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
                 raise BadLine(number, f"this is no UTF-8: {NAME_ENCODING}") from error
             if layout.delimiter == "\t" and reading.has_quotes and (text.startswith('"') or '\t"' in text):
                 reading.note("quotes", number, "quotes around a cell are removed, as in csv; --no-quotes keeps them")
-            if number == ended + 1 > reading.skip and (len(text) >= COLUMNS_MAX or "\r" in text or _RETURN in text):
+            if (is_continued := number > ended + 1) or len(text) >= COLUMNS_MAX:
+                # The csv module would collect all cells first. A short first line is counted after it has.
+                found, is_open = _delimiters(text, is_continued, layout, reading, number <= reading.skip)
+                delimiters += found
+                if number <= reading.skip:
+                    text = '"\n' if is_open != is_continued else "\n"
+                elif delimiters >= COLUMNS_MAX:
+                    raise BadLine(number, _TOO_WIDE)
+            if number == ended + 1 > reading.skip and ("\r" in text or _RETURN in text):
                 unquoted = text.partition('"')[0] if reading.has_quotes else text
-                _check_unquoted(number, unquoted, layout, reading.note, may_be_exported)
+                _note_returns(number, unquoted, reading.note, may_be_exported)
             has_return = has_return or _RETURN in text
             yield text
 
@@ -127,7 +137,7 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
         texts(), delimiter=layout.delimiter, quotechar=reading.quote, skipinitialspace=layout.is_spaced, strict=True
     )
     while True:
-        ended, row_bytes, has_return = number, 0, False
+        ended, row_bytes, delimiters, has_return = number, 0, 0, False
         try:
             row = next(reader)
         except StopIteration:
@@ -137,6 +147,8 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
                 continue
             advice = f"check the quotes from line {ended + 1:,} on, or use --no-quotes if all quotes are text"
             raise BadLine(number, f"this is no csv: {error}; {advice}".replace("\t", "\\t")) from error
+        if len(row) > COLUMNS_MAX and number > reading.skip:
+            raise BadLine(number, _TOO_WIDE)
         if has_return:
             if len(row) > width and number > reading.skip and any(_RETURN in cell for cell in row[width - 1 :]):
                 raise BadLine(number, "too many columns around a carriage return: save with one kind of line end")
@@ -144,9 +156,28 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
         yield number, row
 
 
-def _check_unquoted(line: int, text: str, layout: Layout, note: Note, may_be_exported: bool) -> None:
-    if text.count(layout.delimiter) >= COLUMNS_MAX:
-        raise BadLine(line, f"more than {COLUMNS_MAX:,} columns")
+def _delimiters(text: str, is_open: bool, layout: Layout, reading: Reading, to_end: bool) -> tuple[int, bool]:
+    """The number of delimiters outside quotes in a line, and whether it ends inside quotes.
+
+    ``is_open``: it begins inside quotes. Unless ``to_end``, counting stops at COLUMNS_MAX.
+    """
+    opening = re.compile(f'(?:^|{re.escape(layout.delimiter)}){" *" * layout.is_spaced}"')
+    found = at = 0
+    while to_end or found < COLUMNS_MAX:
+        if not is_open:
+            quote = opening.search(text, at) if reading.has_quotes else None
+            found += text.count(layout.delimiter, at, quote.end() if quote else None)
+            if quote is None:
+                break
+            at = quote.end()
+        closing = next((run for run in _QUOTES.finditer(text, at) if (run.end() - run.start()) % 2), None)
+        if closing is None:
+            return found, True
+        at, is_open = closing.end(), False
+    return found, False
+
+
+def _note_returns(line: int, text: str, note: Note, may_be_exported: bool) -> None:
     if _RETURN in text:
         note("return", line, "a carriage return inside the line is kept as text")
     if may_be_exported and text.endswith("\r\n"):
@@ -161,7 +192,7 @@ class _Sieve:
         self._reading = reading
         self._headings = [folded(name) for name in layout.names]
         self._starts = {"", "sep=", *self._headings}
-        keys = ("key_hex", "key") if reading.key_field is None else (reading.key_field,)
+        keys = ("key_hex", "key") if reading.key_field is None else columns_named(reading.key_field, layout.names)
         self._key_at = next((layout.names.index(name) for name in keys if name in layout.names), 0)
 
     def data(self, rows: Iterator[Row], notation: str | None) -> Iterator[Row]:
@@ -220,13 +251,13 @@ class _Sieve:
         note = self._reading.note
         if structure := self._structure(row):
             if structure == "headings":
-                raise BadLine(line, "these look like the headings of another table: import it as a file of its own")
+                raise BadLine(line, "this looks like the header row of another table: import it as a file of its own")
             if structure == "repeated":
-                note(structure, line, "the headings are repeated, and left out")
+                note(structure, line, "the header row is repeated, and left out")
             return False
         if len(row) == len(self._headings):
             if row[0].startswith("\ufeff") and not self._reading.is_plain:
-                raise BadLine(line, "a byte order mark, as where files were joined: remove it, or keep it by --plain")
+                raise BadLine(line, "a byte order mark, as where files were joined: remove it, or keep it with --plain")
             key = row[self._key_at]
             if not key and self._reading.key_field is None and "key_hex" not in self._headings:
                 raise BadLine(line, "the key is empty; if that is meant, write b''")

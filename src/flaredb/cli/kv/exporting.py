@@ -35,12 +35,12 @@ _Timed = tuple[bytes, bytes, int | None]
 @data_command("export")
 @click.argument("name", metavar="FILE", shell_complete=complete_files)
 @range_options
-@click.option("--format", "form", type=click.Choice(FORMATS), help="of the file  [default: as its name ends]")
-@click.option("--limit", type=click.IntRange(min=1), metavar="N", help="at most N pairs")
-@click.option("--hex", "is_hex", is_flag=True, help="key_hex and value_hex instead of key and value")
+@click.option("--format", "form", type=click.Choice(FORMATS), help="file format  [default: by the file's extension]")
+@click.option("--limit", type=click.IntRange(min=1), metavar="N", help="export at most N keys")
+@click.option("--hex", "is_hex", is_flag=True, help="write key_hex and value_hex instead of key and value")
 @click.option("--objects", "are_objects", is_flag=True, help="values are JSON objects: write their fields as columns")
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
-@click.option("--expiry", "has_expiry", is_flag=True, help="with the times at which values expire; slower")
+@click.option("--expiry", "has_expiry", is_flag=True, help="include expiry times; slower for raw data")
 @click.option("--keep-formulas", is_flag=True, help="csv for a program, not a spreadsheet: do not escape =, +, - and @")
 @kind_options
 async def export(
@@ -56,17 +56,18 @@ async def export(
     kinds: tuple[str, ...],
     keep_formulas: bool,
 ) -> None:
-    """Write the pairs of a range to a csv or jsonl file, in key order; "-" is standard output.
+    """Write the keys and values of a range to a csv or jsonl file, in key order; "-" is standard output.
 
-    Import reads it back, byte for byte. --all-kinds --expiry includes transactional data and expiry times; with --db
-    the times are always included.
-    Transactional pairs are all of one moment; plain ones are read in pages, at different moments. FILE appears only
-    when it is complete.
+    `kv import` reads the file back, byte for byte. FILE appears only when it is complete.
+
+    The database is exported from one snapshot, with the times at which keys expire. Raw data is read page by page, so
+    it may change during the export. For raw data, and with --txn, expiry times need --expiry.
     """
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
     if are_objects and (has_expiry or len(kinds) > 1):
         raise click.UsageError("--objects has no columns for --expiry or --all-kinds: leave one of them out")
-    has_expiry = has_expiry or (call.session.is_database and not are_objects)
+    is_of_database = call.session.is_database or (call.session.uses_database and TXN in kinds)
+    has_expiry = has_expiry or (is_of_database and not are_objects)
     times_lost = 0
     may_expire = PLAIN in kinds and call.cf in (None, "default")
     count = 0

@@ -12,13 +12,26 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, TextIO
 
 from flaredb.cli.cells import Guard, literal
 from flaredb.cli.kv import exact_json
-from flaredb.cli.kv.csv_layout import ESCAPED, EXPIRES, FIELDS, KIND, SPLIT_ARRAY, Note, Reading, escaped, folded
+from flaredb.cli.kv.csv_layout import (
+    ESCAPED,
+    EXPIRES,
+    FIELDS,
+    KIND,
+    SPLIT_ARRAY,
+    Note,
+    Reading,
+    ambiguous,
+    columns_named,
+    escaped,
+    folded,
+)
 from flaredb.cli.kv.csv_rows import read_rows
 from flaredb.cli.kv.kinds import PLAIN, TXN
 from flaredb.cli.kv.lines import NAME_ENCODING, BadLine
@@ -27,6 +40,8 @@ from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_key, parse_key
 
 FORMATS = ("csv", "jsonl")
+TSV = "tsv"
+"""For reading only: csv in which tabs are the likely delimiter."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MS = timedelta(milliseconds=1)
@@ -55,7 +70,7 @@ Read = Callable[[str], bytes]
 def format_of(name: str, wanted: str | None) -> str:
     """The format, csv or jsonl: ``wanted``, or else by the file's suffix. Errors: ValueError for any other suffix."""
     found = wanted or Path(name).suffix.lower().removeprefix(".")
-    if found in FORMATS:
+    if wanted or found in FORMATS:
         return found
     raise ValueError(f'"{name}" does not say its format: add --format csv or --format jsonl')
 
@@ -77,10 +92,12 @@ def read_objects(
 ) -> Iterator[Entry]:
     """Read the objects of a file one at a time. A key is ``prefix`` and the text of ``key_field``. Errors: BadLine."""
     for line, fields in _records(lines, form, Reading(key_field, delimiter, skip, is_plain, note, has_quotes)):
-        name = key_field if key_field in fields else key_field.strip()
-        if name not in fields:
+        names = columns_named(key_field, fields)
+        if not names:
             raise BadLine(line, f'there is no "{key_field}", only {", ".join(fields)[:200]}')
-        key = fields[name]
+        if len(names) > 1:
+            raise BadLine(line, ambiguous(key_field, names))
+        key = fields[names[0]]
         if isinstance(key, exact_json.Number) and key.text.lstrip("-").isdigit():
             key = key.text
         if not isinstance(key, str) or not key:
@@ -117,7 +134,9 @@ def read_entries(
 
 
 def _records(lines: Iterable[bytes], form: str, reading: Reading) -> Iterator[tuple[int, dict[str, Any]]]:
-    return read_rows(lines, reading) if form == "csv" else _json_records(lines, reading.skip)
+    if form == "jsonl":
+        return _json_records(lines, reading.skip)
+    return read_rows(lines, replace(reading, prefers_tabs=form == TSV))
 
 
 def _json_records(lines: Iterable[bytes], skip: int) -> Iterator[tuple[int, dict[str, Any]]]:

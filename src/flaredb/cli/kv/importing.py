@@ -22,10 +22,10 @@ import click
 
 from flaredb.cli.completion import files as complete_files
 from flaredb.cli.exits import EXIT_FAILURE
-from flaredb.cli.grammar import CommonCommand, Session
-from flaredb.cli.kv.calls import Call, check_may_read_stdin, data_command
-from flaredb.cli.kv.csv_layout import Note
-from flaredb.cli.kv.formats import FORMATS, Entry, format_of, format_time, read_entries, read_objects
+from flaredb.cli.grammar import RAW, CommonCommand, Session
+from flaredb.cli.kv.calls import TXN_HELP, Call, check_may_read_stdin, data_command
+from flaredb.cli.kv.csv_layout import KIND, Note
+from flaredb.cli.kv.formats import FORMATS, TSV, Entry, format_of, format_time, read_entries, read_objects
 from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
 from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadFile, BadLine, Lines
 from flaredb.cli.kv.progress import Progress
@@ -80,26 +80,20 @@ def _encoding(_context: click.Context, _option: click.Parameter, name: str | Non
 
 @data_command("import", is_bulk=True, creates=True, command_class=_ImportCommand)
 @click.argument("name", metavar="FILE", shell_complete=complete_files)
-@click.option("--format", "form", type=click.Choice(FORMATS), help="of the file  [default: as its name ends]")
+@click.option("--format", "form", type=click.Choice(FORMATS), help="file format  [default: by the file's extension]")
 @click.option("--skip", type=click.IntRange(min=0), default=0, metavar="N", help="leave out the first N lines")
-@click.option("--plain", is_flag=True, help="take texts as they stand: hex:, b64: and b'..' mean nothing")
+@click.option("--plain", is_flag=True, help="take text literally: hex:, b64: and b'..' mean nothing")
+@click.option("--key-column", "key_field", metavar="NAME", help="take the key from this column; the row is the value")
+@click.option("--prefix", type=KEY, default=b"", metavar="KEY", help="with --key-column: put this before every key")
+@click.option("--dry-run", is_flag=True, help="check the file, and write nothing")
 @click.option(
-    "--key-column", "key_field", metavar="NAME", help="lines are objects with any columns; this one has the key"
-)
-@click.option("--prefix", type=KEY, default=b"", metavar="KEY", help="with --key-column: comes before every key")
-@click.option("--dry-run", is_flag=True, help="read everything, write nothing")
-@click.option(
-    "--delimiter", callback=_delimiter, metavar="CHAR", help="of csv, such as ';' or tab  [default: detected]"
+    "--delimiter", callback=_delimiter, metavar="CHAR", help="csv delimiter, such as ';' or tab  [default: detected]"
 )
 @click.option(
     "--encoding", callback=_encoding, metavar="NAME", help="such as cp1252  [default: by byte order mark, or UTF-8]"
 )
-@click.option(
-    "--txn/--no-txn",
-    "is_txn",
-    default=None,
-    help="the kind of data, where the file names none  [default: --txn with --db]",
-)
+@click.option("--txn/--no-txn", "is_txn", default=None, help=TXN_HELP)
+@click.option("--into-prefix", type=KEY, default=b"", metavar="KEY", help="put this before every key of any file")
 @click.option("--no-expiry", is_flag=True, help="ignore the file's expiry times: all pairs stay")
 @click.option("--no-quotes", is_flag=True, help="quotes in the csv are text, as in the output of `kv scan`")
 @click.option("--if-absent", is_flag=True, help="write only the keys that have no value now")
@@ -115,33 +109,38 @@ async def import_(
     delimiter: str | None,
     encoding: str | None,
     is_txn: bool | None,
+    into_prefix: bytes,
     no_expiry: bool,
     no_quotes: bool,
     if_absent: bool,
 ) -> int | None:
-    """Write the pairs of a csv or jsonl file; "-" is standard input.
+    """Import keys and values from a csv, tsv or jsonl file; "-" is standard input.
 
-    Columns of csv, or fields of jsonl: key and value, written as for `kv put`; or key_hex and value_hex. A csv may
-    begin with a line of headings. With --key-column a line is an object with any columns, which becomes a value in
-    JSON. Writing the same file again does no harm. An error names the line up to which everything was written; go on
-    from there by --skip. Kinds and expiry times in an export are restored.
+    The file has the columns key and value, written as for `kv put`, or key_hex and value_hex. A csv may have a header
+    row. With --key-column, the file can have any columns, and each row is stored as a JSON object. Expiry times in an
+    exported file are restored, and so is its choice between the database and raw data.
+
+    An import is not atomic, but it is safe to repeat. After an error it names the last line that was written, and
+    --skip continues from there.
     """
     if name == "-":
         check_may_read_stdin(call.session)
     if call.is_in_transaction:
         raise click.UsageError("a transaction cannot do this command: commit it or roll it back")
-    usual = TXN if is_txn or (is_txn is None and call.session.is_database) else PLAIN
+    is_txn = call.session.chosen_data(is_txn)
+    usual = TXN if is_txn or (is_txn is None and call.session.uses_database) else PLAIN
+    is_strict = bool(is_txn) or call.session.data == RAW  # --no-txn lets the file choose
     if usual == TXN:
         check_no_family(call.cf)
     if prefix and key_field is None:
-        _tell("--prefix has no effect without --key-column")
+        _tell("--prefix has no effect without --key-column; --into-prefix applies to any file")
     suffix = os.path.splitext(name)[1].lower()
     if form is None and suffix in (".jsonl", ".ndjson"):
         form = "jsonl"
     elif form is None and (delimiter or suffix == ".tsv"):
-        form, delimiter = "csv", delimiter or "\t"
+        form = TSV if suffix == ".tsv" else "csv"
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
-    if delimiter and chosen != "csv":
+    if delimiter and chosen == "jsonl":
         raise click.UsageError("--delimiter is for csv: leave it out, or add --format csv")
     what = "standard input" if name == "-" else name
     with _opened(name) as (file, size_bytes), _noting(what) as note:
@@ -156,7 +155,7 @@ async def import_(
                     else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
                 )
                 for entry in entries:
-                    await writing.add(_settled(entry, usual, bool(is_txn), no_expiry, call.cf))
+                    await writing.add(_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix))
                     if not writing.taken % BATCH_PAIRS:
                         progress.tell(writing.written, source.bytes_read)
                 await writing.end()
@@ -186,17 +185,21 @@ async def import_(
     return None
 
 
-def _settled(entry: Entry, usual: str, is_txn: bool, no_expiry: bool, cf: str | None) -> Entry:
-    """The entry with the kind and expiry that the options give it. Errors: BadLine if they contradict it."""
-    if is_txn and entry.kind == PLAIN:
-        raise BadLine(entry.line, "the file says that this pair is plain: leave --txn out")
+def _settled(entry: Entry, usual: str, is_strict: bool, no_expiry: bool, cf: str | None, prefix: bytes) -> Entry:
+    """The entry with the key, kind and expiry that the options give it. Errors: BadLine if they contradict it."""
+    if is_strict and entry.kind not in ("", usual):
+        where = "belongs to the database" if entry.kind == TXN else "is raw data"
+        advice = "leave --data and --txn out" + ", or export it without --hex and --all-kinds" * (usual == TXN)
+        raise BadLine(entry.line, f"the file's {KIND} says that this pair {where}: {advice}")
+    if prefix:
+        entry = entry._replace(key=prefix + entry.key)
     if usual == TXN and not entry.kind:
         entry = entry._replace(kind=TXN)
     if no_expiry:
         entry = entry._replace(expires_ms=None)
     is_default = cf in (None, "default")
     if entry.kind == TXN and not is_default:
-        raise BadLine(entry.line, "this pair is transactional, and has no column family: leave --cf out")
+        raise BadLine(entry.line, "this pair belongs to the database, which has no column families: leave --cf out")
     if entry.expires_ms is not None and not is_default:
         raise BadLine(entry.line, "only values in the column family default can expire: add --no-expiry")
     return entry

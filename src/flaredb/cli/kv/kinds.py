@@ -1,4 +1,4 @@
-"""The two kinds of data, plain and transactional: which of them a command works on, and what it leaves out."""
+"""The two kinds of data, raw data and the database: which of them a command works on, and what it leaves out."""
 
 from __future__ import annotations
 
@@ -9,14 +9,15 @@ from typing import Any
 
 import click
 
-from flaredb.cli.kv.calls import TXN_HELP, Bounds, Call
+from flaredb.cli.grammar import DATA_VARIABLE, RAW
+from flaredb.cli.kv.calls import NO_FAMILIES, TXN_HELP, Bounds, Call
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
 from flaredb.model.notation import shown_key
 
 PLAIN = "plain"
 TXN = "txn"
-NOUNS = {PLAIN: "plain key", TXN: "transactional key"}
+NOUNS = {PLAIN: "raw key", TXN: "database key"}
 
 COUNTED_MAX = 10_000
 """For a question or a note, keys are counted up to this number; beyond it the text says "more than"."""
@@ -29,15 +30,16 @@ def kind_options(function: Callable[..., Any]) -> Callable[..., Any]:
     """Add the options --txn and --all-kinds to a data command, which gets them as ``kinds``."""
 
     @click.option("--txn/--no-txn", "is_txn", default=None, help=TXN_HELP)
-    @click.option("--all-kinds", is_flag=True, help="use both plain and transactional data")
+    @click.option("--all-kinds", is_flag=True, help="use both the database and raw data")
     @functools.wraps(function)
     def checked(call: Call, is_txn: bool | None, all_kinds: bool, **options: Any) -> Any:
-        if is_txn is False and (all_kinds or call.is_in_transaction):
-            raise click.UsageError("--no-txn cannot be combined with --all-kinds, or used in a transaction")
+        is_txn = call.session.chosen_data(is_txn)
+        if call.is_in_transaction and (all_kinds or is_txn is False):
+            raise click.UsageError("a transaction cannot use raw data: commit it or roll it back")
+        if all_kinds and is_txn is not None:
+            raise click.UsageError("--all-kinds cannot be combined with --data, --txn or --no-txn")
         if is_txn is None:
-            is_txn = call.is_in_transaction or (call.session.is_database and not all_kinds)
-        if is_txn and all_kinds:
-            raise click.UsageError("--all-kinds cannot be combined with --txn, or used in a transaction")
+            is_txn = call.is_in_transaction or (call.session.uses_database and not all_kinds)
         if is_txn or all_kinds:
             check_no_family(call.cf)
         return function(call, kinds=(PLAIN, TXN) if all_kinds else (TXN,) if is_txn else (PLAIN,), **options)
@@ -48,7 +50,13 @@ def kind_options(function: Callable[..., Any]) -> Callable[..., Any]:
 def check_no_family(cf: str | None) -> None:
     """Errors: UsageError if a column family is named for transactional data."""
     if cf is not None:
-        raise click.UsageError("transactions have data of their own, without column families: leave --cf out")
+        raise click.UsageError(NO_FAMILIES)
+
+
+def check_database_only(call: Call) -> None:
+    """Errors: UsageError if the options ask for raw data, for a command that only the database has."""
+    if call.session.data == RAW or call.cf is not None:
+        raise click.UsageError("this command works only on the database: leave --data raw and --cf out")
 
 
 @contextlib.asynccontextmanager
@@ -79,7 +87,7 @@ async def report_left_out(call: Call, kind: str, verb: str, bounds: Bounds, keys
     if call.is_in_transaction or call.cf not in (None, "default"):
         return
     brief = Call(call.client, call.session, None, call.timeout_s or LOOK_S)
-    advice = "use --txn or --all-kinds" if kind == TXN else "use --all-kinds"
+    advice = f"use --data {'database' if kind == TXN else 'raw'} or --all-kinds"
     try:
         found = len(await _present(brief, kind, keys)) if keys else await count_some(brief, kind, bounds)
     except FlareDBError as error:
@@ -101,10 +109,10 @@ def _other_kind(call: Call, is_txn: bool) -> tuple[Call, str, str]:
     """For a look at the kind that a command does not use: a call, that kind, and how a user gets at it."""
     brief = Call(call.client, call.session, None, call.timeout_s or LOOK_S)
     if not is_txn:
-        return brief, TXN, "add --txn, or name the database by --db"
+        return brief, TXN, f"use --data database, or set {DATA_VARIABLE}=database"
     if call.is_in_transaction:
-        return brief, PLAIN, "transactions do not see plain data"
-    return brief, PLAIN, "add --no-txn" if call.session.is_database else "leave --txn out"
+        return brief, PLAIN, "transactions do not see raw data"
+    return brief, PLAIN, "use --data raw"
 
 
 async def report_missing(call: Call, keys: Sequence[bytes]) -> None:

@@ -10,7 +10,7 @@ from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
 from flaredb.cli.kv.kinds import (
     TXN,
-    check_no_family,
+    check_database_only,
     kind_options,
     report_empty,
     report_left_out,
@@ -25,11 +25,11 @@ from flaredb.model.notation import shown, shown_key
 
 @data_command("get", has_txn=True)
 @click.argument("keys", metavar="KEY...", type=KEY, nargs=-1, required=True)
-@click.option("--raw", is_flag=True, help="the bytes of the value and nothing else")
+@click.option("--raw", is_flag=True, help="print only the bytes of the value, without a line end")
 async def get(call: Call, keys: tuple[bytes, ...], raw: bool) -> int:
     """Print the value of a key. Exit status 3 if there is none.
 
-    With several keys, print pairs, in the order given.
+    With several keys, print a table of keys and values, in the order given.
     """
     if len(keys) > 1:
         if raw:
@@ -73,13 +73,13 @@ async def _missing(call: Call, keys: list[bytes]) -> int:
 
 @data_command("scan", has_txn=True)
 @range_options
-@click.option("--limit", type=click.IntRange(min=1), metavar="N", help="at most N rows")
-@click.option("--reverse", is_flag=True, help="from the last key down")
-@click.option("--keys-only", is_flag=True, help="without values")
+@click.option("--limit", type=click.IntRange(min=1), metavar="N", help="print at most N keys")
+@click.option("--reverse", is_flag=True, help="in descending order")
+@click.option("--keys-only", is_flag=True, help="leave the values out")
 async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, keys_only: bool) -> None:
-    """Print the pairs of a range in key order, as they come; without options, all of them.
+    """Print the keys and values of a range in key order; without options, all of them.
 
-    Plain rows are read in pages, at different moments; those of a database are of one. --timeout is for each page.
+    The database is read from one snapshot. Raw data may change between two pages. --timeout applies to each page.
     """
     from flaredb.cli.output_rows import Rows
 
@@ -105,7 +105,7 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
 async def count(call: Call, bounds: Bounds, kinds: tuple[str, ...]) -> None:
     """Count the keys of a range; without options, of everything.
 
-    The stores count transactional keys. Plain ones are fetched to count them.
+    The stores count the keys of the database. Raw keys are fetched to be counted, which takes longer.
     """
     from flaredb.cli.kv.progress import Progress
 
@@ -138,11 +138,11 @@ async def _count_transactional(call: Call, bounds: Bounds) -> int:
 @data_command("size")
 @range_options
 async def size(call: Call, bounds: Bounds) -> None:
-    """Estimate the transactional keys of a range, and the bytes of these keys and their values.
+    """Estimate the number of keys in a range of the database, and the bytes of these keys and their values.
 
     It reads a sample of each region. Old versions, deleted keys, replicas and compression are left out.
     """
-    check_no_family(call.cf)
+    check_database_only(call)
     found = await call.database.estimate_size(**bounds, timeout=call.timeout_s)
     call.session.show(
         {"keys": found.rows, "bytes": found.size_bytes}, f"about {found.rows:,} keys and {found.size_bytes:,} bytes"

@@ -8,7 +8,7 @@ import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.kv.calls import Call, data_command
-from flaredb.cli.kv.kinds import check_no_family
+from flaredb.cli.kv.kinds import check_database_only
 from flaredb.cli.notation import KEY
 
 
@@ -18,13 +18,13 @@ from flaredb.cli.notation import KEY
 async def check_table(call: Call, name: str, view: bytes | None) -> int:
     """Compare the rows of a table with its indexes. Exit status 3 if they differ.
 
-    It reads one snapshot and changes nothing, so programs may go on writing. It also shows how far the builds of
-    indexes and the rewrites are that have not ended.
+    It reads one snapshot and changes nothing, so programs may go on writing. It also shows the progress of
+    unfinished index builds and rewrites.
     """
     from flaredb.client.tables import aio_check
     from flaredb.client.tables.stored import Layout
 
-    check_no_family(call.cf)
+    check_database_only(call)
     found = await aio_check.check_table(call.database, Layout(view or b"", name), call.timeout_s)
     verdict = "rows and indexes agree" if found else "rows and indexes differ: drop a wrong index, and build it again"
     lines = [

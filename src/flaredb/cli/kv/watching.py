@@ -20,16 +20,14 @@ if TYPE_CHECKING:
 
 @data_command("watch", has_txn=True)
 @range_options
-@click.option("--after", metavar="REVISION", help="go on where an earlier watch of the same range ended")
-@click.option("--old-values", is_flag=True, help="with the value before each change")
+@click.option("--after", metavar="REVISION", help="resume where an earlier watch of the same range ended")
+@click.option("--old-values", is_flag=True, help="also print the value before each change")
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="end after N changes")
 async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool, limit: int | None) -> None:
     """Print the changes of a range as they happen, until Ctrl-C; without options, of all keys.
 
-    Changes of a database (--db or --txn) come in the order of their commits.
-
-    Each change of a key is printed once, in order. At the end, the revision from which --after goes on is printed to
-    standard error. The servers keep changes for 10 minutes.
+    Each change is printed once. Changes of the database come in commit order; those of raw data are in order only for
+    each key. At the end, standard error shows a revision. Pass it to --after to resume, by default within 10 minutes.
     """
     if call.cf not in (None, "default"):
         raise click.UsageError("only the column family default can be watched: leave --cf out")

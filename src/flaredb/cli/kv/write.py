@@ -22,9 +22,9 @@ from flaredb.model.notation import shown, shown_key
 @click.argument("key", type=KEY)
 @click.argument("value", type=VALUE_OR_STDIN)
 @click.option("--if-absent", is_flag=True, help="only if the key has no value; else exit status 3")
-@click.option("--ttl", "ttl_s", type=SECONDS, help="gone after this time")
+@click.option("--ttl", "ttl_s", type=SECONDS, help="let the key expire after this time, such as 90 or 10m")
 async def put(call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s: float | None) -> int:
-    """Write a pair. VALUE "-": the bytes of standard input; a dash is written as b'-'."""
+    """Set the value of a key. If VALUE is "-", it is read from standard input; write a real dash as b'-'."""
     call.session.met(key)
     if isinstance(value, str):
         check_may_read_stdin(call.session)
@@ -46,7 +46,10 @@ async def put(call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s
 @click.option("--absent", is_flag=True, help="expect no value: write cas KEY NEW --absent")
 @click.option("--delete", "is_delete", is_flag=True, help="remove the key: write cas KEY OLD --delete")
 async def cas(call: Call, key: bytes, old: bytes | None, new: bytes | None, absent: bool, is_delete: bool) -> int:
-    """Write NEW if the value is OLD, in one step. Exit status 3 if it was not, with the value on standard error."""
+    """Compare and swap: write NEW only if the value is OLD, atomically.
+
+    Otherwise the exit status is 3, and standard error shows the value.
+    """
     old, new = _swap(old, new, absent, is_delete)
     call.session.met(key)
     result = await call.db.compare_and_swap(key, old, new, **call.options)
@@ -71,9 +74,9 @@ def _swap(old: bytes | None, new: bytes | None, absent: bool, is_delete: bool) -
 @data_command("delete")
 @click.argument("keys", metavar="[KEY]...", type=KEY, nargs=-1)
 @range_options
-@click.option("--all", "everything", is_flag=True, help="every key of the column family")
+@click.option("--all", "everything", is_flag=True, help="delete every key")
 @click.option("--yes", is_flag=True, help="do not ask before deleting a range")
-@click.option("--in-batches", is_flag=True, help="with --txn: in many transactions, for a range too large for one")
+@click.option("--in-batches", is_flag=True, help="in the database: use many transactions instead of one")
 @kind_options
 async def delete(
     call: Call,
@@ -84,13 +87,13 @@ async def delete(
     in_batches: bool,
     kinds: tuple[str, ...],
 ) -> int:
-    """Remove keys, or all keys of a range. A key without a value is no error.
+    """Delete keys, or all keys of a range. A missing key is not an error.
 
-    Deleting a range asks first, or takes --yes. It goes region by region: keys written meanwhile may stay. With
-    --txn it is one transaction.
+    It asks before it deletes a range, unless you give --yes. In the database, that is one transaction. Raw data is
+    deleted region by region, so keys that are written meanwhile may stay.
     """
     if bool(keys) + any(bound is not None for bound in bounds.values()) + everything != 1:
-        raise click.UsageError("name keys, or one range by --prefix or --start and --end, or --all")
+        raise click.UsageError("name keys, or one range with --prefix or --start and --end, or --all")
     if in_batches and call.is_in_transaction:
         raise click.UsageError("--in-batches cannot be used in a transaction")
     check_strict_range(bounds, "--all deletes every key")
@@ -110,7 +113,7 @@ async def delete(
         else:
             await _delete_atomically(call, bounds, everything)
     call.session.show([{**json_key(key), "deleted": True} for key in keys] or {"deleted": what}, "OK")
-    if TXN not in kinds or (PLAIN not in kinds and call.session.is_database):
+    if TXN not in kinds or (PLAIN not in kinds and call.session.uses_database):
         await report_left_out(call, TXN if PLAIN in kinds else PLAIN, "deleted", bounds, keys)
     return EXIT_DONE
 

@@ -6,22 +6,27 @@ import sys
 
 import click
 
-from flaredb.cli.grammar import RootCommand, Session, is_directory, pass_session
+from flaredb.cli.grammar import RootCommand, Session, data_option, is_directory, pass_session
 
 
 @click.command("shell", cls=RootCommand)
-@click.option("-e", "--execute", metavar="LINE", multiple=True, help="carry this out and end; several in turn")
-@click.option("--stop-on-error", is_flag=True, help="without a terminal: end at the first line that fails")
+@click.option("-e", "--execute", metavar="LINE", multiple=True, help="run this line and exit; can be repeated")
+@click.option("--stop-on-error", is_flag=True, help="without a terminal: stop at the first line that fails")
+@data_option
 @pass_session
 def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> int:
-    """Read and write data, one command after the other; FlareDB's or TiKV's.
+    """Read and write a database interactively: flaredb shell --db ./shop
 
-    The commands are those of `flaredb kv`, and where, regions and stores; help lists them. Without a terminal, lines
-    are read from standard input; the exit status is 0 only if none has failed.
+    Without --db, the shell uses a cluster: its database if FLAREDB_DATA=database is set, and otherwise its raw data.
+
+    It has the commands of `flaredb kv`, and begin, commit and rollback for transactions; `help` lists them all. Without
+    a terminal, it reads lines from standard input, and the exit status is 0 only if none of them fails.
     """
     from flaredb.cli.shell.caller import ShellCaller
     from flaredb.cli.shell.lines import Lines, run_all
 
+    # The choice becomes the default of all lines, which may have a --data of their own.
+    session.is_database, session.data, session.default_data = session.uses_database, "", ""
     if is_directory(session.location):
         from flaredb.cli.directories import served
 
@@ -35,5 +40,5 @@ def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> in
         from flaredb.cli.shell.greeting import greet
         from flaredb.cli.shell.prompt import talk
 
-        greet(caller)
+        greet(caller, session.is_database)
         return talk(lines, session.location)

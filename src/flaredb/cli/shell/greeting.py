@@ -1,4 +1,4 @@
-"""The first line of a shell, which names the cluster."""
+"""The first lines of a shell, which name the cluster and the data."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 REGIONS_COUNTED = 1_000
 
 
-def greet(caller: ShellCaller) -> None:
-    """Print which cluster this is. If it does not answer, print that and go on: it may come back."""
+def greet(caller: ShellCaller, is_database: bool) -> None:
+    """Print which cluster and data this is. If it does not answer, print that and go on: it may come back."""
 
     async def ask(pd: PdClient) -> str:
         stores = await pd.get_all_stores(exclude_tombstones=True)
@@ -30,3 +30,7 @@ def greet(caller: ShellCaller) -> None:
     except FlareDBError as error:
         what = f"the cluster does not answer: {error}"
     echo(f"flaredb {__version__}   {what}   help lists the commands, Tab completes")
+    if is_database:
+        echo("Commands use the database, as flaredb.open does.")
+    else:
+        echo("Commands use raw data. For the database of flaredb.open, start the shell with --data database.")

@@ -25,16 +25,16 @@ _TRANSACTION = "flaredb.cli.shell.transaction"
 COMMANDS: Places = {
     **KV_COMMANDS,
     "begin": (f"{_TRANSACTION}:begin", "begin a transaction"),
-    "commit": (f"{_TRANSACTION}:commit", "apply its writes together"),
-    "rollback": (f"{_TRANSACTION}:rollback", "give its writes up"),
-    "where": (f"{_TOPOLOGY}:where", "the region, leader and stores of a key"),
-    "regions": (f"{_TOPOLOGY}:regions", "the regions, in key order"),
-    "stores": (f"{_TOPOLOGY}:stores", "the stores"),
+    "commit": (f"{_TRANSACTION}:commit", "apply the transaction's writes atomically"),
+    "rollback": (f"{_TRANSACTION}:rollback", "discard the transaction's writes"),
+    "where": (f"{_TOPOLOGY}:where", "show the region, leader and stores of a key"),
+    "regions": (f"{_TOPOLOGY}:regions", "list the regions, in key order"),
+    "stores": (f"{_TOPOLOGY}:stores", "list the stores"),
 }
 LEAVING = ("exit", "quit", "\\q")
 INTRODUCTION = """\
-Keys and values: text, b'a\\x00', hex:6100, b64:YQA=, b'a/'+('tuple', 1); quotes hold words with spaces together.
-"help get" tells more of a command; Ctrl-C ends one, Ctrl-D or exit leaves.
+Write keys and values as text, b'a\\x00', hex:6100, b64:YQA= or b'a/'+('tuple', 1). Put quotes around text with spaces.
+"help get" explains a command. Ctrl-C interrupts a command; Ctrl-D or exit leaves the shell.
 """
 
 

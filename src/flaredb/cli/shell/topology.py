@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from flaredb.cli.grammar import PrintingCommand, Session, pass_session
+from flaredb.cli.grammar import PrintingCommand, Session, data_option, pass_session
 from flaredb.cli.notation import KEY, json_key
 from flaredb.cli.output import Column, Facts, Table
 from flaredb.cli.shell.caller import caller_of
@@ -32,13 +32,14 @@ class _Cluster(NamedTuple):
 
 @click.command("where", cls=PrintingCommand)
 @click.argument("key", type=KEY)
+@data_option
 @pass_session
 def where(session: Session, key: bytes) -> None:
-    """Which region has a key, who leads it, and on which stores it is."""
+    """Show the region that holds a key, its leader, and its other stores."""
     session.met(key)
 
     async def find(pd: PdClient) -> _Cluster:
-        route = await pd.get_region(key)
+        route = await pd.get_region(session.stored_key(key))
         return _Cluster([route] if route is not None else [], await _stores(pd))
 
     cluster: _Cluster = caller_of(session).ask_pd(find)
@@ -62,7 +63,7 @@ def where(session: Session, key: bytes) -> None:
 @click.option("--limit", type=click.IntRange(min=1), default=REGIONS_SHOWN, show_default=True, metavar="N")
 @pass_session
 def regions(session: Session, start: bytes, limit: int) -> None:
-    """The regions in key order: who leads them, and on which stores they are."""
+    """List the regions in key order, with their leaders and stores."""
 
     async def find(pd: PdClient) -> _Cluster:
         routes: list[RegionRoute] = []
@@ -104,7 +105,7 @@ def regions(session: Session, start: bytes, limit: int) -> None:
 @click.command("stores", cls=PrintingCommand)
 @pass_session
 def stores(session: Session) -> None:
-    """The stores: where they are and how they do."""
+    """List the stores, with their addresses and states."""
     found: dict[int, StoreMeta] = caller_of(session).ask_pd(_stores)
     table = Table(
         [Column("store", True), Column("address"), Column("state"), Column("version"), Column("labels")],

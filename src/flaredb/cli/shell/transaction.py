@@ -16,8 +16,8 @@ from flaredb.cli.shell.caller import caller_of
 def begin(session: Session, pessimistic: bool) -> None:
     """Begin a transaction: until commit or rollback, the data commands belong to it.
 
-    Transactions have data of their own; the other commands do not see it, unless they say --txn. With --db all
-    commands use that data, and transactions are serializable.
+    A transaction always uses the database, and is serializable. In a shell on raw data it has only snapshot isolation,
+    and commands outside of it need --data database to see its writes.
     """
     caller = caller_of(session)
     if caller.txn is not None:
@@ -49,7 +49,7 @@ def commit(session: Session) -> None:
 @click.command("rollback", cls=PrintingCommand)
 @pass_session
 def rollback(session: Session) -> None:
-    """Give the writes of the transaction up."""
+    """Discard the writes of the transaction."""
     _end(session, lambda txn: txn.rollback())
     session.show({"rolled_back": True}, "OK")
 

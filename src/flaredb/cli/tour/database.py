@@ -34,7 +34,7 @@ class Shop:
             with self._db.transaction() as txn:
                 txn.put(HOLD, b"ada", ttl=HOLD_S)
                 txn.put(OFFER, b"half price", ttl=OFFER_S)
-            part.say(f"a hold has a ttl of {HOLD_S} s, an offer one of {OFFER_S} s")
+            part.say(f"two keys got a TTL: a hold expires in {HOLD_S} s, an offer in {OFFER_S} s")
 
     def go_on(self) -> None:
         """Verify that the watch and the ttls have lasted, and sell again."""
@@ -43,7 +43,7 @@ class Shop:
             self._expect({OFFER: None})
             part.say(self._sell())
             self._expect(self._sale())
-            part.say("the same watch reported the ttls, the offer's expiry and this order, each once")
+            part.say("the same watch reported both keys, the offer's expiry and this order, each once")
             part.say(f"the offer is gone; the hold has {self._check_rows():.0f} s left")
 
     def verify(self) -> str:

@@ -53,15 +53,17 @@ def run_tour(cluster: LocalCluster, start_took_s: float) -> int:
         Probe(plan.pd_address) as probe,
         flaredb.open(plan.pd_address, timeout=PATIENCE_S) as db,
     ):
-        report.console.print(f"FlareDB {__version__}: a tour with {clients.describe()}\n", highlight=False)
+        report.console.print(f"FlareDB {__version__}: a tour of the database, while servers fail", highlight=False)
+        report.console.print(f"Raw data is checked too, with {clients.describe()}\n", highlight=False)
         report.add(start, start_took_s)
         tour = Tour(cluster, clients, probe, report)
+        _check_empty(tour.client.scan(b"", None, 1) or list(db.scan(limit=1)))
+        shop = Shop(db, report)
+        shop.begin()
         load(tour)
         read_back(tour)
         scan_border(tour)
         show_regions(tour)
-        shop = Shop(db, report)
-        shop.begin()
         if len(plan.stores) < 3:
             shop.go_on()
         else:
@@ -79,17 +81,21 @@ def run_tour(cluster: LocalCluster, start_took_s: float) -> int:
     return 0
 
 
+def _check_empty(rows: Sequence[tuple[bytes, bytes]]) -> None:
+    if rows:
+        raise TourFailed("the tour needs an empty cluster, but there is data already: choose a new --data-dir")
+
+
 def load(tour: Tour) -> None:
     """Write the whole data set in batches. Errors: TourFailed if the cluster is not empty."""
     with tour.report.part("load") as part:
-        if tour.client.scan(b"", None, 1):
-            raise TourFailed("the tour needs an empty cluster, but there is data already: choose a new --data-dir")
+        _check_empty(tour.client.scan(b"", None, 1))
         tour.expected = unicode_names()
         pairs = list(tour.expected.items())
         batches = [dict(pairs[at : at + BATCH_PUT_PAIRS]) for at in range(0, len(pairs), BATCH_PUT_PAIRS)]
         for batch in tour.report.each(batches, "writing"):
             tour.client.batch_put(batch)
-        part.say(f"{len(pairs):,} names of Unicode characters written, {BATCH_PUT_PAIRS} per batch")
+        part.say(f"{len(pairs):,} names of Unicode characters written as raw data, in batches of {BATCH_PUT_PAIRS}")
 
 
 def read_back(tour: Tour) -> None:

@@ -1,0 +1,138 @@
+"""FLAREDB_DATA and --data, and the move of raw data into the database that docs/raw.md describes."""
+
+from __future__ import annotations
+
+import math
+import re
+
+import pytest
+
+from flaredb.cli.kv import importing
+from flaredb.client.database.sync_database import Database
+from flaredb.errors import UndeterminedError
+from tests.cli.rig import run
+from tests.patience import HANG_S
+
+
+@pytest.fixture
+def db(rig):
+    return Database(rig.db)
+
+
+@pytest.mark.parametrize(
+    ("variable", "options", "is_database"),
+    [
+        ("", "", False),
+        ("raw", "", False),
+        ("database", "", True),
+        ("", "--data database", True),
+        ("database", "--data raw", False),
+        ("database", "--no-txn", False),
+        ("raw", "--txn", True),
+        ("raw", "--db pd:1", True),
+        ("", "--db pd:1 --data raw", False),
+    ],
+)
+def test_every_command_uses_the_chosen_data(variable, options, is_database, rig, db, monkeypatch):
+    def kv(line):
+        ran = rig.kv(*line.split(), *options.split())
+        assert ran.code == 0, ran
+        return ran.out
+
+    monkeypatch.setenv("FLAREDB_DATA", variable)
+    used, other = (db, rig.db) if is_database else (rig.db, db)
+    other.put(b"a", b"other")
+    watch = used.watch()
+    kv("put a x")
+    assert kv(f"watch --after {watch.revision} --limit 1") == "put\ta\tx\n"
+    if is_database:
+        watch.close()
+    rig.stdin(b'{"key": "b", "value": "y"}')
+    for line in ("import -", "cas a x z", "increment n", "expire n 1h", "persist n", "delete n"):
+        kv(line)
+    assert (kv("get a"), kv("count"), kv("scan --keys-only")) == ("z\n", "2\n", "key\na\nb\n")
+    assert re.findall(r'"value": "(\w+)"', kv("export -")) == ["z", "y"]
+    assert (dict(used.scan()), dict(other.scan())) == ({b"a": b"z", b"b": b"y"}, {b"a": b"other"})
+
+
+@pytest.mark.parametrize(
+    ("variable", "options", "first"), [("database", [], "1"), ("database", ["--data", "raw"], "2"), ("", [], "2")]
+)
+def test_a_line_of_the_shell_can_choose_again(variable, options, first, rig, db, monkeypatch):
+    monkeypatch.setenv("FLAREDB_DATA", variable)
+    db.put(b"k", b"1")
+    rig.db.put(b"k", b"2")
+    lines = ["get k --data raw", "get k --data database", "get k", "count --all-kinds", "begin", "get k", "commit"]
+    ran = run("shell", *options, *(word for line in lines for word in ("-e", line)))
+    assert (ran.code, ran.out.split()) == (0, ["2", "1", first, "2", "OK", "1", "OK"])
+
+
+def test_the_option_may_stand_before_the_command(rig, db):
+    rig.done("--data", "database", "put", "k", "v")
+    assert db.get(b"k") == b"v"
+
+
+@pytest.mark.parametrize("line", ["kv put k v", "kv count --txn", "shell -e stores", "bench put", "ctl why key k"])
+def test_a_wrong_variable_is_refused(line, rig, monkeypatch):
+    monkeypatch.setenv("FLAREDB_DATA", "db")
+    ran = run(*line.split(), "--pd", "127.0.0.1:1")
+    assert (ran.code, 'FLAREDB_DATA is "db": set it to database or raw' in ran.err) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("put k v --data raw --txn", "contradicts"),
+        ("delete k --data database --no-txn", "contradicts"),
+        ("count --data raw --all-kinds", "cannot be combined"),
+        ("size --data raw", "only on the database"),
+        ("count --cf lock", "use --data raw"),
+    ],
+)
+def test_contradictions_are_refused(line, cause, rig, monkeypatch):
+    monkeypatch.setenv("FLAREDB_DATA", "database")
+    ran = rig.kv(*line.split())
+    assert (ran.code, cause in ran.err) == (2, True)
+
+
+def test_a_file_of_the_database_is_not_imported_as_raw_data(rig, db):
+    rig.stdin(b'{"key": "k", "value": "v", "flaredb_kind": "txn"}')
+    ran = rig.kv("import", "-", "--data", "raw")
+    assert (ran.code, "belongs to the database" in ran.err, list(db.scan()), list(rig.db.scan())) == (1, True, [], [])
+
+
+@pytest.mark.parametrize("form", ["jsonl", "csv"])
+def test_raw_data_moves_into_the_database(form, rig, db, tmp_path):
+    file, locks = str(tmp_path / f"raw.{form}"), str(tmp_path / f"lock.{form}")
+    pairs = {bytes([byte]) * 2: bytes([255 - byte, byte]) for byte in range(256)}
+    pairs |= {b"hex:00": b"b'x'", b"key": b"value", b"empty": b"", b"taken": b"raw"}
+    rig.db.put_many(pairs)
+    rig.db.expire(b"key", 9_000)
+    rig.db.put(b"key", b"other family", cf="lock")
+    db.put(b"taken", b"database")
+    rig.kv("export", file, "--data", "raw", "--expiry")
+    rig.kv("export", locks, "--data", "raw", "--cf", "lock")
+    assert "1 had a value already" in rig.done("import", file, "--data", "database", "--if-absent")
+    rig.done("import", locks, "--data", "database", "--into-prefix", "lock/")
+    assert dict(db.scan()) == pairs | {b"taken": b"database", b"lock/key": b"other family"}
+    assert (db.ttl(b"key"), db.ttl(b"empty")) == (pytest.approx(9_000, abs=HANG_S), math.inf)
+    assert dict(rig.db.scan()) == pairs
+
+
+def test_an_interrupted_move_goes_on(rig, db, tmp_path, monkeypatch):
+    async def fail_in_the_middle(by_expiry, txn):
+        if b"050" in by_expiry[None]:
+            raise UndeterminedError("no answer")
+        await put(by_expiry, txn)
+
+    file, put = str(tmp_path / "raw.jsonl"), importing._put_timed
+    pairs = {b"%03d" % number: b"v" for number in range(200)}
+    rig.db.put_many(pairs)
+    rig.done("export", file, "--data", "raw", "--expiry")
+    monkeypatch.setattr(importing, "BATCH_PAIRS", 10)
+    with monkeypatch.context() as failing:
+        failing.setattr(importing, "_put_timed", fail_in_the_middle)
+        ran = rig.kv("import", file, "--data", "database")
+    assert (ran.code, "--skip 50" in ran.err, db.get(b"050")) == (1, True, None)
+    rig.done("import", file, "--data", "database", "--skip", "50")
+    assert dict(db.scan()) == pairs
