@@ -18,6 +18,7 @@ nav:
   - Modelling data: docs/modelling.md
   - The Python client and raw data: docs/client.md
   - Recipes: docs/recipes.md
+  - Raw data: docs/raw.md
   - The command line: docs/cli.md
   - A cluster on three machines: docs/deploy.md
   - Sizing: docs/sizing.md

@@ -1,7 +1,8 @@
 """A small shop: sessions that expire, counters, a table of orders with a queue, workers and a leader.
 
-Beside FlareDB it needs `pip install fastapi uvicorn`. Run `uvicorn service:app` as often as you like: all instances
-share the directory ./shop, or the cluster that FLAREDB_URL names.
+Besides FlareDB it needs `pip install fastapi uvicorn`. Start it with `uvicorn service:app`, and further instances with
+a --port of their own. All of them share one database: the directory ./shop, or the cluster that FLAREDB_URL names.
+To look at its counters, run `flaredb kv scan --prefix count/ --db ./shop`.
 """
 
 import asyncio
@@ -46,7 +47,7 @@ def make_app(name: str) -> FastAPI:
             try:
                 await work()
             except (ClientError, LeaseLostError):
-                await asyncio.sleep(0.1)  # the cluster is busy with a new leader, or another instance took over
+                await asyncio.sleep(0.1)  # retry: the cluster is electing a leader, or another instance took over
 
     async def pack(txn: aio.Transaction, job: Job) -> None:
         """Counts each order once, even if two workers get its job."""
@@ -69,11 +70,11 @@ def make_app(name: str) -> FastAPI:
     @asynccontextmanager
     async def lifespan(_app: FastAPI) -> AsyncIterator[None]:
         async with db:
-            await orders.build_indexes()  # those that this release has added
+            await orders.build_indexes()  # builds indexes that are new in this version of the service
             tasks = [asyncio.create_task(forever(job)) for job in (work, lambda: election.run(lead, asyncio.Event()))]
             yield
             for task in tasks:
-                task.cancel()  # frees the lock and the place in its line
+                task.cancel()  # releases the leader's lock, or stops waiting for it
             await asyncio.wait(tasks)
 
     app = FastAPI(lifespan=lifespan)
@@ -108,13 +109,13 @@ def make_app(name: str) -> FastAPI:
         async with db.transaction() as txn:  # no order without its job, and no job without its order
             await orders.within(txn).insert(Order(number, customer, item))
             await to_pack.put(b"%d" % number, txn=txn)
-        return str(number)  # JavaScript would round it
+        return str(number)  # as text, because JavaScript would round so large a number
 
     @app.get("/orders")
     async def my_orders(
         state: str = "packed", after: str | None = None, session: Annotated[str, Cookie()] = ""
     ) -> dict[str, object]:
-        """The newest first. No cursor leads to the orders of another customer."""
+        """A page of orders, the newest first. A forged cursor cannot reach the orders of another customer."""
         mine = (await customer_of(session), state)
         try:
             page = await orders.index("by_customer").page(mine, limit=PAGE_ORDERS, reverse=True, after=after)

@@ -32,6 +32,7 @@ GUIDES = [
     ROOT / "docs" / "transactions.md",
     ROOT / "docs" / "modelling.md",
     ROOT / "docs" / "recipes.md",
+    ROOT / "docs" / "raw.md",
 ]
 
 
@@ -60,7 +61,7 @@ def test_the_code_runs(
                 exec(compile(code, str(document), "exec", dont_inherit=True), names)
             expected = [one or other for one, other in _PRINTED.findall(code)]
             assert printed.getvalue().splitlines() == expected, code
-        for name in ("db", "everything"):
+        for name in ("db", "client", "everything"):
             client = names.pop(name, None)
             if client is not None:
                 client.close()  # type: ignore[attr-defined]

@@ -1,6 +1,8 @@
 """Fenced blocks of documents, and what a comment before a block says about running it.
 
 <!-- run: stays -->            the command goes on serving (flaredb demo); it is stopped at the document's end
+<!-- run: replaces -->         as stays, after Ctrl-C for those that serve so far
+<!-- run: file NAME -->        the reader saves this as NAME, for later commands
 <!-- run: shown by FILE -->    another test runs this and looks at it; FILE exists
 <!-- run: pd -->               (toml) settings of PD, not of a store
 text                           a file of another program, which nothing runs

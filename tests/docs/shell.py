@@ -91,10 +91,14 @@ class Shell:
             self._learn(ready)
         return printed
 
+    def interrupt(self) -> None:
+        """Press Ctrl-C for all commands that go on serving."""
+        while self._stays:
+            self._stays.pop().end(signal.SIGINT, 20)
+
     def close(self) -> None:
         """Stop what was started, politely, then what is left."""
-        for serving in reversed(self._stays):
-            serving.end(signal.SIGINT, 20)
+        self.interrupt()
         self._bash.end(signal.SIGTERM, 5)
 
     def _log_ends(self) -> str:

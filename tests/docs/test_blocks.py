@@ -22,11 +22,11 @@ from tests.tidy.sources import ROOT
 
 DOCUMENTS = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 SHOWN_BY = "shown by "
-LOOKS = re.compile(r"flaredb (status|ctl why .*|ctl (store|region|member leader show))")
+LOOKS = re.compile(r"flaredb (status( --db .*)?|ctl why .*|ctl (store|region|member leader show))")
 """What these show of a cluster that has just started, or changed, may take PD a moment to hear."""
 
 SETTLE_S = 45.0
-LONG = ("recovery.md", "pd.md", "operations.md", "cli.md")
+LONG = ("recovery.md", "pd.md", "operations.md", "cli.md", "quickstart.md", "raw.md")
 """Documents whose commands take long. `make test` leaves them to `make test-all`."""
 
 ON_MACHINES = "deploy.md"
@@ -62,6 +62,8 @@ def test_consoles(document: Path, tmp_path: Path) -> None:
         for block in blocks_of(document):
             if block.kind == "toml":
                 (tmp_path / "flaredb.toml").write_text(block.text, encoding="utf-8")
+            elif block.how.startswith("file "):
+                (tmp_path / block.how.removeprefix("file ")).write_text(block.text, encoding="utf-8")
             elif block.kind == "console" and not block.how.startswith(SHOWN_BY):
                 run_block(shell, block)
     finally:
@@ -70,9 +72,11 @@ def test_consoles(document: Path, tmp_path: Path) -> None:
 
 def run_block(shell: Shell, block: Block) -> None:
     """Run a console block, and compare what it prints with what it shows."""
+    if block.how == "replaces":
+        shell.interrupt()
     for command in commands_of(block):
         where = f"line {block.line}: {command.text}"
-        if block.how == "stays":
+        if block.how in ("stays", "replaces"):
             wrong = _wrong(command, 0, shell.start(command.text, command.shown[-1]))
         elif LOOKS.fullmatch(command.text):
             end_s = time.monotonic() + SETTLE_S
