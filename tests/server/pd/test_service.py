@@ -310,6 +310,19 @@ async def test_timestamps_come_in_order_and_only_grow(pd: PdRig) -> None:
     assert (lowest.physical << 18) + lowest.logical > newest
 
 
+async def test_requests_for_timestamps_that_do_not_wait_for_each_other_are_all_answered_in_order(pd):
+    """The first ones wait for PD to save its bound, and more of them than fit into the stream's queue."""
+    counts, stream = range(1, 300), pd.stream("Tso")
+    for count in counts:
+        await stream.write(pdpb.TsoRequest(header=pd.header(), count=count))
+    await stream.done_writing()
+    responses = [await stream.read() for _ in counts]
+    assert [response.count for response in responses] == list(counts)
+    stamps = [(response.timestamp.physical, response.timestamp.logical) for response in responses]
+    assert stamps == sorted(set(stamps))
+    assert await stream.code() is grpc.StatusCode.OK
+
+
 async def test_a_stale_report_is_refused_on_the_stream_which_stays(pd: PdRig) -> None:
     await pd.bootstrap()
     stream = pd.stream("RegionHeartbeat")

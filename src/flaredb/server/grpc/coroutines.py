@@ -67,7 +67,7 @@ class Coroutines:
 
 async def _answer(handle: UnaryCoroutine, request: type[Message], data: bytes, stream: Stream) -> None:
     with _Ending(stream):
-        response = await handle(_read(request, data), stream)
+        response = await handle(read_request(request, data), stream)
         stream.answer(response.SerializeToString())
 
 
@@ -101,7 +101,8 @@ class _Ending:
         return False
 
 
-def _read(request: type[Message], data: bytes) -> Any:
+def read_request(request: type[Message], data: bytes) -> Any:
+    """Decode a request. Errors: CallFailed."""
     try:
         return request.FromString(data)
     except DecodeError as error:
@@ -160,7 +161,7 @@ class _StreamTask:
                 data = self._waiting.popleft()
                 if self._stream.is_paused and len(self._waiting) < REQUESTS_WAITING_MAX // 2:
                     self._stream.connection.resume_reading(self._stream)
-                yield data if self._request is None else _read(self._request, data)
+                yield data if self._request is None else read_request(self._request, data)
             if self._has_ended:
                 return
             await self._change()

@@ -29,6 +29,7 @@ from flaredb.server.pd.method_rights import with_right
 from flaredb.server.pd.order_streams import OrderStream, OrderStreams
 from flaredb.server.pd.scheduling_service import WAIT_MS_MAX, SchedulingCalls, wait_ms_of
 from flaredb.server.pd.store_survey import StoreSurvey
+from flaredb.server.pd.timestamp_stream import TimestampStream, put_timestamp
 from flaredb.server.peers.identify import identify
 from flaredb.wire import pd_convert
 from flaredb.wire.clocks import decode_clock, encode_clock
@@ -87,7 +88,6 @@ class PdService:
         loop.on_order = self.orders.send
         loop.on_deposed = self.orders.end_all
         self._streams: dict[str, Any] = {
-            "Tso": self._tso,
             "QueryRegion": self._query_region,
             "RegionHeartbeat": self._region_heartbeat,
         }
@@ -102,6 +102,8 @@ class PdService:
 
     def _route(self, method: Method, coroutines: Coroutines) -> Route:
         name = method.name
+        if name == "Tso":
+            return Route("stream", partial(TimestampStream, self._loop, self._admit_timestamps))
         if name in self._streams:
             return coroutines.stream(self._streams[name], method.request)
         if name in self._unary:
@@ -258,24 +260,15 @@ class PdService:
 
     async def _get_min_ts(self, _: Any, stream: Stream) -> Any:
         self.bounds.note_timestamp(stream)
-        stamp = await self._loop.call(m.TakeTimestamps(1, time.time_ns() // 1_000))
-        return pdpb_pb2.GetMinTSResponse(timestamp=_timestamp(stamp))
+        response = pdpb_pb2.GetMinTSResponse()
+        put_timestamp(response.timestamp, await self._loop.call(m.TakeTimestamps(1, time.time_ns() // 1_000)))
+        return response
+
+    def _admit_timestamps(self, request: pdpb_pb2.TsoRequest, stream: Stream) -> None:
+        self._check_cluster(request)
+        self.bounds.note_timestamp(stream)
 
     # ------------------------------------------------ streams
-
-    async def _tso(
-        self, requests: AsyncIterator[pdpb_pb2.TsoRequest], stream: Stream
-    ) -> AsyncIterator[pdpb_pb2.TsoResponse]:
-        async for request in requests:
-            self._check_cluster(request)
-            self.bounds.note_timestamp(stream)
-            try:
-                stamp = await self._loop.call(m.TakeTimestamps(request.count, time.time_ns() // 1_000))
-            except PdError as error:
-                raise CallFailed(Status.INVALID_ARGUMENT, error.message) from error
-            response = pdpb_pb2.TsoResponse(count=request.count, timestamp=_timestamp(stamp))
-            self._put_header(response)
-            yield response
 
     async def _query_region(
         self, requests: AsyncIterator[pdpb_pb2.QueryRegionRequest], stream: Stream
@@ -359,10 +352,3 @@ def member_to_pb(record: MemberRecord) -> pdpb_pb2.Member:
         deploy_path=record.deploy_path,
         leader_priority=record.priority,
     )
-
-
-def _timestamp(stamp: m.Timestamps) -> pdpb_pb2.Timestamp:
-    found = pdpb_pb2.Timestamp(physical=stamp.physical_ms, logical=stamp.logical)
-    if stamp.offset.ms:
-        found.offset_ms, found.offset_since_ms = stamp.offset
-    return found
