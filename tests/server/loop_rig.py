@@ -25,8 +25,13 @@ class FakeStore:
         self.works_left = 0
         self.promises: list[Effect] = []
         self.deadline_ms = 10**9
+        self.needs_followers = False
 
-    def step(self, now_ms: int, inputs: list[Input], _wall_ms: int = 0) -> list[Effect]:
+    def awaits_followers(self) -> bool:
+        return self.needs_followers
+
+    def step(self, now_ms: int, inputs: list[Input], _wall_ms: int = 0, send_early: Any = None) -> list[Effect]:
+        self.send_early = send_early
         self.steps.append((now_ms, list(inputs)))
         self.works_left = max(self.works_left - 1, 0)
         return self.answer(list(inputs))

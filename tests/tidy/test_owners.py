@@ -31,7 +31,7 @@ WRITERS = {
     "replication/leadership.py": "eager leader_id transfer_was_running",
     "replication/steady.py": "small_writes_until",
     "snapshots/install.py": "install received_snapshot replaced",
-    "store.py": "by_store is_closing is_leaving is_started now_ms snapshots wall_ms",
+    "store.py": "is_closing is_leaving is_started now_ms wall_ms",
     "txn/admission.py": "txns",
     "watches/commits.py": "awaiting feeds next_tick_ms next_tidy_ms purged_until_ms regions scanning",
     "watches/applying.py": "gaps spans",

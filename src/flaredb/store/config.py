@@ -45,8 +45,7 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     ticks.py)."""
 
     applied_together_max: int = 8
-    """With that many awake regions, a follower also collects so many small writes before it applies them
-    (replication/steady.py)."""
+    """A follower collects so many small writes before it applies them (replication/steady.py)."""
 
     lease_kept_ms: int = 2_000
     """For this long after a read, a region sends all heartbeats, which renew its lease."""

@@ -7,7 +7,7 @@ batch for all regions, reads that became consistent, answers.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from random import Random
 from typing import Any
 
@@ -15,7 +15,7 @@ from flaredb.engine.base import Engine, EngineError
 from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import RegionId, StoreId
-from flaredb.model.region import Region
+from flaredb.model.region import Region, has_majority
 from flaredb.store.admission import (
     admit_unstarted,
     expire,
@@ -100,6 +100,7 @@ from flaredb.store.replication.leadership import (
     on_soft_state,
     on_unreached,
 )
+from flaredb.store.replication.sending import send_messages, send_outbox
 from flaredb.store.replication.ticks import tick_replicas
 from flaredb.store.snapshots.filling import tell_leaders
 from flaredb.store.snapshots.install import unfinished_installs
@@ -108,7 +109,6 @@ from flaredb.store.txn.deciding import settle
 from flaredb.store.txn.riding import end_rides
 from flaredb.store.upkeep import Upkeep
 from flaredb.store.watches.watching import close_watches, notify_watches, tend_histories, tick_watches
-from flaredb.store.writes.full_disks import withhold_commits, withhold_responses
 from flaredb.store.writes.proposing import propose, release_delayed_writes
 from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.envelopes import RaftEnvelope
@@ -174,13 +174,21 @@ class Store(StoreState):
 
     # ------------------------------------------------ the step
 
-    def step(self, now_ms: int, inputs: Iterable[Input], wall_ms: int = 0) -> list[Effect]:
+    def step(
+        self,
+        now_ms: int,
+        inputs: Iterable[Input],
+        wall_ms: int = 0,
+        send_early: Callable[[SendRaft], None] | None = None,
+    ) -> list[Effect]:
         """Process ``inputs`` and return the effects to perform, in order. ``now_ms`` is monotonic and must be read
         after the inputs were collected, because leases are checked at that time (reads/rounds.py). ``wall_ms``: Unix
         time, by which rows expire; 0: the same as ``now_ms``.
 
-        A failed engine or corrupt data returns a single Fatal effect: the process must stop, and sends nothing of this
-        step.
+        ``send_early`` takes the messages that exist before the step stores its new entries, instead of the result. They
+        promise nothing that this step writes, and followers can store the entries meanwhile.
+
+        A failed engine or corrupt data returns a single Fatal effect: the process must stop, and sends nothing more.
         """
         self.set_time(now_ms)
         self.time.advance(now_ms, wall_ms)
@@ -199,6 +207,8 @@ class Store(StoreState):
             if self.delays.riding:
                 end_rides(self)
             propose(self)
+            if send_early is not None and self.outbox.by_store:
+                send_messages(self, send_early)
             if self.installer:
                 self._executor.empty_ranges.clear()
                 continue_installs(self)
@@ -229,8 +239,13 @@ class Store(StoreState):
                 if waiting.sequence > sequence:
                     break
                 self.outbox.release(peer, waiting)
-        self._send()
+        send_outbox(self)
         return self.take_effects()
+
+    def awaits_followers(self) -> bool:
+        """True if only leaders wait for a sync, and each needs a follower's acknowledgement as well."""
+        peers, here = [self.awake[region_id] for region_id in self.syncs.waiting_regions], (self.store_id,)
+        return bool(peers) and all(peer.is_leader and not has_majority(peer.region, here) for peer in peers)
 
     def next_deadline_ms(self) -> int:
         """Latest time for the next call of ``step``, even without inputs."""
@@ -503,7 +518,7 @@ class Store(StoreState):
     def _handle_readys(self) -> None:
         if not self.touched and not self.appended and self.syncs.done is None and not self.syncs.is_wanted:
             self._handled = []  # nothing but heartbeats, which do not go through a Ready
-            self._send()
+            send_outbox(self)
             return
         touched, self.touched = self.touched, set()
         batch = self.engine.batch()
@@ -556,7 +571,7 @@ class Store(StoreState):
             self.answer(request, epoch_not_match(peer.region, request.version, self.region_map))
         if self.watches.regions:
             notify_watches(self, self._handled, step.applier.changes)
-        self._send()
+        send_outbox(self)
         if step.must_sync or self.syncs.is_wanted:
             self.emit(self.syncs.begin(size_bytes, self.installer.take_finished()))
 
@@ -580,19 +595,3 @@ class Store(StoreState):
             else:
                 touched.add(region_id)
         self.appended.clear()
-
-    def _send(self) -> None:
-        outbox = self.outbox
-        if outbox.by_store:
-            if self.space.is_any_full:
-                withhold_commits(self)
-            if self.space.muted:
-                withhold_responses(self)
-            for store_id, envelopes in outbox.by_store.items():
-                if envelopes:
-                    self.emit(SendRaft(store_id, envelopes))
-            outbox.by_store.clear()
-        if outbox.snapshots:
-            snapshots, outbox.snapshots = outbox.snapshots, []
-            for snapshot in snapshots:
-                self.emit(snapshot)

@@ -284,6 +284,32 @@ async def test_news_of_a_sync_is_late_only_where_nobody_waits_for_it(
     assert rig.store.inputs == [reached(1), SyncDone(4)]
 
 
+@pytest.mark.parametrize("is_inline", [True, False])
+async def test_a_leader_takes_its_sync_with_the_acknowledgement_unless_that_may_have_come(rig, is_inline):
+    rig.store.answer = sync_once
+    rig.store.needs_followers, rig.store.waiting_requests, rig.syncer.is_inline = True, 1, is_inline
+    rig.loop.submit(reached(1))
+    await turn()
+    if not is_inline:
+        rig.syncer.asked[0][1](4)
+        await turn()
+    rig.loop.submit(reached(2))
+    await turn()
+    later = [[SyncDone(4), reached(2)]] if is_inline else [[SyncDone(4)], [reached(2)]]
+    assert [inputs for _, inputs in rig.store.steps][1:] == later
+
+
+async def test_messages_leave_early_only_for_a_lone_request(rig):
+    rig.loop.submit(reached(1))
+    await turn()
+    rig.store.send_early(SendRaft(StoreId(3), []))
+    assert rig.server.left == [("send", 3)]
+    rig.store.waiting_requests = 2
+    rig.loop.submit(reached(1))
+    await turn()
+    assert rig.store.send_early is None
+
+
 async def test_a_delayed_sync_done_is_dropped_by_a_stop(rig: Rig) -> None:
     rig.store.answer = sync_once
     rig.store.promises = [SendRaft(StoreId(3), [])]

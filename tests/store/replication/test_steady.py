@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 from msgspec.structs import replace
 
 from flaredb.model.commands import Get
@@ -59,6 +58,40 @@ def test_the_acknowledgement_waits_for_the_sync():
     assert not any(isinstance(each, SendRaft) for each in cluster.step_node(follower, [SyncDone(sync.sequence)]))
 
 
+def test_appends_can_leave_before_the_leader_has_written_their_entry():
+    cluster = Steady()
+    store, sent = cluster.leader.store, []
+    cluster.send(cluster.leader, REGION, put(b"a", b"new"))
+    stored = store.peers[1].storage.last_index()
+
+    def send(effect):
+        sent.append((effect.envelopes[0].index, store.peers[1].storage.last_index()))
+
+    [sync] = store.step(cluster.now_ms, cluster.leader.inbox, send_early=send)
+    assert isinstance(sync, Sync)
+    assert sent == [(stored, stored)] * 2
+    assert store.awaits_followers()
+
+
+def test_an_acknowledgement_never_leaves_early():
+    cluster = Steady()
+    store, sent = cluster.follower.store, []
+    [sync] = store.step(cluster.now_ms, [RaftReceived([cluster.next_append()])], send_early=sent.append)
+    assert isinstance(sync, Sync)
+    assert not sent
+    assert not store.awaits_followers()
+
+
+def test_a_leader_without_followers_waits_for_its_own_sync_only():
+    alone = region(1, stores=(1,))
+    cluster = Cluster([alone], stores=1)
+    leader = cluster.await_leader(1)
+    cluster.run_for(4 * TICK_MS)
+    cluster.send(leader, alone, put(b"a", b"new"))
+    assert any(isinstance(effect, Sync) for effect in leader.store.step(cluster.now_ms, leader.inbox))
+    assert not leader.store.awaits_followers()
+
+
 def test_it_takes_no_append_that_differs_from_the_expected_one():
     cluster = Steady()
     append, store = cluster.next_append(), cluster.follower.store
@@ -73,16 +106,19 @@ def test_it_takes_no_append_that_differs_from_the_expected_one():
     assert not take_steady_message(store, append)
 
 
-def test_followers_of_many_regions_apply_small_writes_together():
+def test_followers_apply_small_writes_together():
     cluster = Steady()
     assert max(cluster.lags(3 * TOGETHER)) == TOGETHER
     cluster.run_for(6 * TICK_MS)
     assert cluster.lag() == 0
 
 
-@pytest.mark.parametrize(("regions_min", "value"), [(2, b"1"), (1, b"1" * 5000)], ids=["few regions", "large writes"])
-def test_others_are_applied_with_the_next_append(regions_min, value):
-    assert max(Steady(regions_min).lags(TOGETHER, value)) == 1
+def test_also_in_a_store_with_few_regions():
+    assert max(Steady(regions_min=2).lags(3 * TOGETHER)) > 1
+
+
+def test_large_writes_are_applied_with_the_next_append():
+    assert max(Steady().lags(TOGETHER, b"1" * 5000)) == 1
 
 
 def test_a_read_on_a_follower_sees_writes_that_it_has_put_off():

@@ -99,7 +99,7 @@ class Twins(Cluster):
         if inputs and isinstance(inputs[0], SnapshotReceived):
             copies = [SnapshotReceived(copies[0].envelope, twin.files.save(list(inputs[0].file.chunks())))]
         effects = node.store.step(self.now_ms, inputs)
-        if self.has_many_regions and inputs and isinstance(inputs[0], RaftReceived):
+        if inputs and isinstance(inputs[0], RaftReceived):
             self._put_off_commit(node, copies[0].envelopes)
         self.shortcuts.are_on = False
         expected = twin.store.step(self.now_ms, copies)

@@ -172,7 +172,8 @@ class StoreLoop:
         started = time.perf_counter()
         self._steps.begin(started)
         # Read the clock after taking the inputs: lease reads are valid as of that time.
-        effects = self.store.step(self._now_ms(), inputs, time.time_ns() // 1_000_000)
+        send_early = self._perform if self._is_alone else None  # under load one frame for each store is cheaper
+        effects = self.store.step(self._now_ms(), inputs, time.time_ns() // 1_000_000, send_early)
         for effect in effects:
             self._perform(effect)
             if self._is_stopped:
@@ -256,10 +257,15 @@ class StoreLoop:
         promises = self.store.take_synced_messages(sequence) if self._is_alone else []
         for effect in promises:
             self._perform(effect)
-        if not promises or self.store.waiting_requests:
+        # A follower has sent its acknowledgement, and has only bookkeeping left. A leader that has synced within its
+        # step can commit nothing before an acknowledgement comes. Neither is worth a step of its own.
+        if promises:
+            can_wait = not self.store.waiting_requests
+        else:
+            can_wait = self._is_alone and self.store.awaits_followers()
+        if not can_wait:
             self.submit(SyncDone(sequence))
             return
-        # The other stores have their messages. What is left is bookkeeping, which alone is not worth a step.
         self._late_inputs.append(SyncDone(sequence))
         if self._late_timer is None:
             self._late_timer = self._loop.call_later(SYNC_DONE_DELAY_SECONDS, self._on_late_inputs)

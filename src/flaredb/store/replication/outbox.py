@@ -36,6 +36,16 @@ class Outbox:
         """Add a complete envelope."""
         self.by_store[envelope.to_store].append(envelope)
 
+    def take_messages(self) -> dict[StoreId, list[RaftEnvelope]]:
+        """Remove and return the messages, by receiving store."""
+        taken, self.by_store = self.by_store, defaultdict(list)
+        return taken
+
+    def take_snapshots(self) -> list[SendSnapshot]:
+        """Remove and return the snapshots."""
+        taken, self.snapshots = self.snapshots, []
+        return taken
+
     def add_appends(self, peer: Peer, append: Append, data: bytes) -> None:
         """Add the appends of an entry that ``propose_steady`` has taken."""
         receivers, term, index, commit = append

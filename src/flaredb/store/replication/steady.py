@@ -2,7 +2,7 @@
 
 It takes only messages that incoming.py and sanity.py would pass on to Raft as they are.
 
-In a store with many awake regions a follower applies small writes several at a time, which costs little more than one.
+A follower applies small writes several at a time, which costs little more than one, and delays fewer acknowledgements.
 To do so it ignores the commit index of appends for a while, which is always safe. A heartbeat, a read on the follower
 and any other kind of entry end the wait.
 """
@@ -69,7 +69,7 @@ def _take_append(store: StoreState, peer: Peer, flat: Flat) -> bool:
         commit = committed
     if not peer.node.hear_append(flat.from_peer, term, index, data, commit):
         return False
-    if len(store.awake) >= config.beatless_regions_min and len(data) <= SMALL_WRITE_BYTES_MAX and data[1] in _WRITES:
+    if len(data) <= SMALL_WRITE_BYTES_MAX and data[1] in _WRITES:
         if small_until == flat.index or commit >= flat.index:
             peer.small_writes_until = index
     if commit > committed:
