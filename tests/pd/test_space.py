@@ -4,13 +4,14 @@ from collections import deque
 
 import pytest
 
-from flaredb.model.cluster import SpaceState
+from flaredb.model.cluster import NO_SPLITS, SpaceState
 from flaredb.model.limits import MIB
 from flaredb.pd.cluster.schedule_messages import GetStoreStatus, SetStoreWeight
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd.schedule import space
 from flaredb.pd.schedule.checkers import check_region
 from flaredb.pd.schedule.filters import LEADER_TARGET, lasting_refusal, refusal
+from flaredb.pd.schedule.operator import Kind
 from flaredb.pd.schedule.space import region_weight
 from tests.pd.fake_cluster import UNLIMITED, FakeCluster
 from tests.pd.rig import Rig
@@ -186,3 +187,44 @@ def test_a_full_store_gets_no_leaders_and_loses_a_replica_that_has_fallen_behind
     assert refusal(LEADER_TARGET, rig.view, store) == "its disk is full"
     assert space.review_disks(rig.view)
     assert check_region(rig.view, record).operator.brief == "move peer: store 3 to 4"
+
+
+def _disk(rig, store_id, free_mib, **more):
+    rig.store(store_id, capacity_bytes=4 * GIB, available_bytes=free_mib * MIB, reserve_bytes=200 * MIB, **more)
+
+
+def test_a_store_gets_no_region_whose_snapshot_does_not_fit():
+    rig = Rig()
+    _disk(rig, 4, 3_000)
+    refusals = [
+        lasting_refusal(rig.view, rig.region(number, [1, 2, 3], size_mib=size_mib), rig.stores.get(4))
+        for number, size_mib in enumerate((1_300, 1_500), 1)
+    ]
+    assert refusals == ["", "its disk has too little room for this region"]
+
+
+@pytest.mark.parametrize(
+    ("peers", "pending", "free_mib", "more", "splits"),
+    [
+        ([1, 2], (), 2_000, {}, True),
+        ([1, 2], (), 3_500, {}, False),
+        ([1, 2], (), 830, {}, False),
+        ([1, 2, 3], (), 2_000, {}, False),
+        ([1, 2, 3], (3,), 2_000, {}, True),
+        ([1, 2, 3], (3,), 3_500, {}, False),
+        ([1, 2, 3], (3,), 230, {}, False),
+        ([1, 2, 3], (3,), 2_000, {"receiving_snap_count": 1}, False),
+    ],
+)
+def test_a_region_is_halved_if_only_a_smaller_one_fits_where_it_must_go(peers, pending, free_mib, more, splits):
+    rig = Rig(stores=(1, 2, 3))
+    _disk(rig, 3, free_mib, **more)
+    record = rig.region(1, peers, size_mib=1_500, keys=1_000, pending=pending)
+
+    def is_split():
+        finding = check_region(rig.view, record)
+        return finding is not None and finding.operator is not None and Kind.SPLIT in finding.operator.kind
+
+    assert is_split() == splits
+    rig.store(1, split_size_bytes=NO_SPLITS)
+    assert not is_split()

@@ -10,7 +10,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Peer, RegionEpoch
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus, OperatorView
-from flaredb.pd.schedule.steps import AddLearner, MergeRegion, RemovePeer, Step, TransferLeader, fast_ms
+from flaredb.pd.schedule.steps import AddLearner, MergeRegion, RemovePeer, Step, TransferLeader, reading_ms
 
 
 class Kind(Flag):
@@ -106,8 +106,11 @@ class Operator:
 
     def stalled_s(self, now_ms: int) -> int:
         """For how long the current step has run, if that is far longer than copying the region takes; otherwise 0."""
+        if not self.is_running:
+            return 0
         took_ms = now_ms - self.step_since_ms
-        return took_ms // 1000 if self.is_running and took_ms >= fast_ms(self.size_mib) // 2 else 0
+        is_stalled = 2 * took_ms >= min(reading_ms(self.size_mib), self.step.timeout_ms(self.size_mib))
+        return took_ms // 1000 if is_stalled else 0
 
     def advance(self, record: RegionRecord, now_ms: int) -> bool:
         """Skip the steps that the report shows finished; True if none is left."""

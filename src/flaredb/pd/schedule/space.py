@@ -90,10 +90,18 @@ def _mark_bytes(view: View, stats: StoreStats, share: float = 1.0, exempt_region
     return mark_bytes
 
 
-def low_space(view: View, store: StoreRecord, size_bytes: int = 0) -> str:
-    """The disk is below its upper mark, or would be with a replica of this size."""
+def has_room_to_receive(store: StoreRecord, size_bytes: int) -> bool:
+    """True if a snapshot of this size fits. Until it is installed, it is on the disk twice."""
     stats = _report(store)
-    if stats is None or (not stats.is_full and stats.available_bytes - size_bytes >= _mark_bytes(view, stats)):
+    return stats is None or (not stats.is_full and stats.available_bytes - 2 * size_bytes >= stats.reserve_bytes)
+
+
+def low_space(view: View, store: StoreRecord, size_bytes: int = 0) -> str:
+    """The disk is below its upper mark, or would be with a replica of this size, or cannot take its snapshot."""
+    stats = _report(store)
+    if stats is None:
+        return ""
+    if has_room_to_receive(store, size_bytes) and stats.available_bytes - size_bytes >= _mark_bytes(view, stats):
         return ""
     ratio, used = view.config.low_space_ratio, 1 - stats.available_bytes / stats.capacity_bytes
     if used > ratio:

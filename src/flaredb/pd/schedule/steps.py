@@ -26,6 +26,7 @@ Order = ChangePeers | TransferOrder | SplitOrder | MergeInto
 
 _FAST_MS = 60_000
 _FAST_MS_PER_MIB = 600
+_FAST_MS_MAX = 240_000
 _SLOW_MS = 600_000
 _SLOW_MS_PER_MIB = 6_000
 
@@ -35,7 +36,12 @@ IN_JOINT = (PeerRole.INCOMING_VOTER, PeerRole.DEMOTING_VOTER)
 
 
 def fast_ms(size_mib: int) -> int:
-    """Timeout of a step that copies no data."""
+    """Timeout of a step that reads no data. Nothing else is done for the region meanwhile, so it has a limit."""
+    return min(reading_ms(size_mib), _FAST_MS_MAX)
+
+
+def reading_ms(size_mib: int) -> int:
+    """Timeout of a step that reads the region."""
     return max(_FAST_MS, _FAST_MS_PER_MIB * size_mib)
 
 
@@ -353,8 +359,8 @@ class SplitRegion:
         return SplitOrder(self.policy, self.keys)
 
     def timeout_ms(self, size_mib: int) -> int:
-        """Fast."""
-        return fast_ms(size_mib)
+        """Fast, unless the key has to be found."""
+        return fast_ms(size_mib) if self.policy == SplitPolicy.USEKEY else reading_ms(size_mib)
 
     def __str__(self) -> str:
         """Describe the step without its keys: the text is logged, and keys are users' data."""

@@ -29,7 +29,7 @@ from flaredb.server.observe.logs import log_event
 from flaredb.server.peers.snapshot_limits import Pace
 from flaredb.store.messages import AdminReceived, Input, RowsChecked
 from flaredb.store.replicas.comparison import StartComparison, differing_stores
-from flaredb.store.replicas.region_views import RegionView
+from flaredb.store.replicas.region_views import RegionView, RegionViews
 from flaredb.store.store import Store
 from flaredb.wire.admin import AskSum, RebuildReplica, RowsSum
 from flaredb.wire.snapshots import encode_chunk
@@ -40,7 +40,7 @@ READ_BYTES_PER_SECOND = 16 * MIB
 PAGE_ROWS = 256
 LOOK_S = 0.25
 SUM_PATIENCE_S = 600.0
-"""How long to wait for the sums of the other replicas."""
+"""How long to wait for the sums of the other replicas, beyond what it takes to read this region and others."""
 
 REBUILD_PATIENCE_S = 60.0
 SUMS_KEPT_MAX = 64
@@ -209,8 +209,10 @@ class ReplicaChecks:
 
     async def _collect(self, peer: Peer, question: AskSum, sums: dict[StoreId, RowsSum]) -> None:
         """Ask a store for its sum until it knows it. A store that does not answer is left out."""
+        replica = self._store.peers.get(RegionId(question.region_id))
+        reading_s = replica.stats.size_bytes / READ_BYTES_PER_SECOND if replica is not None else 0.0
         try:
-            async with asyncio.timeout(SUM_PATIENCE_S):
+            async with asyncio.timeout(SUM_PATIENCE_S + RegionViews.KEPT_MAX * reading_s):
                 while (found := await self._sum_at(peer.store_id, question)) is None:
                     await asyncio.sleep(LOOK_S)
                 sums[peer.store_id] = found

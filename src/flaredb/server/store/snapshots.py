@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flaredb.model.ids import ClusterId, RegionId, StoreId
+from flaredb.model.limits import MIB
 from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
@@ -100,7 +101,11 @@ class StoreSnapshots:
 def snapshot_limits(settings: StoreSettings) -> SnapshotLimits:
     """Read the limits from the settings."""
     server = settings.server
+    share = server.snap_io_max_bytes_per_sec_bytes // (
+        server.concurrent_send_snap_limit + server.concurrent_recv_snap_limit
+    )
     return SnapshotLimits(
+        bytes_per_second_min=min(share // 2, MIB) or MIB,  # a low rate limit must not time large snapshots out
         sending_max=server.concurrent_send_snap_limit,
         receiving_max=server.concurrent_recv_snap_limit,
         bytes_per_second=server.snap_io_max_bytes_per_sec_bytes,

@@ -6,11 +6,18 @@ They run in the order of ``CHECKERS``. The first one that finds a problem decide
 from __future__ import annotations
 
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.checkers import joint_state, learner, merge, replica, room
+from flaredb.pd.schedule.checkers import joint_state, learner, merge, oversized, replica, room
 from flaredb.pd.schedule.checkers.finding import Checker, Finding
 from flaredb.pd.schedule.view import View
 
-CHECKERS: tuple[Checker, ...] = (joint_state.check, learner.check, replica.check, room.check, merge.check)
+CHECKERS: tuple[Checker, ...] = (
+    joint_state.check,
+    learner.check,
+    oversized.check,
+    replica.check,
+    room.check,
+    merge.check,
+)
 
 
 def check_region(view: View, record: RegionRecord) -> Finding | None:
