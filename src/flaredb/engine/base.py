@@ -65,8 +65,16 @@ class EngineFailed(EngineError):
     """A write or a sync failed, now or earlier. The process must stop; never retry (contract, 6)."""
 
 
+ScanPlace = tuple[bytes, bool]
+"""How far a scan has come, and whether it descends."""
+
+
 class TooManyDeleted(Exception):
     """A scan met more consecutive deleted rows than it may skip. `Engine.purge` of the range removes them."""
+
+    def __init__(self, place: ScanPlace | None = None) -> None:
+        super().__init__()
+        self.place = place
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,6 +288,10 @@ class Engine(Reader, Protocol):
 
     def make_room(self, size_bytes: int = 0) -> bool:
         """Get room for the next sync and so many bytes more. False: there is none now, and a sync might fail."""
+        ...
+
+    def span_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:
+        """The part of a range that a scan is about to read, and that a `purge` rewrites within about a second."""
         ...
 
     def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:

@@ -23,6 +23,7 @@ from flaredb.engine.base import (
     EngineError,
     EngineFailed,
     Pressure,
+    ScanPlace,
     WriteBatch,
 )
 from flaredb.engine.memory_bulk import MemoryLoad, MemoryRangeReader
@@ -375,6 +376,9 @@ class MemoryEngine(_TableReader):
         """The value of `backlog`; this engine has no backlog of its own."""
         self._check_usable()
         return self.backlog
+
+    def span_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:  # noqa: ARG002
+        return start, end
 
     def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:  # noqa: ARG002
         return True

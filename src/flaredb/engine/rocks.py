@@ -45,6 +45,7 @@ from flaredb.engine.base import (
     EngineError,
     EngineFailed,
     Pressure,
+    ScanPlace,
     TooManyDeleted,
     WriteBatch,
 )
@@ -67,7 +68,15 @@ from flaredb.engine.rocks_scan import ByName, Reader
 from flaredb.engine.rocks_setup import library_options
 from flaredb.engine.rocks_size import Span, size_in_range, uncompressed_bytes
 from flaredb.engine.rocks_space import RocksSpace
-from flaredb.engine.rocks_tables import Level0, Table, level0_files, room_to_compact, tables_of
+from flaredb.engine.rocks_tables import (
+    Level0,
+    Table,
+    level0_files,
+    likely_entries,
+    room_to_compact,
+    span_ahead,
+    tables_of,
+)
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.space import DiskSpace
 
@@ -83,6 +92,7 @@ _SKIPPED_ROWS_MAX = 16_384
 """Most consecutive deleted rows that a new range reader skips: the engine's owner creates it, and must not block."""
 
 _RECORD_HEADER_BYTES = 12
+_PURGED_BYTES = 64 * 1024 * 1024
 _UNLIMITED_SECONDS = 10.0
 
 
@@ -494,6 +504,9 @@ class RocksEngine(Reader):
         bounds = _bounds(end, self._limit(deleted_max))
         return self._sources[cf].iter(bounds), bounds
 
+    def span_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:
+        return span_ahead(self.tables(cf), start, end, place, _PURGED_BYTES)
+
     def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:
         has_room = self.room.make_room_to_compact(room_to_compact(self.tables(cf), start, end))
         if not has_room:
@@ -518,9 +531,10 @@ class RocksEngine(Reader):
     def _file_spans(self, cf: str, row_size_bytes: int) -> list[Span]:
         """Users' rows count uncompressed, as they do when they are written. Most entries of logs are deleted ones."""
         sampled_bytes = row_size_bytes if cf in DATA_CFS else 0
+        tables = self.tables(cf)
         return [
-            Span(table.first_key, table.last_key, uncompressed_bytes(table.size_bytes, table.entries * sampled_bytes))
-            for table in self.tables(cf)
+            Span(table.first_key, table.last_key, uncompressed_bytes(table.size_bytes, entries * sampled_bytes))
+            for table, entries in zip(tables, likely_entries(tables), strict=True)
         ]
 
     def _memtable_spans(self, cf: str, row_size_bytes: int) -> list[Span]:

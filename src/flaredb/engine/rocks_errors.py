@@ -9,7 +9,7 @@ from contextlib import suppress
 from mmap import ACCESS_READ, mmap
 from typing import NoReturn
 
-from flaredb.engine.base import EngineCorrupted, EngineError, EngineFailed, EngineLocked, TooManyDeleted
+from flaredb.engine.base import EngineCorrupted, EngineError, EngineFailed, EngineLocked, ScanPlace, TooManyDeleted
 from flaredb.engine.rocks_mark import DataLost, log_damage
 
 _DAMAGE = (
@@ -67,10 +67,10 @@ def damage_in(text: str) -> str:
     return text if "Corruption" in text else ""
 
 
-def raise_read_error(path: str, error: Exception) -> NoReturn:
+def raise_read_error(path: str, error: Exception, place: ScanPlace | None = None) -> NoReturn:
     """Raise EngineCorrupted, EngineError or TooManyDeleted for an error of a read."""
     if "Too many internal keys skipped" in str(error):
-        raise TooManyDeleted from None
+        raise TooManyDeleted(place) from None
     damage = damage_in(str(error))
     if damage:
         raise EngineCorrupted(f"{path}: stored data is damaged: {damage}") from error

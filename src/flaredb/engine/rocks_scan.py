@@ -7,7 +7,7 @@ from itertools import chain
 from typing import Any, ClassVar, NoReturn
 from weakref import WeakSet
 
-from flaredb.engine.base import ALL_CFS, EngineClosed
+from flaredb.engine.base import ALL_CFS, EngineClosed, ScanPlace
 from flaredb.engine.rocks_errors import raise_read_error
 
 _CHUNK_ROWS = 64
@@ -51,6 +51,12 @@ class LiveScan:
         self._keys_only = keys_only
         self.is_over = False
         """The range has no more rows, and the iterator has no error."""
+
+    @property
+    def place(self) -> ScanPlace | None:
+        """Where the next chunk begins; None behind all keys."""
+        key = self._end if self.reverse else self._start
+        return None if key is None else (key, self.reverse)
 
     def take_ascending(self, wanted: int) -> list[tuple[bytes, bytes]]:
         """Up to `wanted` rows; fewer if they are large or the range ends.
@@ -179,7 +185,7 @@ class Reader:
         try:
             return live.take_descending(wanted) if live.reverse else live.take_ascending(wanted)
         except Exception as error:
-            raise_read_error(self.path, error)
+            raise_read_error(self.path, error, live.place)
 
     def _iterator(self, cf: str, end: bytes | None, deleted_max: int | None) -> tuple[Any, Any]:
         """An iterator of the reader's state, perhaps with `end` as its upper bound, and the options that it needs."""

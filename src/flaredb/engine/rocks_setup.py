@@ -78,7 +78,6 @@ def _database_options(options: Any, tuning: RocksOptions) -> Any:
     options.set_max_log_file_size(1024 * 1024)
     options.set_stats_dump_period_sec(0)
     options.set_stats_persist_period_sec(0)
-    options.set_skip_stats_update_on_db_open(True)
     return options
 
 

@@ -11,7 +11,7 @@ from collections.abc import Generator
 from itertools import accumulate, pairwise
 from typing import Any
 
-from flaredb.engine.base import RangeReader, Reader, TooManyDeleted
+from flaredb.engine.base import RangeReader, Reader, ScanPlace, TooManyDeleted
 from flaredb.engine.rocks_size import file_numbers
 from flaredb.lazy_dataclasses import dataclass
 
@@ -40,7 +40,7 @@ class Table:
     last_key: bytes
     size_bytes: int
     entries: int
-    """Rows, their older versions, and deletions."""
+    """Rows, their older versions, and deletions. 0: unknown; a start looks only 20 files up, as does each flush."""
 
 
 def tables_of(cf: str, family: Any) -> list[Table]:
@@ -54,6 +54,13 @@ def tables_of(cf: str, family: Any) -> list[Table]:
         for file in family.live_files()
         if int(file["name"].strip("/").removesuffix(".sst")) in numbers
     ]
+
+
+def likely_entries(tables: list[Table]) -> list[int]:
+    """The entries of each file. Those that RocksDB has not looked up count as being as dense as the others."""
+    known_bytes = sum(table.size_bytes for table in tables if table.entries)
+    known_entries = sum(table.entries for table in tables)
+    return [table.entries or table.size_bytes * known_entries // max(known_bytes, 1) for table in tables]
 
 
 def level0_files(family: Any) -> int:
@@ -139,6 +146,21 @@ def in_runs(wanted: list[Table], every: list[Table], size_bytes_max: int) -> lis
         size_bytes += table.size_bytes
         before = table
     return runs
+
+
+def span_ahead(
+    tables: list[Table], start: bytes, end: bytes | None, place: ScanPlace, size_bytes: int
+) -> tuple[bytes, bytes | None]:
+    """The part of [start, end) in front of a scan that has about so many bytes of files, or all that is in front."""
+    key, descends = place
+    if descends:
+        edges = sorted(((each.last_key, each.size_bytes) for each in tables if each.last_key < key), reverse=True)
+    else:
+        edges = sorted((each.first_key, each.size_bytes) for each in tables if each.first_key > key)
+    sums = accumulate(file_bytes for _, file_bytes in edges)
+    far = next((edge for (edge, _), total in zip(edges, sums, strict=True) if total > size_bytes), None)
+    low, high = (far or start, key) if descends else (key, far)
+    return max(low, start), min((each for each in (high, end) if each is not None), default=None)
 
 
 def room_to_compact(tables: list[Table], start: bytes, end: bytes | None) -> int:

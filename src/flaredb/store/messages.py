@@ -393,6 +393,8 @@ class PurgeRange:
     cf: str
     start: bytes
     end: bytes | None
+    place: tuple[bytes, bool] | None = None
+    """That of TooManyDeleted. With it, only the part of a large region that comes next is purged."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,8 @@ from flaredb.store.state import StoreState
 from flaredb.store.txn.garbage import GarbageCollection
 from flaredb.store.watches.commits import keep_feeds
 
+CHECK_SLICES_MAX = 8
+
 
 class Upkeep:
     """The work that is left to do."""
@@ -39,7 +41,10 @@ class Upkeep:
     def run(self, store: StoreState) -> None:
         """Run one slice of each. Pre: the step's batch is written."""
         if store.split_checks.has_work():
-            _run_split_checks(store)
+            for _ in range(CHECK_SLICES_MAX):
+                _run_split_checks(store)
+                if not store.split_checks.is_outrun(store.awake):
+                    break
         self._sweeps.run(store)
         self.garbage.run(store)
         self._recounts.run(store)
@@ -60,6 +65,7 @@ def _run_split_checks(store: StoreState) -> None:
     if peer.region.epoch != done.region.epoch:
         peer.stats.count_lost()
         return
+    peer.stats.pause_counts(store.now_ms, done.size_bytes, done.key_count)
     wanted = wanted_by_check(peer, done)
     if wanted is not None:
         take_request(store, split_request(store, wanted))

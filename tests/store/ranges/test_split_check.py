@@ -319,3 +319,16 @@ def test_regions_get_larger_as_the_store_gets_more() -> None:
     assert len(cluster.regions_of(1)) == count, "the last region is beyond the first maximum, within the doubled one"
     fill(cluster, [b"%06d" % n for n in range(58, 90)])
     cluster.run_until(lambda: len(cluster.regions_of(1)) > count)
+
+
+def test_a_check_keeps_ahead_of_the_writes_to_its_region(monkeypatch):
+    monkeypatch.setattr("flaredb.store.ranges.split_check.SLICE_ROWS_MAX", 4)
+    cluster = Cluster([WHOLE], config=SMALL.changed(region_split_size_bytes=40_000, region_max_size_bytes=60_000))
+    leader = cluster.await_leader(1)
+    written = 0
+    while len(cluster.regions_of(leader.id)) == 1:
+        rows = [(PUT, 0, b"%05d" % number, bytes(95)) for number in range(written, written + 8)]
+        cluster.send(leader, WHOLE, Write(rows, 800))
+        cluster.round()
+        written += 8
+    assert written * 100 < 2 * 60_000

@@ -20,11 +20,18 @@ class Purger:
         self._submit = submit
         self._loop = asyncio.get_running_loop()
         self._thread = ThreadPoolExecutor(1, "flaredb-purge")
+        self._waiting: set[PurgeRange] = set()
 
     def purge(self, order: PurgeRange) -> None:
-        """Queue a range. If the disk has no room for that, scans pass over the deleted rows for a while."""
-        if self._engine.make_room_to_purge(order.cf, order.start, order.end):
-            self._thread.submit(self._purge, order)
+        """Queue a range, unless it waits already. If the disk has no room, scans pass over deleted rows for a while."""
+        if order in self._waiting:
+            return
+        start, end = order.start, order.end
+        if order.place is not None:
+            start, end = self._engine.span_to_purge(order.cf, start, end, order.place)
+        if self._engine.make_room_to_purge(order.cf, start, end):
+            self._waiting.add(order)
+            self._thread.submit(self._purge, order, start, end)
         else:
             self._submit(RangePurged(order.region_id, order.cf))
 
@@ -32,13 +39,17 @@ class Purger:
         """Wait for the running purge; drop the others."""
         self._thread.shutdown(cancel_futures=True)
 
-    def _purge(self, order: PurgeRange) -> None:
+    def _purge(self, order: PurgeRange, start: bytes, end: bytes | None) -> None:
         outcome: RangePurged | ReadFailed = RangePurged(order.region_id, order.cf)
         try:
-            self._engine.purge(order.cf, order.start, order.end)
+            self._engine.purge(order.cf, start, end)
         except EngineClosed:
             return
         except EngineError as error:
             outcome = ReadFailed(error)
         with suppress(RuntimeError):  # the loop may have been closed meanwhile
-            self._loop.call_soon_threadsafe(self._submit, outcome)
+            self._loop.call_soon_threadsafe(self._end, order, outcome)
+
+    def _end(self, order: PurgeRange, outcome: RangePurged | ReadFailed) -> None:
+        self._waiting.discard(order)
+        self._submit(outcome)

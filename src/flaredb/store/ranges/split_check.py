@@ -3,7 +3,7 @@
 The size of a region is counted while writes are applied; how much overwrites and deletes remove is estimated from
 samples (writes/rows.py). Once the count exceeds the maximum, or a range was deleted, the region's rows are read from a
 snapshot, a slice per step. This gives the exact size and the split keys. To limit the work, a region is read again only
-after it has grown by a sixteenth of the split size, or after another range was deleted.
+after it has grown by a sixteenth of the split size, or after a pause if another range was deleted.
 
 A split key is always the first key of a piece other than the region's first, so it is never empty or the region's
 start. All rows of a transactional key stay in one piece.
@@ -12,7 +12,7 @@ start. All rows of a transactional key stay in one piece.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import field
 from heapq import merge
 
@@ -35,6 +35,8 @@ FIRST_SLICE_ROWS = 8
 """Rows in the first slice, before their size is known: they may be large."""
 
 GROWTH_SHARE = 16
+READ_AHEAD = 4
+"""A check reads so many times as fast as its region is written to, or the region would multiply meanwhile."""
 
 Rows = list[tuple[bytes, bytes]]
 
@@ -43,7 +45,7 @@ def outgrown(limits: CoprocessorConfig, peer: Peer) -> bool:
     """True if the region should be checked for a split."""
     if not limits.region_split_size_bytes or not peer.is_leader or peer.split is not None:
         return False
-    if peer.stats.is_miscounted:
+    if peer.stats.is_miscounted and peer.parts.clock.now >= peer.stats.next_count_ms:
         return True
     if peer.stats.grown_bytes < limits.region_split_size_bytes // GROWTH_SHARE:
         return False
@@ -198,12 +200,12 @@ class _Job:
     """The column family that is being read."""
 
     snapshot: Snapshot | None = None
-    """Taken with the first slice."""
+    """Taken with the first slice, and again after a purge."""
 
     cursor: bytes = b""
     rows: int = field(default=FIRST_SLICE_ROWS)
     waits: bool = False
-    """The region is being purged of deleted rows, and will be read from its first row again."""
+    """The region is being purged of deleted rows, in front of the cursor."""
 
 
 class SplitChecks:
@@ -227,6 +229,12 @@ class SplitChecks:
     def has_work(self) -> bool:
         """True while a region is being read."""
         return bool(self._jobs) and not self._jobs[0].waits
+
+    def is_outrun(self, peers: Mapping[RegionId, Peer]) -> bool:
+        """True if the region that is being read for its size grows too fast for one slice per step."""
+        job = self._jobs[0] if self.has_work() else None
+        peer = peers.get(job.region.id) if job is not None and job.reason == "size" else None
+        return job is not None and peer is not None and job.cutter.size_bytes < READ_AHEAD * peer.stats.grown_bytes
 
     def start(self, region: Region, *, halve: bool = False) -> bool:
         """Queue a region for a check. False if it is queued already. ``halve``: split it in half, whatever its size."""
@@ -255,11 +263,10 @@ class SplitChecks:
             job.snapshot = self._engine.snapshot(DELETED_MAX)
         try:
             state = self._read(job, job.snapshot)
-        except TooManyDeleted:
+        except TooManyDeleted as error:
             job.snapshot.close()
-            again = self._jobs[0] = self._job(job.region, isinstance(job.cutter, HalfCutter))
-            again.waits = True
-            return PurgeRange(job.region.id, job.cf, job.region.start_key, job.region.end_key or None)
+            job.snapshot, job.waits = None, True
+            return PurgeRange(job.region.id, job.cf, job.region.start_key, job.region.end_key or None, error.place)
         if state is None:
             return None
         self._jobs.popleft()

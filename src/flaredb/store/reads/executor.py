@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from flaredb.engine.base import Engine, TooManyDeleted
+from flaredb.engine.base import Engine, ScanPlace, TooManyDeleted
 from flaredb.model.commands import DATA_CFS, BatchGet, Get, GetTtl, Request, Scan, TxnRead, TxnWrite
 from flaredb.model.errors import RegionError, ServerIsBusy
 from flaredb.model.ids import RegionId
@@ -309,12 +309,12 @@ class ReadExecutor:
         except RegionError as error:
             job.close()
             self._answer(job.request, error)
-        except TooManyDeleted:
+        except TooManyDeleted as error:
             job.close()
             if job.moment.deleted_max < DELETED_MAX:
                 self._begin(job.peer, job.request, DELETED_MAX)
             else:
-                self._await_purge(job.region, job.request, DATA_CFS.index(job.moment.scanned_cf))
+                self._await_purge(job.region, job.request, DATA_CFS.index(job.moment.scanned_cf), error.place)
         finally:
             self._left_bytes -= SLICE_BYTES - job.left_bytes
         return False
@@ -373,12 +373,12 @@ class ReadExecutor:
         waiting.append(request)
         return True
 
-    def _await_purge(self, region: Region, request: Request, cf: int) -> None:
+    def _await_purge(self, region: Region, request: Request, cf: int, place: ScanPlace | None) -> None:
         waiting = self._purged.get((region.id, cf))
         if waiting is None:
             waiting = self._purged[region.id, cf] = []
             self._emit(Note("purging deleted rows", (("region_id", region.id),)))
-            self._emit(PurgeRange(region.id, DATA_CFS[cf], region.start_key, region.end_key or None))
+            self._emit(PurgeRange(region.id, DATA_CFS[cf], region.start_key, region.end_key or None, place))
         waiting.append(request)
 
     def purged(self, region_id: RegionId, cf: str) -> None:

@@ -2,6 +2,7 @@
 
 Applying a deletion does not tell how much is gone (stats.py). A leader has its rows counted by a split check. A
 follower only finds out whether next to nothing is left; otherwise it counts when it leads. Neither has to be awake.
+A leader that has counted many rows does as a follower for a while, or trimming a log would have it read for ever.
 """
 
 from __future__ import annotations
@@ -43,23 +44,25 @@ class Recounts:
         peer = store.peers.get(self._queue.popleft())
         if peer is None or not peer.region.peers or (isinstance(peer, Peer) and peer.install is not None):
             return
-        if peer.is_leader and store.split_checks.limits.region_split_size_bytes:
+        if peer.is_leader and store.now_ms < peer.stats.next_count_ms:
+            _estimate(store, peer, takes_many=False)
+        elif peer.is_leader and store.split_checks.limits.region_split_size_bytes:
             if store.split_checks.start(peer.region):
                 peer.stats.check_begun()
         else:
-            _estimate(store, peer)
+            _estimate(store, peer, takes_many=peer.is_leader)
 
 
-def _estimate(store: StoreState, peer: Peer | Hibernated) -> None:
+def _estimate(store: StoreState, peer: Peer | Hibernated, *, takes_many: bool) -> None:
     region = peer.region
     for cf in DATA_CFS:
         try:
             is_little = _has_few_rows(store.engine, cf, region)
-        except TooManyDeleted:
+        except TooManyDeleted as error:
             if peer.is_leader:
-                store.emit(PurgeRange(region.id, cf, region.start_key, region.end_key or None))
+                store.emit(PurgeRange(region.id, cf, region.start_key, region.end_key or None, error.place))
             return
-        if not is_little and not peer.is_leader:
+        if not is_little and not takes_many:
             peer.stats.leave_count_to_leader()
             return
     peer.stats.deletions_counted()

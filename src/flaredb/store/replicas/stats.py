@@ -17,6 +17,9 @@ from flaredb.store.expiry.rows import has_expiring_rows
 
 SAMPLED_ROWS = 16
 _NEVER_MS = 1 << 64
+KEYS_PER_PAUSE_MS = 20
+BYTES_PER_PAUSE_MS = 20_000
+"""After a count, deletions cause no other for some thirty times as long as it took."""
 
 
 @dataclass(slots=True)
@@ -58,6 +61,9 @@ class RegionStats:
 
     deleted: int = 0
     """Single rows deleted since the last count, except locks. Samples leave an error, which shows when few are left."""
+
+    next_count_ms: int = 0
+    """Before this time, deletions do not cause the rows to be counted again."""
 
     is_left_to_leader: bool = False
     """This follower has found that many rows are left, and none was deleted since."""
@@ -183,6 +189,10 @@ class RegionStats:
     def counted(self, size_bytes: int, keys: int) -> None:
         """Take the exact sizes from a split check."""
         self.size_bytes, self.keys = size_bytes, keys
+
+    def pause_counts(self, now_ms: int, size_bytes: int, keys: int) -> None:
+        """Note that a split check has read so much."""
+        self.next_count_ms = now_ms + keys // KEYS_PER_PAUSE_MS + size_bytes // BYTES_PER_PAUSE_MS
 
     def rows_checked(self, is_damaged: bool) -> None:
         """Note whether all rows can be read."""

@@ -77,8 +77,8 @@ def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | Scan
         peer.feeds = followed.regions[region.id] = RegionFeeds(region.epoch.version, followed.stamps)
     try:
         answer = peer.feeds.read(command, with_spans(followed.view, peer.spans), store.now_ms)
-    except TooManyDeleted:
-        _purge(store, region)
+    except TooManyDeleted as error:
+        _purge(store, region, error)
         return purging
     if peer.feeds.scanning:
         followed.scanning[region.id] = None
@@ -99,9 +99,11 @@ def meet_gaps(store: StoreState, peer: Peer) -> None:
         _answer_woken(store, peer.feeds)
 
 
-def _purge(store: StoreState, region: Region) -> None:
+def _purge(store: StoreState, region: Region, error: TooManyDeleted) -> None:
     store.followed.purged_until_ms[region.id] = store.now_ms + PURGE_MS
-    store.emit(PurgeRange(region.id, store.followed.view.scanned_cf, region.start_key, region.end_key or None))
+    store.emit(
+        PurgeRange(region.id, store.followed.view.scanned_cf, region.start_key, region.end_key or None, error.place)
+    )
 
 
 def _await(store: StoreState, peer: Peer, request: Request, command: AwaitCommits) -> None:
@@ -175,8 +177,8 @@ def _scan(store: StoreState, region_id: RegionId) -> None:
         return
     try:
         feeds.scan_slice()
-    except TooManyDeleted:
-        _purge(store, store.peers[region_id].region)
+    except TooManyDeleted as error:
+        _purge(store, store.peers[region_id].region, error)
     _answer_woken(store, feeds)
     if feeds.scanning:
         followed.scanning[region_id] = None

@@ -1,0 +1,65 @@
+"""Ranges of many table files: their size after a start, and purges of a part of them."""
+
+import asyncio
+from contextlib import closing
+
+import pytest
+
+from flaredb.engine import rocks
+from flaredb.engine.base import CF_DEFAULT, TooManyDeleted
+from flaredb.engine.rocks_options import RocksOptions
+from flaredb.server.store.purger import Purger
+from flaredb.store.messages import PurgeRange
+from tests.patience import HANG_S
+
+ROWS, FILE_ROWS = 3_000, 100
+OPTIONS = RocksOptions(sst_file_size_bytes=FILE_ROWS * 1_000)
+
+
+def key(number):
+    return b"%05d" % number
+
+
+@pytest.fixture
+def engine(tmp_path):
+    with closing(rocks.open_rocks(tmp_path, OPTIONS)) as first:
+        load = first.bulk_load()
+        for start in range(0, ROWS, FILE_ROWS):
+            load.add(
+                CF_DEFAULT,
+                [(key(at), (b"%020d" % hash((at, 1)) * 10).ljust(995)) for at in range(start, start + FILE_ROWS)],
+            )
+        load.finish()
+    with closing(rocks.open_rocks(tmp_path, OPTIONS)) as again:
+        yield again
+
+
+def test_compressed_rows_keep_their_size_over_a_start(engine):
+    on_disk = sum(table.size_bytes for table in engine.tables(CF_DEFAULT))
+    assert engine.approximate_size_bytes(CF_DEFAULT, b"", None) > min(ROWS * 900, 7 * on_disk)
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+async def test_purges_rewrite_only_what_is_in_front_of_a_scan(engine, monkeypatch, reverse):
+    before = engine.tables(CF_DEFAULT)
+    monkeypatch.setattr(rocks, "_PURGED_BYTES", 2 * before[0].size_bytes)
+    for start in range(1_000, 2_000, FILE_ROWS):
+        batch = engine.batch()
+        for number in range(start, start + FILE_ROWS):
+            batch.delete(CF_DEFAULT, key(number))
+        engine.write(batch)
+    ended = asyncio.Queue()
+    with closing(Purger(engine, ended.put_nowait)) as purger:
+        for _ in range(20):
+            try:
+                rows = list(engine.scan(CF_DEFAULT, b"", key(ROWS), reverse=reverse, deleted_max=50))
+                break
+            except TooManyDeleted as error:
+                for _ in range(3):
+                    purger.purge(PurgeRange(1, CF_DEFAULT, b"", None, error.place))
+            await asyncio.wait_for(ended.get(), HANG_S)
+    await asyncio.sleep(0)
+    assert ended.empty(), "equal orders are carried out once"
+    assert len(rows) == 2_000
+    untouched = {table.name for table in before if table.last_key < key(500) or table.first_key >= key(2_500)}
+    assert untouched <= {table.name for table in engine.tables(CF_DEFAULT)}
