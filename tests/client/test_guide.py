@@ -68,8 +68,8 @@ def test_the_code_runs(
         names.clear()
 
 
-def test_the_fixtures_of_the_guide(flaredb_client: object, flaredb_cluster: Cluster) -> None:
+def test_the_fixtures_of_the_guide(flaredb_database: object, flaredb_cluster: Cluster) -> None:
     names: dict[str, object] = {}
     exec(blocks(ROOT / "docs" / "client.md")[-1], names)
-    names["test_my_program"](flaredb_client, flaredb_cluster)  # type: ignore[operator]
+    names["test_my_program"](flaredb_database, flaredb_cluster)  # type: ignore[operator]
     flaredb_cluster.heal()
