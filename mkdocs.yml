@@ -43,7 +43,7 @@ nav:
   - Architecture: ARCHITECTURE.md
   - How things happen: docs/internals/paths.md
   - Invariants: docs/internals/invariants.md
-  - What may wait: docs/internals/bounds.md
+  - Limits of queues and waits: docs/internals/bounds.md
   - Changing the code: docs/internals/changing.md
   - Glossary: docs/internals/glossary.md
   - Decisions: docs/adr/README.md
