@@ -20,6 +20,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.model import errors, units
 from flaredb.model.outcomes import Cause
 from flaredb.model.sections import Section, allowed, toml_key
+from flaredb.recipes.errors import LeaseLostError
 from flaredb.server.settings import profiles, settings
 from flaredb.wire.errors import MEMBERS
 
@@ -143,13 +144,18 @@ def yes(flag: bool) -> str:
     return "yes" if flag else "no"
 
 
+def base_name(kind: type) -> str:
+    """A base class of an error. Some of ours have the names of Python's own."""
+    return f"Python's `{kind.__name__}`" if kind.__module__ == "builtins" else f"`{kind.__name__}`"
+
+
 def client_error_rows() -> Iterator[Sequence[str]]:
     """What the client raises."""
     for kind in public_classes(client_errors, client_errors.ClientError):
         whole = one_line(inspect.cleandoc(kind.__doc__ or ""))
         yield (
             f"`{kind.__name__}`",
-            f"`{kind.__bases__[0].__name__}`",
+            ", ".join(map(base_name, kind.__bases__)),
             yes(kind.retryable),
             yes(kind.undetermined),
             whole,
@@ -166,44 +172,53 @@ def cause_rows() -> Iterator[Sequence[str]]:
     """What the client does about each cause."""
     for cause in Cause:
         rule = backoff.RULES[cause]
-        wait = f"{rule.wait_ms_min} to {rule.wait_ms_max} ms" if rule.wait_ms_max else "does not try again"
+        wait = f"{rule.wait_ms_min} to {rule.wait_ms_max} ms" if rule.wait_ms_max else ""
         if rule.first_is_free:
-            wait = f"none, then {wait}"
-        where = "fails" if rule.ends else rule.where.value
+            wait = f"none at first, then {wait}"
+        where = "no retry: the call fails" if rule.ends else rule.where.value
         if rule.unknown:
-            where += "; a write ends as undetermined, unless it is idempotent"
+            where += "; but a raw write raises `UndeterminedError`, unless it is idempotent"
         yield f"{cause.value}", where, wait
 
 
 def error_reference() -> str:
     """docs/errors.md."""
     return ERRORS.format(
-        client=table(("error", "is a", "retryable", "undetermined", "meaning"), client_error_rows()),
-        region=table(("error", "member", "retryable as it is", "meaning"), region_error_rows()),
-        causes=table(("cause", "next try", "wait"), cause_rows()),
+        client=table(("error", "subclass of", "retryable", "undetermined", "meaning"), client_error_rows()),
+        region=table(("error", "field", "retryable unchanged", "meaning"), region_error_rows()),
+        causes=table(("cause", "the next attempt goes to", "wait"), cause_rows()),
+        lease_lost=first_paragraph(LeaseLostError),
         exits=table(("exit status", "meaning", "what to do"), iter(EXITS)),
     )
 
 
 EXITS: tuple[Sequence[str], ...] = (
-    ("0", "done, or stopped as asked", ""),
-    ("1", "failure: the last line of standard error says what", "as the line says"),
-    ("2", "wrong usage, or a setting that cannot work", "as the line says; `flaredb config check FILE`"),
-    ("3", "the answer is no: the key has no value, or not the one expected", ""),
+    ("0", "success, or a server was asked to stop", ""),
+    (
+        "1",
+        "failure; from `flaredb status`, the cluster is degraded",
+        "read the last line of standard error, or the status",
+    ),
+    (
+        "2",
+        "wrong usage, or a setting that cannot work; from `flaredb status`, also that the cluster is unavailable",
+        "read the message; check settings with `flaredb config check FILE`",
+    ),
+    ("3", "a negative result: the key is missing or lacks the expected value, or a check has found a difference", ""),
     (
         "65",
-        "data on the disk of a store or of PD is damaged or missing: the line names it",
-        "keep the directory for inspection. A store: start it again, and it [replaces itself](recovery.md) if no "
-        "region needs it; otherwise start a new one on an empty directory. PD: [replace the member]"
-        "(pd.md#a-member-dies) if a majority is left, otherwise [rebuild PD](pd.md#the-majority-is-lost)",
+        "data on the disk of a store or of PD is damaged or missing; the message names it",
+        "keep the directory for inspection. Restart a store, and it [replaces itself](recovery.md) if no region needs "
+        "its data; otherwise start a new store on an empty directory. For PD, [replace the member]"
+        "(pd.md#a-member-dies) if a majority is left, and otherwise [rebuild PD](pd.md#the-majority-is-lost)",
     ),
-    ("70", "an invariant was broken: a bug", "keep the log and the data directory, and report it"),
+    ("70", "an internal check failed, which is a bug", "keep the log and the data directory, and report it"),
     (
         "74",
         "the storage engine failed: the disk is full, or reported an error",
-        "make room on the disk, or repair it, and start again",
+        "free some space or repair the disk, and restart the process",
     ),
-    ("128 + n", "ended by signal n", ""),
+    ("128 + n", "killed by signal n", ""),
 )
 
 CONFIGURATION = """\
@@ -231,7 +246,7 @@ A profile is a named set of values, which the file and the flags override: `prof
 
 {pd}## The Python client
 
-`flaredb.connect(..., options=flaredb.ClientOptions(...))`; see the [guide](client.md#connect).
+Pass these options as `flaredb.open(..., options=flaredb.ClientOptions(...))`; see [the guide](client.md#connect).
 
 {client}"""
 
@@ -240,29 +255,49 @@ ERRORS = """\
 
 # Errors
 
-Every error says what is wrong and what to change. This page lists what there is: what the Python client raises, what
-stores answer to any client, what our client does about it, and how processes end.
+This page lists the errors of the Python client, the errors that stores return to any client, how the Python client
+retries those, and the exit statuses of processes.
 
 ## What the Python client raises
 
-All are `flaredb.errors.ClientError`; each has `.retryable`, `.undetermined`, `.key`, `.region_id` and `.history`. A
-TypeError or ValueError is raised for arguments that can never work, before anything is sent. Opening a directory
-raises `ConfigError` for a place that cannot hold it, and `ConnectionError` if its servers cannot start: see
-[its files](directory.md#if-something-happens-to-its-files).
+These errors are in `flaredb.errors`. All are subclasses of `ClientError`, and have these attributes:
 
-{client}## What stores answer
+| attribute | meaning |
+| --- | --- |
+| `retryable` | true if the same call, or the same transaction run again, can succeed later |
+| `undetermined` | true if a write may have been applied, so that [retrying it is not safe]\
+(client.md#when-a-write-may-or-may-not-have-happened) |
+| `key` | the key that the error is about, or `None` |
+| `region_id` | the region that was asked last, or 0 |
+| `history` | the failed attempts, such as `13x NotLeader 4.1 s` |
 
-A region error means that the request was **not** applied, and will not be. The exceptions are `UndeterminedResult`,
-and `StaleCommand` for a transactional command.
-*Member* is the field of `errorpb.Error` that is set, beside the message.
+{client}`except ClientError` does not catch the following errors:
 
-{region}A request that is wrong in itself is answered in the response's `error` text; what is not built answers with the
-gRPC status UNIMPLEMENTED, a request for another cluster with INVALID_ARGUMENT (from PD: FAILED_PRECONDITION).
+| error | raised when |
+| --- | --- |
+| `TypeError`, `ValueError` | An argument is invalid. Nothing was sent. |
+| `flaredb.errors.ConfigError` | `open` or `connect` gets an address or option that cannot work, or a \
+[directory that cannot hold a database](directory.md#if-something-happens-to-its-files). |
+| `flaredb.recipes.LeaseLostError` | {lease_lost} |
+
+If the servers of a directory cannot start, `open` raises `ConnectionError`.
+
+## What stores answer
+
+A store returns a *region error* if a request has reached the wrong replica, or came at a bad moment. The Python client
+handles most of them itself; you see their names in `error.history` and in logs. A region error means that the request
+was **not** applied, and will not be. The exceptions are `UndeterminedResult`, and `StaleCommand` for a transactional
+command. Each error has a message, and most also set a field of `errorpb.Error`.
+
+{region}An invalid request gets a message in the response's `error` field instead. A call that FlareDB does not
+implement gets the gRPC status UNIMPLEMENTED. A request that is meant for another cluster gets INVALID_ARGUMENT from a
+store, and FAILED_PRECONDITION from PD.
 
 ## What the Python client does about it
 
-One deadline covers all attempts of a call. *Wait* doubles from the first figure up to the second, with jitter between
-50% and 100%.
+The client retries until the call's deadline, which covers all attempts. The wait between attempts doubles from the
+first figure up to the second, and is shortened at random by up to half, so that clients do not retry in step. The
+table includes errors that only TiKV returns.
 
 {causes}## How processes end
 

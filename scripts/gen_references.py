@@ -34,7 +34,7 @@ Member = griffe.Object | griffe.Alias
 
 def python_api() -> Iterator[str]:
     yield "# Python API"
-    yield "Start with [the guide](../client.md). [Errors](../errors.md) have their own page."
+    yield "The guides are [the database](../transactions.md), [the client](../client.md) and [errors](../errors.md)."
     package = griffe.load("flaredb", search_paths=[ROOT / "src"], allow_inspection=False)
     for name in MODULES:
         module = package[name[1:]] if name else package

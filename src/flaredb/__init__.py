@@ -7,9 +7,8 @@
         print(db.get(b"hello"))
 
 ``flaredb.open``: a database, in a directory or on a cluster. ``flaredb.connect``: the client of a cluster's raw data.
-``flaredb.aio``: both for asyncio.
-``flaredb.errors``: what they raise. ``flaredb.testing``: clusters and a client in memory for tests.
-Names are loaded when first used: the command line imports this package too.
+``flaredb.aio``: both for asyncio. ``flaredb.errors``: what they raise. ``flaredb.testing``: test clusters and an
+in-memory database. Names are loaded when first used: the command line imports this package too.
 """
 
 import importlib

@@ -1,4 +1,4 @@
-"""Keys and values that are not bytes: ``flaredb.connect(codec=flaredb.codecs.json(Order))``.
+"""Keys and values that are not bytes: ``db.view("orders/", flaredb.codecs.json(Order))``.
 
 A codec turns keys and values into bytes and back. None of them runs code from the data, as pickle does.
 """
@@ -28,7 +28,9 @@ _FINITE = JSONEncoder(allow_nan=False, skipkeys=True, check_circular=False, defa
 
 @dataclass(frozen=True, slots=True)
 class Codec(Generic[K, V]):
-    """Four functions. Equal values must give equal bytes, or compare_and_swap finds them different.
+    """Functions that encode and decode keys and values.
+
+    Equal values must give equal bytes, or compare_and_swap finds them different.
 
     Keys are ordered by their bytes, and a prefix is encoded like a key. A view writes only what decodes again.
     """
@@ -60,7 +62,7 @@ def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
 
 
 def msgpack(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
-    """Like json, but smaller, and it holds bytes, datetimes and integer keys without a ``kind``: MessagePack."""
+    """Like json, but as MessagePack: smaller, and it holds bytes, datetimes and integer keys without a ``kind``."""
     return _typed(encode_msgpack, msgspec.msgpack.Decoder(_any(kind)).decode)
 
 

@@ -39,7 +39,7 @@ def pack(key: Key) -> bytes:
 
 
 def unpack(data: bytes) -> Key:
-    """The tuple of these bytes. Aware datetimes are in UTC. Errors: ValueError if they are no tuple."""
+    """The tuple of these bytes. Aware datetimes are in UTC. Errors: ValueError for other bytes."""
     data, parts, at = bytes(data), [], 0
     try:
         while at < len(data):

@@ -30,13 +30,13 @@ V = TypeVar("V")
 
 
 class Client(AsyncCalls):
-    """A client of one cluster, FlareDB or TiKV, for one asyncio event loop. All tasks of the loop can share it.
+    """A client for the raw data of a FlareDB or TiKV cluster. All tasks of one asyncio event loop can share it.
 
         async with flaredb.aio.connect("127.0.0.1:2379") as db:
             await db.put(b"k", b"v")
 
-    Creating a client does no I/O; the first call connects. Calls under way at the same time share frames
-    on one connection per store, so run many at once (asyncio.gather, TaskGroup) for throughput.
+    Creating a client does no I/O; the first call connects. Concurrent calls are sent in batches, on one connection for
+    each store, so run many at once (asyncio.gather, TaskGroup) for throughput.
     """
 
     def __init__(
@@ -51,11 +51,13 @@ class Client(AsyncCalls):
         cert: str | None = None,
         key: str | None = None,
     ) -> None:
-        """``addresses``: of PD's members: "flaredb://h1:2379,h2:2379/?timeout=2s", "h1:2379,h2:2379" or a list; None:
-        the environment's FLAREDB_URL, else 127.0.0.1:2379. ``timeout``: seconds that a call may take, by default 5.
-        ``cf``: column family of calls that give none. ``idempotent``: writes may be applied twice (see put).
-        ``ca``, ``cert``, ``key``: files with the certificates for TLS; None: those of FLAREDB_CA, FLAREDB_CERT and
-        FLAREDB_KEY. ``options``: everything else; arguments and the URL override it.
+        """Create a client. This does no I/O.
+
+        ``addresses``: PD's members, as "flaredb://h1:2379,h2:2379/?timeout=2s", "h1:2379,h2:2379" or a list. The
+        default is the variable FLAREDB_URL, or else 127.0.0.1:2379. ``timeout``: seconds that a call may take, by
+        default 5. ``cf``: the default column family for calls. ``idempotent``: declares that applying any write twice
+        is harmless (see put). ``ca``, ``cert``, ``key``: files with the certificates for TLS, by default those in
+        FLAREDB_CA, FLAREDB_CERT and FLAREDB_KEY. ``options``: everything else; arguments and the URL override it.
 
         Errors: ConfigError for addresses or options that cannot work.
         """
@@ -67,7 +69,7 @@ class Client(AsyncCalls):
         forks.watch(self)
 
     async def close(self) -> None:
-        """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
+        """Close all connections. Calls in progress and later calls fail. Closing again does nothing."""
         forks.notice()
         self._closed = self._core.is_closing = True
         driver, self._driver = self._driver, None
@@ -156,10 +158,10 @@ def connect(
     codec: Name | Codec[Any, Any] | None = None,
     **options: Unpack[ConnectOptions],
 ) -> Client | AsyncTypedClient[Any, Any]:
-    """A Client; arguments as Client's. Does no I/O: use it as ``async with flaredb.aio.connect(...) as db``.
+    """Create a Client for raw data, with Client's arguments. Use it in ``async with``, or close it.
 
-    ``codec``: how objects become bytes: "utf-8", "json", "msgpack" or a flaredb.codecs.Codec. The client is a
-    TypedClient then.
+    ``codec``: how objects become bytes: "utf-8", "json", "msgpack" or a flaredb.codecs.Codec. The result is then a
+    TypedClient.
     """
     client = Client(addresses, **options)
     if codec is None:

@@ -38,12 +38,15 @@ class AsyncReads:
     async def get(
         self, key: Buffer, default: Any = None, *, cf: str | None = None, timeout: float | None = None
     ) -> Any:
-        """The value of a key; ``default`` if it has none. b"" is a value."""
+        """The value of a key, or ``default`` if the key is missing. An empty value is returned as b""."""
         value = await self._run(self._operations.get(key, cf, timeout), timeout)
         return default if value is None else value
 
     async def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
-        """Seconds until a key of the default column family expires; math.inf if it stays, None if it has no value."""
+        """Seconds until a key expires; math.inf if it never does, and None if the key is missing.
+
+        On raw data, this reads the default column family.
+        """
         return await self._run(self._operations.ttl(key, timeout), timeout)
 
     async def get_many(
@@ -51,7 +54,7 @@ class AsyncReads:
     ) -> list[bytes | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value.
 
-        On raw data this is no snapshot: regions are read at different moments during the call.
+        A database reads all keys at one moment. On raw data, each region is read at a different moment during the call.
         """
         return await self._run(self._operations.get_many(keys, cf, timeout), timeout)
 
@@ -72,7 +75,7 @@ class AsyncReads:
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all.
 
-        The stores count them. Of raw data, on TiKV, and until all stores run 0.4, the keys are fetched to count them.
+        In a database, the stores do the counting. On raw data and on TiKV, the client has to fetch the keys.
         """
         return await self._run(self._operations.count(start, end, prefix, cf, timeout), timeout)
 
@@ -124,15 +127,15 @@ class AsyncReads:
     ) -> AsyncIterator[Any]:
         """Iterate over (key, value) in [start, end) and with a prefix, in key order; with ``keys_only``, the keys.
 
-        The first argument is a start, not a prefix: write ``scan(prefix=b"a/")``. ``start_at`` and ``start_after``
-        skip the rows before a key, or up to it, in the scan's direction.
+        The first argument is ``start``, not a prefix: write ``scan(prefix=b"a/")``. ``start_at`` begins the scan at a
+        key, and ``start_after`` just after it, in the scan's direction.
 
         Rows are fetched lazily in pages, the next page while you use the current one. Splits and moves of regions do
         not disturb a scan. If ``end`` is None or b"", there is no upper bound. ``reverse`` returns the same rows in
         descending order. ``timeout`` applies to each page.
 
-        On raw data, pages are read at different moments. Otherwise all rows are of one moment, however long it takes.
-        A transaction's scan leaves out the writes that it makes after this call, or that are still under way.
+        On raw data, pages are read at different moments. Otherwise all rows come from one snapshot, however long the
+        scan takes. In a transaction, the scan sees only those of its writes that had finished before this call.
         """
         low, high = scan_bounds(start, end, start_at, start_after, reverse)
         cursor, page = self._operations.scan(low, high, prefix, reverse, keys_only, limit, cf, timeout)
@@ -158,9 +161,10 @@ class AsyncWrites(AsyncReads):
     ) -> None:
         """Write a pair. When this or the transaction's commit returns, a majority of the replicas has it on disk.
 
-        ``ttl``: seconds or a timedelta until the pair expires. Without it the pair stays, even if an earlier one of the
-        key would have expired. ``idempotent``: the write may be applied twice, so if its outcome is unknown, a raw
-        client retries it instead of raising UndeterminedError. This is safe if no other client writes the key.
+        ``ttl``: seconds or a timedelta until the pair expires. Without it the pair never expires, even if the key had
+        an expiry before. ``idempotent``: declares that applying the write twice is harmless. If its outcome is unknown,
+        a raw client then retries it instead of raising UndeterminedError. This is safe if no other client writes the
+        key.
         """
         await self._change(self._operations.put(key, value, ttl, idempotent, cf, timeout), timeout)
 
@@ -187,7 +191,7 @@ class AsyncWrites(AsyncReads):
         cf: str | None = None,
         timeout: float | None = None,
     ) -> SwapResult:
-        """Write ``new`` if the value is ``old``, atomically. None stands for no value, in both.
+        """Write ``new`` if the value is ``old``, atomically. In both arguments, None stands for a missing key.
 
         The result is true if it swapped, and contains the previous value.
         """
@@ -216,8 +220,8 @@ class AsyncWrites(AsyncReads):
     ) -> None:
         """Write many pairs. If a key is given twice, its last value counts. ``ttl`` and ``idempotent`` as for put.
 
-        A database or transaction writes all or none; errors: TransactionTooLargeError. On raw data this is not atomic:
-        after an error some pairs may have been written and others not.
+        A database or transaction writes all pairs or none, and raises TransactionTooLargeError if they exceed its
+        limit. On raw data this is not atomic: after an error some pairs may have been written and others not.
         """
         await self._change(self._operations.put_many(pairs, ttl, idempotent, cf, timeout), timeout)
 
@@ -229,7 +233,7 @@ class AsyncWrites(AsyncReads):
         cf: str | None = None,
         timeout: float | None = None,
     ) -> None:
-        """Remove many keys. As atomic as put_many."""
+        """Remove many keys. This is atomic in a database or transaction, but not on raw data."""
         await self._change(self._operations.delete_many(keys, idempotent, cf, timeout), timeout)
 
     async def delete_range(
@@ -244,14 +248,14 @@ class AsyncWrites(AsyncReads):
         cf: str | None = None,
         timeout: float | None = None,
     ) -> None:
-        """Remove the keys of [start, end), or those with a prefix. As atomic as put_many.
+        """Remove the keys of [start, end), or those with a prefix. This is atomic, except on raw data.
 
         An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
         usually a variable that was not set. To remove all keys, pass only ``everything=True``.
 
-        ``in_batches``: a database deletes the keys that the range has now in many transactions, each with ``timeout``.
-        That takes any number of keys also on TiKV, but is not atomic: after an error, call it again. A transaction
-        raises ValueError, and on raw data it changes nothing.
+        ``in_batches``: makes a database delete the range's current keys in many transactions, each with its own
+        ``timeout``. That works for any number of keys, even on TiKV, but is not atomic: after an error, call it again.
+        In a transaction this argument raises ValueError, and on raw data it is ignored.
         """
         operations, arguments = self._operations, (start, end, prefix, idempotent, cf, timeout, everything)
         for plan in operations.delete_in_batches(*arguments) if in_batches else [operations.delete_range(*arguments)]:
@@ -269,12 +273,14 @@ class AsyncWrites(AsyncReads):
         cf: str | None = None,
         timeout: float | None = None,
     ) -> int:
-        """Add ``by`` to a counter and return the sum. No value counts as 0.
+        """Add ``by`` to a counter and return the sum. A missing key counts as 0.
 
-        The value is an integer of 64 bits as decimal text, as Redis has it. Errors: RequestRefusedError for any other
-        value, and if the sum has more bits. ``ttl`` applies if there was no value; one that exists keeps its expiry,
-        also in minimum, maximum and append. ``idempotent``: it does no harm to add twice, so if the outcome is unknown
-        a raw client repeats the call: right for numbers that only have to be new.
+        The value is a signed 64-bit integer, stored as decimal text as in Redis. ``ttl`` applies only if the key was
+        missing: an existing value keeps its expiry, as it does in minimum, maximum and append. ``idempotent``: declares
+        that adding twice is harmless, as for numbers that only have to be unique. If the outcome is unknown, a raw
+        client then retries the call.
+
+        Errors: RequestRefusedError if the value is not such an integer, or if the sum would overflow.
         """
         plan = self._operations.count_with(Action.INCREMENT, key, by, ttl, cf, timeout, idempotent)
         return await self._change(plan, timeout)
@@ -288,7 +294,7 @@ class AsyncWrites(AsyncReads):
         cf: str | None = None,
         timeout: float | None = None,
     ) -> int:
-        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
+        """Set a counter to the smaller of its value and ``number``, and return the result. See increment."""
         return await self._change(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout), timeout)
 
     async def maximum(
@@ -300,7 +306,7 @@ class AsyncWrites(AsyncReads):
         cf: str | None = None,
         timeout: float | None = None,
     ) -> int:
-        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
+        """Set a counter to the larger of its value and ``number``, and return the result. See increment."""
         return await self._change(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout), timeout)
 
     async def append(
@@ -327,7 +333,7 @@ class AsyncWrites(AsyncReads):
         cf: str | None = None,
         timeout: float | None = None,
     ) -> bytes | None:
-        """Write a pair and return the value before, None if there was none. ``ttl`` as for put."""
+        """Write a pair and return the previous value, or None if there was none. ``ttl`` as for put."""
         return await self._change(self._operations.change(Action.REPLACE, key, value, ttl, cf, timeout), timeout)
 
     async def get_and_delete(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
@@ -335,9 +341,12 @@ class AsyncWrites(AsyncReads):
         return await self._change(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout), timeout)
 
     async def expire(self, key: Buffer, ttl: float | timedelta | None, *, timeout: float | None = None) -> bool:
-        """Let a key of the default column family expire after ``ttl``; None: never. False if it has no value."""
+        """Make a key expire after ``ttl``, or never if that is None. Returns False if the key is missing.
+
+        On raw data, this applies to the default column family.
+        """
         return await self._change(self._operations.set_ttl(key, ttl, timeout), timeout)
 
     async def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
-        """Let a key of the default column family never expire. False if it has no value."""
+        """Remove a key's expiry, like ``expire(key, None)``. Returns False if the key is missing."""
         return await self._change(self._operations.set_ttl(key, None, timeout), timeout)

@@ -24,10 +24,10 @@ class Paging:
         after: str | None = None,
         timeout: float | None = None,
     ) -> Page[Row]:
-        """Up to ``limit`` (key, value) with a prefix and in [start, end), and a cursor if more follow.
+        """Return up to ``limit`` pairs with a prefix and in [start, end), and a cursor if more follow.
 
-        ``after``: the cursor of the page before. It may come from anybody, and never leads outside the range.
-        Errors: ValueError for a cursor that is damaged, or of another range or direction.
+        ``after``: the cursor of the previous page. It may come from an untrusted client, because it never leads outside
+        the range. Errors: ValueError for a cursor that is damaged, or belongs to another range or direction.
         """
         return await read_page(self, start, end, prefix, limit, reverse, after, timeout)
 

@@ -21,7 +21,7 @@ class DictReads:
         raise NotImplementedError
 
     def __getitem__(self, key: Buffer) -> bytes:
-        """The value. Errors: KeyError if there is none; as get."""
+        """The value of a key. Errors: KeyError if the key is missing, and those of get."""
         value = self.get(key)
         if value is None:
             raise KeyError(key)
@@ -70,7 +70,7 @@ class AsMapping:
     """The call that gives a database or transaction the whole protocol of a dict."""
 
     def mapping(self) -> MutableMapping[bytes, bytes]:
-        """All its pairs as a MutableMapping, as ``shelve`` needs one. That has a ``len``, and is false if empty."""
+        """All pairs as a MutableMapping, such as ``shelve`` needs. It has a ``len``, and is false if it is empty."""
         from flaredb.client.views.coding import Coding  # here, because programs that store bytes need no views
         from flaredb.client.views.sync_calls import TypedWrites
         from flaredb.codecs import binary

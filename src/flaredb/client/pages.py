@@ -23,10 +23,10 @@ _HEAD_BYTES = 5
 
 @dataclass(frozen=True)
 class Page(Generic[T]):
-    """A part of a range, by ``page``."""
+    """One page of a range, as ``page`` returns it."""
 
     records: list[T]
-    """What it holds, in the order that was asked for: (key, value), or the records of a table."""
+    """The (key, value) pairs, or the records of a table, in the requested order."""
 
     cursor: str | None
     """Pass it as ``after`` to get the next page. It is safe in a URL. None on the last page."""
@@ -39,7 +39,7 @@ class PageQuery:
         self, start: object, end: object, prefix: object, reverse: bool, limit: int, options: ClientOptions
     ) -> None:
         if isinstance(limit, bool) or not isinstance(limit, int) or limit < 1:
-            raise ValueError(f"the limit of a page must be a number of rows from 1 on, not {limit!r}")
+            raise ValueError(f"the limit of a page must be an integer of at least 1, not {limit!r}")
         self.low, self.high = check_range(start, end, prefix, options)
         self._limit = limit
         self._key_bytes_max = options.key_size_bytes_max

@@ -255,7 +255,7 @@ class PlanDriver:
             plan.close()
             answer.set_exception(
                 BusyError(
-                    f"this client has {self._under_way - self.members} calls under way, the most it may "
+                    f"this client has {self._under_way - self.members} calls in progress, which is its limit "
                     "(client option calls_max); await some before you start more"
                 )
             )
@@ -305,4 +305,4 @@ class PlanDriver:
 
 def closed_error() -> ClosedError:
     """The error for any use after close."""
-    return ClosedError("this client is closed; get a new one as before, by flaredb.open() or flaredb.connect()")
+    return ClosedError("this client is closed; open a new one with flaredb.open() or flaredb.connect()")

@@ -32,13 +32,14 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
     _operations: Operations
 
     def close(self) -> None:
-        """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
+        """Close all connections. Calls in progress and later calls fail. Closing again does nothing."""
         raise NotImplementedError
 
     def ping(self, *, timeout: float | None = None) -> float:
-        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve.
+        """Check that the cluster serves reads, and return how many seconds one took. Raises an error otherwise.
 
-        If this client has no right to that key, the store's refusal counts as the answer.
+        It reads a key that need not exist. If this client has no right to that key, the store's refusal counts as
+        success.
         """
         began = time.perf_counter()
         try:
@@ -74,15 +75,15 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
     ) -> SyncWatch:
         """Begin to watch the keys of [start, end) or with a prefix, by default all, in column family default.
 
-        It sees plain data, written by put, delete and the like. A database's watch sees what transactions write.
+        It sees only raw data. To see what transactions write, use a database's watch.
 
         The result is an iterator over events: puts and deletes, in order for each key, none missing and none twice. It
         returns all writes that begin after this call has returned. ``after``: a revision of an earlier watch of the
-        same range, from which to go on. ``old_values``: events have the value before, too. ``timeout`` applies to this
-        call; the iterator waits for the next event however long it takes.
+        same range, from which to resume. ``old_values``: events also have the previous value. ``timeout`` applies to
+        this call; the iterator waits for the next event however long it takes.
 
-        Errors: NotSupportedError on TiKV. The iterator raises WatchLostError if it was interrupted for too long, or too
-        slow; that says where to go on. See docs/client.md.
+        Errors: NotSupportedError on TiKV. The iterator raises WatchLostError if it was interrupted for too long, or is
+        too slow. The error says where to resume. See docs/raw.md.
         """
         watching, begin = self._operations.watch(start, end, prefix, after, old_values, timeout)
         self._run(begin, timeout)

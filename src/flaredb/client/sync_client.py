@@ -36,13 +36,14 @@ class MappingCalls(SyncCalls, DictReads, DictWrites):
 
 
 class Client(MappingCalls):
-    """A client of one cluster, FlareDB or TiKV, for any number of threads.
+    """A client for the raw data of a FlareDB or TiKV cluster. Any number of threads can share it.
 
         with flaredb.connect("127.0.0.1:2379") as db:
             db.put(b"k", b"v")
 
-    Creating a client does no I/O; the first call connects. Calls of several threads share frames. The client also works
-    inside a running event loop, in greenlets, and in a forked child, which makes connections of its own.
+    Creating a client does no I/O; the first call connects. Concurrent calls of several threads are sent in batches. The
+    client also works inside a running event loop, in greenlets, and in a forked child, which makes connections of its
+    own.
     """
 
     def __init__(
@@ -57,11 +58,13 @@ class Client(MappingCalls):
         cert: str | None = None,
         key: str | None = None,
     ) -> None:
-        """``addresses``: of PD's members: "flaredb://h1:2379,h2:2379/?timeout=2s", "h1:2379,h2:2379" or a list; None:
-        the environment's FLAREDB_URL, else 127.0.0.1:2379. ``timeout``: seconds that a call may take, by default 5.
-        ``cf``: column family of calls that give none. ``idempotent``: writes may be applied twice (see put).
-        ``ca``, ``cert``, ``key``: files with the certificates for TLS; None: those of FLAREDB_CA, FLAREDB_CERT and
-        FLAREDB_KEY. ``options``: everything else; arguments and the URL override it.
+        """Create a client. This does no I/O.
+
+        ``addresses``: PD's members, as "flaredb://h1:2379,h2:2379/?timeout=2s", "h1:2379,h2:2379" or a list. The
+        default is the variable FLAREDB_URL, or else 127.0.0.1:2379. ``timeout``: seconds that a call may take, by
+        default 5. ``cf``: the default column family for calls. ``idempotent``: declares that applying any write twice
+        is harmless (see put). ``ca``, ``cert``, ``key``: files with the certificates for TLS, by default those in
+        FLAREDB_CA, FLAREDB_CERT and FLAREDB_KEY. ``options``: everything else; arguments and the URL override it.
 
         Errors: ConfigError for addresses or options that cannot work.
         """
@@ -76,7 +79,7 @@ class Client(MappingCalls):
         forks.watch(self)
 
     def close(self) -> None:
-        """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
+        """Close all connections. Calls in progress and later calls fail. Closing again does nothing."""
         forks.notice()
         self._closed = self._first_core.is_closing = True
         self._runner = None
@@ -160,10 +163,10 @@ def connect(
     codec: Name | Codec[Any, Any] | None = None,
     **options: Unpack[ConnectOptions],
 ) -> Client | TypedClient[Any, Any]:
-    """A Client; arguments as Client's. Does no I/O: use it as ``with flaredb.connect(...) as db``, or close it.
+    """Create a Client for raw data, with Client's arguments. Use it in a ``with`` block, or close it.
 
-    ``codec``: how objects become bytes: "utf-8", "json", "msgpack" or a flaredb.codecs.Codec. The client is a
-    TypedClient then.
+    ``codec``: how objects become bytes: "utf-8", "json", "msgpack" or a flaredb.codecs.Codec. The result is then a
+    TypedClient.
     """
     client = Client(addresses, **options)
     if codec is None:

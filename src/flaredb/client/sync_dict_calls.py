@@ -27,7 +27,7 @@ class DictCalls(SyncWrites, AsMapping):
     def setdefault(
         self, key: Buffer, default: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> bytes:
-        """Write ``default`` unless the key has a value, and return the value afterwards. ``ttl``: if it writes."""
+        """Write ``default`` if the key is missing, and return the key's value. ``ttl`` applies only if it writes."""
         value = as_bytes(default, "the value")
         before = (self.compare_and_swap(key, None, value, ttl=ttl, timeout=timeout)).previous
         return value if before is None else before

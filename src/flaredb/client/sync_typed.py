@@ -17,24 +17,24 @@ V = TypeVar("V")
 
 
 class TypedClient(View[K, V]):
-    """A client whose keys are K and whose values are V, by ``connect(codec=...)``: a View of all keys."""
+    """What ``connect(codec=...)`` returns: a View of all raw data, with keys of type K and values of type V."""
 
     raw: SyncCalls
-    """The client of bytes below it."""
+    """The underlying client, which works with bytes."""
 
     def __init__(self, raw: SyncCalls, codec: Codec[K, V]) -> None:
         super().__init__(raw, Coding(codec))
 
     def close(self) -> None:
-        """Close the client below."""
+        """Close the underlying client."""
         self.raw.close()
 
 
 class TypedDatabase(View[K, V]):
-    """A database whose keys are K and whose values are V, by ``open(codec=...)``: a View of all keys."""
+    """What ``open(codec=...)`` returns: a View of the whole database, with keys of type K and values of type V."""
 
     raw: Database
-    """The database of bytes below it."""
+    """The underlying database, which works with bytes."""
 
     def __init__(self, raw: Database, codec: Codec[K, V]) -> None:
         super().__init__(raw, Coding(codec))
@@ -44,5 +44,5 @@ class TypedDatabase(View[K, V]):
         return self
 
     def close(self) -> None:
-        """Close the database below."""
+        """Close the underlying database."""
         self.raw.close()

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class SyncWatch(Iterator["Event"]):
-    """Iterator over the changes of a range, without an end. One thread or task uses it at a time.
+    """An endless iterator over the changes of a range. Only one thread or task may use it at a time.
 
     It needs no closing: when nobody asks for the next event, it stops asking the servers.
     """
@@ -23,7 +23,7 @@ class SyncWatch(Iterator["Event"]):
 
     @property
     def revision(self) -> str:
-        """Where a later watch can go on: ``watch(..., after=revision)`` returns what follows the last event."""
+        """The position to resume from: ``watch(..., after=revision)`` returns what follows the last event."""
         return self._watching.revision
 
     def __iter__(self) -> SyncWatch:
@@ -35,7 +35,7 @@ class SyncWatch(Iterator["Event"]):
         return event
 
     def next(self, timeout: float | None = None) -> Event | None:
-        """The next event; None if there is none within ``timeout`` seconds. Errors: as iterating."""
+        """The next event; None if there is none within ``timeout`` seconds. Errors: the same as when iterating."""
         if timeout is None:
             return self.__next__()
         due_ms = self._watching.now_ms() + int(timeout * 1000)

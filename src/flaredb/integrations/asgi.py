@@ -82,7 +82,7 @@ class Session(dict[str, Any]):
         self.accessed = self.modified = True
 
     def clear(self) -> None:
-        """Remove everything, and end the session under all its names. What is added later begins a new one."""
+        """Remove everything, and end the session under all its ids. What is added later begins a new one."""
         super().clear()
         self.accessed = self.was_cleared = True
 
@@ -133,19 +133,19 @@ def _awaitable(db: Any) -> AsyncWrites:
 
 
 class SessionMiddleware:
-    """Keeps ``request.session`` in a database or in raw data; the cookie holds only a random name for it.
+    """Keeps ``request.session`` in a database or in raw data; the cookie holds only a random session id.
 
         app.add_middleware(SessionMiddleware, db="./sessions")
 
-    ``db`` is a database or client, for asyncio or not, which stays the caller's. Or it is a location as for
+    ``db`` is a database or client, for asyncio or not, which the caller must close. Or it is a location as for
     ``flaredb.open``: that database is opened when the application starts, or else by the first request that needs it,
     and closed when the application ends.
 
-    The other options are those of Starlette's SessionMiddleware. Its sessions are in the cookie, where nothing can be
-    kept secret or ended early. Here ``request.session.clear()`` ends a session at once, in every browser that has it.
-    As there, a session holds what JSON can, lasts ``max_age`` seconds from its last change, and of two requests that
-    change it at the same time the last one counts. Each change gives it a new name, so that a name which an attacker
-    has planted in a browser before the login is worthless afterwards.
+    The other options are those of Starlette's SessionMiddleware. That middleware keeps sessions in the cookie, where
+    nothing can be kept secret or ended early. Here ``request.session.clear()`` ends a session at once, in every browser
+    that has it. As there, a session holds what JSON can, lasts ``max_age`` seconds from its last change, and of two
+    requests that change it at the same time the last one counts. Each change gives it a new id, so that an id which an
+    attacker has planted in a browser before the login is worthless afterwards.
 
     A request fails with the client's error if the cluster does not answer. WebSockets can read their session.
     """

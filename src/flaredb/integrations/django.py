@@ -53,7 +53,7 @@ _opened: dict[str, Db] = {}
 
 
 class JsonSerializer:
-    """Values as JSON, which cannot run code when it is read. They keep their types: see typed_json.py."""
+    """Stores values as JSON, which cannot run code when it is read. The values keep their types."""
 
     def dumps(self, value: Any) -> bytes:
         """Errors: TypeError for what JSON cannot hold."""

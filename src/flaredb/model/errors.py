@@ -32,7 +32,7 @@ def _restore(kind: type[FlareDBError], args: tuple[Any, ...]) -> FlareDBError:
 
 
 class ConfigError(FlareDBError):
-    """A setting, flag or layout that cannot work; the message names it and says what to change."""
+    """An address, directory, setting or flag cannot work. The message names it and says what to change."""
 
 
 TTL_FAMILY = "only values in the column family default can have a ttl; leave the family out"
@@ -53,7 +53,7 @@ DENIED = "PERMISSION_DENIED: "
 
 
 class Denied(RegionError):
-    """The client lacks a right by prefix. Most calls that return no rows have the text in their own error instead."""
+    """The client has no right to these keys. Most calls that return no rows report this in their own error field."""
 
     retryable = False
 
@@ -63,7 +63,7 @@ class Denied(RegionError):
 
 
 class NotLeader(RegionError):
-    """This peer does not lead the region. ``leader`` is None while no leader is known."""
+    """This replica is not the region's leader. ``leader`` is None while no leader is known."""
 
     def __init__(self, region_id: RegionId, leader: Peer | None) -> None:
         where = f"its leader is peer {leader.id} on store {leader.store_id}" if leader else "no leader is known yet"
@@ -104,7 +104,7 @@ class EpochNotMatch(RegionError):
 
 
 class StoreNotMatch(RegionError):
-    """The request is meant for another store: the address has changed hands."""
+    """The request is meant for another store, which used to have this address."""
 
     def __init__(self, request_store_id: StoreId, actual_store_id: StoreId) -> None:
         super().__init__(f"this is store {actual_store_id}, the request is for store {request_store_id}")
@@ -122,7 +122,7 @@ class MismatchPeerId(RegionError):
 
 
 class StaleCommand(RegionError):
-    """The leader changed or timed out. A raw write was not applied; a transactional command may be: repeat it."""
+    """The leader changed or timed out. A raw write was not applied; a transactional one may be: retry it."""
 
     def __init__(self, message: str = "the command was overtaken by a change of leader and was not applied") -> None:
         super().__init__(message)
@@ -160,7 +160,7 @@ class RaftEntryTooLarge(RegionError):
 
 
 class AnswerTooLarge(RegionError):
-    """The result of a read exceeds the size limit of an answer. Smaller reads succeed."""
+    """The result of a read exceeds the size limit of a response. Smaller reads succeed."""
 
     retryable = False
 
@@ -193,7 +193,7 @@ class InvalidSplitKeys(RegionError):
 
 
 class ChangeRefused(RegionError):
-    """The region's members cannot be changed like this, or not now. Clients receive the message only."""
+    """This change of the region's replicas is not possible, or not now. Clients receive the message only."""
 
     retryable = False
 
@@ -204,14 +204,14 @@ class ChangeRefused(RegionError):
 
 
 class StoreClosing(RegionError):
-    """The store is shutting down. Clients receive the message only and try another replica (wire facts 3.5)."""
+    """The store is shutting down. Clients receive the message only and try another replica."""
 
     def __init__(self) -> None:
         super().__init__("the store is shutting down")
 
 
 class UndeterminedResult(RegionError):
-    """The write was proposed and its fate is not known: it may be applied later, or never."""
+    """The write was proposed, and its outcome is unknown: it may be applied later, or never."""
 
     retryable = False
 

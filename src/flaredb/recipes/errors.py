@@ -2,4 +2,4 @@
 
 
 class LeaseLostError(Exception):
-    """A lease has ended before it was released: others may have it, and may have done the same work meanwhile."""
+    """A lock, a semaphore's slot or the claim on a job was lost. Others may have done the same work meanwhile."""

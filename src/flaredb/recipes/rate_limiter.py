@@ -10,7 +10,7 @@ from flaredb.recipes.calls import DbOrView, Key, locate
 
 
 class RateLimiter:
-    """At most ``limit`` times in a window of ``per`` seconds, for each name. A window begins with the first call."""
+    """Allows each name ``limit`` calls in a window of ``per`` seconds. A window starts with its first call."""
 
     def __init__(self, db: DbOrView, prefix: Key, limit: int, per: float | timedelta) -> None:
         per = seconds_of(per)
@@ -21,12 +21,12 @@ class RateLimiter:
         self._per = per
 
     def allow(self, name: str) -> bool:
-        """Count one try. False if there were ``limit`` in this window already."""
+        """Count one call, and return whether it is within this window's ``limit``."""
         tries = self._db.increment(self._prefix + name.encode(), ttl=self._per, idempotent=False)
         return tries <= self._limit
 
     def wait(self, name: str) -> float:
-        """Seconds until the next try can be allowed; 0: it can be now."""
+        """Seconds until the next call will be allowed; 0 if it would be allowed now."""
         key = self._prefix + name.encode()
         if int(self._db.get(key) or 0) < self._limit:
             return 0.0

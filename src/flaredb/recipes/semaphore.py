@@ -35,16 +35,16 @@ class Semaphore:
 
     @property
     def lost(self) -> Event:
-        """Set if the place has ended although it was not released. Pre: acquired."""
+        """An event that is set if the slot expires before it is released. Call ``acquire`` first."""
         assert self._lease is not None, "acquire first"
         return self._lease.lost
 
     def require(self, txn: Txn) -> None:
-        """Let a transaction commit only if this object has its place until then; see Lock.require."""
+        """Let a transaction commit only if this object holds its slot until then; see Lock.require."""
         (self._lease or Lease(self._db, self._key, self._ttl)).require(txn)
 
     def acquire(self, timeout: float | None = None) -> bool:
-        """Wait for a place. False after ``timeout`` seconds. Errors: ClientError."""
+        """Wait for a slot. Returns False after ``timeout`` seconds. Errors: ClientError."""
         leases = [Lease(self._db, place, self._ttl) for place in self._places]
 
         def attempt() -> Lease | None:
@@ -60,7 +60,7 @@ class Semaphore:
                     lease.release()
 
         if (pid := os.getpid()) == self._used_in:
-            raise RuntimeError("this object has a place already, or waits for one: make an object for each holder")
+            raise RuntimeError("this object already holds a slot, or waits for one: make an object for each holder")
         self._used_in = pid
         try:
             self._lease = Line(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
@@ -77,7 +77,7 @@ class Semaphore:
         return self._lease is not None
 
     def release(self) -> None:
-        """Give the place up."""
+        """Release the slot."""
         lease = self._lease
         try:
             whole(self._release)
@@ -98,10 +98,10 @@ class Semaphore:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        """Give the place up. Errors: LeaseLostError if it had ended before."""
+        """Release the slot. Errors: LeaseLostError if it had ended before."""
         try:
             was_held = self._lease is not None and self._lease.is_held
         finally:  # even if it is interrupted just there
             self.release()
         if not was_held and error is None:
-            raise LeaseLostError("the place ended before its work: others may have had it meanwhile")
+            raise LeaseLostError("the slot was lost before its block ended: others may have had it meanwhile")

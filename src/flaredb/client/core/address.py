@@ -64,7 +64,7 @@ def read_addresses(given: str | Iterable[str] | None, options: ClientOptions) ->
     endpoints: list[str] = []
     for text in texts:
         if text.startswith((".", "~")):
-            raise ConfigError(f"{text!r} is no address of PD: a database in a directory is opened by flaredb.open")
+            raise ConfigError(f"{text!r} is no address of PD: use flaredb.open for a database in a directory")
         hosts, _, query = _without_scheme(text).partition("?")
         endpoints += [_endpoint(part) for part in hosts.strip("/ ").split(",") if part.strip()]
         options = _with_parameters(options, query)

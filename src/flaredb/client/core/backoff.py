@@ -15,11 +15,11 @@ from flaredb.model.outcomes import Cause
 class Where(Enum):
     """Which replica the next attempt asks."""
 
-    SAME = "the same peer"
-    LEADER = "the leader that was named; else the next peer"
-    NEXT = "the region's next peer"
-    REGIONS = "what the answer says of the regions; else ask PD"
-    ASK_PD = "whatever PD says"
+    SAME = "the same replica"
+    LEADER = "the leader named in the error, or else the next replica"
+    NEXT = "the region's next replica"
+    REGIONS = "the region given in the error, or else the one that PD names"
+    ASK_PD = "the leader that PD names"
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ def explained(error: ClientError, why: str, needed_ms: float) -> ClientError:
         kind, text = UndeterminedError, f"the outcome of the write{about} is unknown: {text}"
         text += ". It may be applied now, later or never; read the key to find out"
     found = kind(
-        f"{text}; a longer deadline: timeout=", key=error.key, region_id=error.region_id, history=error.history
+        f"{text}; to wait longer, pass timeout=", key=error.key, region_id=error.region_id, history=error.history
     )
     found._had_ms = had_ms
     return found

@@ -36,9 +36,9 @@ class ClientError(FlareDBError):
 
 
 class TimeoutError(ClientError, builtins.TimeoutError):
-    """The deadline passed and the call had no effect. A write that may have had one raises UndeterminedError.
+    """The deadline passed, and nothing was written. If the outcome is unknown, UndeterminedError is raised instead.
 
-    The text says what took the time: failing servers, conflicts, or a call that is too large for its timeout.
+    The message says what took the time: failing servers, conflicts, or a call that is too large for its timeout.
     """
 
     retryable = True
@@ -52,9 +52,9 @@ class ConnectionError(TimeoutError, builtins.ConnectionError):
 
 
 class ClusterChangedError(ConnectionError):
-    """Another cluster runs at this client's addresses now, or its directory was moved, deleted or replaced.
+    """A different cluster now runs at this client's addresses, or its directory was moved, deleted or replaced.
 
-    Open a new client, and read again what you have cached or watched.
+    Open the database again, and reload anything that you have cached or watched.
     """
 
     retryable = False
@@ -63,26 +63,27 @@ class ClusterChangedError(ConnectionError):
 class UndeterminedError(ClientError):
     """A write was sent, and its outcome is unknown: it may be applied now, later, or never.
 
-    Read the key to find out. Repeat the write only if it may be applied twice; with ``idempotent=True`` the client
-    repeats it by itself.
+    Read the key to find out, and retry only if applying the write twice is harmless. A transaction is applied either
+    completely or not at all. On raw data, ``idempotent=True`` makes the client retry by itself.
     """
 
     undetermined = True
 
 
 class PartialWriteError(UndeterminedError):
-    """A write of many keys (put_many, delete_many, delete_range) failed after some of it had been applied.
+    """A write of many keys that is not atomic failed after a part of it had been applied.
 
-    The text says how much. ``__cause__`` is the error that stopped it.
+    This happens on raw data. The message says how much was applied, and ``__cause__`` is the error that stopped the
+    write.
     """
 
 
 class RequestRefusedError(ClientError):
-    """The server refused the request for good; the text is the server's. Nothing was applied."""
+    """The request was refused, and retrying will not help. The message gives the reason. Nothing was applied."""
 
 
 class NotSupportedError(RequestRefusedError):
-    """The server does not have this call. Nothing was applied."""
+    """The server does not support this call. Nothing was applied."""
 
 
 class TtlNotEnabledError(NotSupportedError):
@@ -90,19 +91,19 @@ class TtlNotEnabledError(NotSupportedError):
 
 
 class DiskFullError(ClientError):
-    """The disks have no room for the write; the text names them. Nothing was applied.
+    """There is no disk space for the write; the message names the full disks. Nothing was applied.
 
-    Reads and deletes go on. The write succeeds again once data was deleted or space was added.
+    Reads and deletes still work. Retry after deleting data or adding space.
     """
 
     retryable = True
 
 
 class WatchLostError(ClientError):
-    """Changes are missing from a watch: it was interrupted for too long, was too slow, or too much changed at once.
+    """A watch has missed changes, because the history that it needs is gone.
 
-    Read the range again to see what it holds now, and go on with ``watch(..., after=error.revision)``, or with the same
-    watch.
+    It was interrupted for too long or fell too far behind, or a restore or range delete left no history. Read the range
+    again, and then continue with the same watch, or with ``watch(..., after=error.revision)``.
     """
 
     retryable = True
@@ -110,13 +111,13 @@ class WatchLostError(ClientError):
     def __init__(self, message: str, revision: str, *, key: bytes | None = None) -> None:
         super().__init__(message, key=key)
         self.revision = revision
-        """The first position behind the gap."""
+        """The first position after the missing changes."""
 
 
 class LimitError(ClientError, ValueError):
     """A key, value or batch is too large. Nothing was applied.
 
-    ``size`` and ``limit`` are in bytes; ``setting`` is what to change, with the side that has it.
+    ``size`` and ``limit`` are in bytes; ``setting`` names the client option or server setting that sets the limit.
     """
 
     def __init__(self, what: str, size: int, limit: int, setting: str, *, key: bytes | None = None) -> None:
@@ -127,11 +128,11 @@ class LimitError(ClientError, ValueError):
 
 
 class KeyTooLargeError(LimitError):
-    """A key is longer than servers take."""
+    """A key is longer than the servers accept."""
 
 
 class ValueTooLargeError(LimitError):
-    """A write is larger than fits an entry of the log."""
+    """A key and its value are too large for one entry of the Raft log."""
 
 
 class TransactionError(ClientError):
@@ -145,9 +146,9 @@ class ConflictError(TransactionError):
 
 
 class DeadlockError(TransactionError):
-    """This transaction and others wait for each other's locks. Run it again from its start.
+    """This transaction and others are waiting for each other's locks. Run it again from its start.
 
-    That includes two pessimistic ones that have scanned a range, and then both write in it.
+    This also happens if two pessimistic transactions scan the same range, and then both write to it.
     """
 
     retryable = True
@@ -158,7 +159,7 @@ class LockTimeoutError(TransactionError, TimeoutError):
 
 
 class KeyExistsError(TransactionError):
-    """``insert`` found that ``key`` has a value already. The transaction can go on without that write."""
+    """``insert`` found that ``key`` already has a value. The transaction can continue without that write."""
 
 
 class UniqueError(KeyExistsError):
@@ -168,23 +169,23 @@ class UniqueError(KeyExistsError):
 
 
 class TableError(ClientError):
-    """A table is stored with another definition than the program declares, or needs. Nothing was applied."""
+    """The stored definition of a table does not match the program's declaration. Nothing was applied."""
 
 
 class IndexNotReadyError(TableError):
-    """A query needs an index that is not built yet, or was dropped. ``build_indexes`` of the table builds it."""
+    """A query needs an index that is not built yet, or was dropped. Call the table's ``build_indexes``."""
 
 
 class TransactionTooLargeError(LimitError):
-    """The writes of a transaction are too large together. None was applied."""
+    """A write would exceed the size limit of a transaction, and was not made. Split the work into several."""
 
 
 class SnapshotTooOldError(ClientError):
-    """Versions as old as the snapshot may have been removed."""
+    """Garbage collection may have removed the versions that this snapshot or transaction needs to read."""
 
 
 class BusyError(ClientError):
-    """This client has the maximum number of calls under way. Nothing was sent."""
+    """This client already has the maximum number of calls in progress (``calls_max``). Nothing was sent."""
 
     retryable = True
 
@@ -198,19 +199,23 @@ class ForkError(ClientError):
 
 
 class GreenThreadsError(ClientError):
-    """Not raised any more: the client works with gevent and eventlet."""
+    """Never raised, because the client works with gevent and eventlet. It is kept for programs that catch it."""
 
 
 class WrongLoopError(ClientError):
-    """The client cannot be used here: an asyncio client on another event loop than the one that has its connections,
-    a synchronous one's watch where the thread that serves it cannot run, or a transaction inside one of its own calls.
+    """The client cannot be used from this event loop, handler or finalizer.
+
+    An asyncio client works only on the event loop that has its connections. A synchronous watch cannot wait in code
+    that blocks the client's own thread. A transaction cannot be used by a handler that has interrupted one of its
+    calls.
     """
 
 
 class CodecError(ClientError, ValueError):
-    """A key or value does not decode with the client's codec: a stored one, or one that was to be written.
+    """The codec cannot decode a stored key or value, or could not read back one that was about to be written.
 
-    Nothing was applied, unless ``undetermined`` is set. ``__cause__`` is the codec's error, ``data`` what it was given.
+    Nothing was applied, unless ``undetermined`` is set. ``__cause__`` is the codec's error, and ``data`` holds the
+    bytes that it could not decode.
     """
 
     data: bytes = b""

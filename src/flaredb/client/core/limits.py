@@ -60,28 +60,28 @@ class ClientOptions:
     """All options of a client; see docs/client.md."""
 
     endpoints: tuple[str, ...] = DEFAULT_ENDPOINTS
-    """host:port of PD's members. Left out, they are those of FLAREDB_URL if it is set."""
+    """The addresses (host:port) of PD's members. If you leave them out and FLAREDB_URL is set, it supplies them."""
 
     ca: str = ""
     """File (PEM) with the certificates of the cluster's CA. With it, all connections use TLS."""
 
     cert: str = ""
-    """File (PEM) with this client's certificate, which FlareDB's and TiKV's servers demand with TLS."""
+    """File (PEM) with this client's certificate, which FlareDB's and TiKV's servers require with TLS."""
 
     key: str = ""
     """File (PEM) with its private key."""
 
     timeout_ms: int = 5_000
-    """Deadline of calls that give none."""
+    """The deadline of a call that has no ``timeout`` of its own."""
 
     cf: str = "default"
-    """Column family of calls that give none."""
+    """For raw data: the column family of a call that has no ``cf`` of its own."""
 
     idempotent: bool = False
-    """Writes may be applied twice, so the client retries a write whose outcome is unknown."""
+    """For raw data: applying a write twice is harmless, so the client retries a write whose outcome is unknown."""
 
     atomic: bool = False
-    """Tell TiKV to order plain writes with compare-and-swaps of the same key; FlareDB always does."""
+    """Make TiKV's raw compare-and-swap atomic with respect to other writes of the key. On FlareDB it always is."""
 
     key_size_bytes_max: int = KEY_SIZE_BYTES_MAX
     """Largest key; on the servers this is storage.max-key-size."""
@@ -99,19 +99,19 @@ class ClientOptions:
     """How many requests one batch call sends in parallel."""
 
     transaction_bytes_max: int = 64 * MIB
-    """Keys and values that one transaction may write, each pair counted as 64 bytes more."""
+    """The most bytes of keys and values that one transaction may write, counting 64 extra bytes for each pair."""
 
     one_phase_commit: bool = True
-    """Commit a transaction whose keys are in one region by a single request. Servers without it use two phases."""
+    """Commit a transaction whose keys are in one region with a single request, if the servers support that."""
 
     async_commit: bool = True
-    """Report a small transaction as committed once all its keys are locked. Servers without it use two phases."""
+    """Report a small transaction as committed once all its keys are prewritten, if the servers support that."""
 
     calls_max: int = 100_000
-    """How many calls one client may have under way; one more raises BusyError."""
+    """How many calls one client may have in progress; one more raises BusyError."""
 
     read_try_ms: int = 1_500
-    """If a store does not answer a read within this time, ask another replica."""
+    """If a store does not respond to a read within this time, ask another replica."""
 
     page_rows_max: int = 4_096
     """Most rows in one page of a scan."""
@@ -120,7 +120,7 @@ class ClientOptions:
     """Target size of one page of a scan."""
 
     watch_wait_ms: int = 20_000
-    """How long a store may hold a watch's request without a change before it answers."""
+    """How long a store may hold a watch's request while nothing changes."""
 
     def __post_init__(self) -> None:
         if not self.endpoints:
@@ -226,7 +226,7 @@ def check_exact_ttl(ttl: float | Duration | None) -> int:
         raise TypeError(f"ttl must be a number of seconds, a timedelta or None, not {type(ttl).__name__}")
     if not 0 < ttl <= TTL_MS_MAX // 1000:
         limits = f"above 0 and at most {TTL_MS_MAX // 1000} seconds"
-        raise ValueError(f"ttl must be {limits}, not {ttl}; leave it out for a value that stays")
+        raise ValueError(f"ttl must be {limits}, not {ttl}; leave it out for a value that never expires")
     return max(1, -(-round(ttl * 1_000_000) // 1000))
 
 
@@ -284,7 +284,7 @@ def scan_bounds(start: object, end: object, at: object, after: object, reverse: 
     if at is None and after is None:
         return start, end
     if at is not None and after is not None:
-        raise ValueError("say either start_at or start_after, not both")
+        raise ValueError("pass either start_at or start_after, not both")
     key = as_bytes(after, "start_after") if at is None else as_bytes(at, "start_at")
     if reverse:
         rest = (b"", key + b"\x00") if after is None else (b"", key) if key else (b"\x00", b"\x00")
@@ -306,7 +306,7 @@ def check_deleted_range(
     check_keys((low, high), options)  # stores refuse longer bounds, perhaps after other regions were emptied
     if everything:
         if low or high:
-            raise ValueError("say either everything=True, or which keys, not both")
+            raise ValueError("pass either everything=True or a range, not both")
         return low, high
     if end is not None and not as_bytes(end, "end"):
         raise ValueError('end is empty, which would delete all keys from start on; if you want that, leave "end" out')

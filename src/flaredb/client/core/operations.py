@@ -351,7 +351,7 @@ class Operations:
         """A scan's cursor, and how many milliseconds each of its pages may take."""
         low, high = check_range(start, end, prefix, self._options)
         if limit is not None and (isinstance(limit, bool) or not isinstance(limit, int) or limit < 0):
-            raise ValueError(f"limit must be a number of rows from 0 on, or None for all, not {limit!r}")
+            raise ValueError(f"limit must be an integer of at least 0, or None for all rows, not {limit!r}")
         return Cursor(self._cf(cf), low, high, limit, reverse, keys_only), check_timeout(timeout, self._options)
 
     def scan(self, *arguments: Any) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:

@@ -370,7 +370,7 @@ def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientEr
             history=str(history),
         )
     return TimeoutError(
-        f"the deadline passed{about}{_tail(history)}{last}; a longer one: timeout=",
+        f"the deadline passed{about}{_tail(history)}{last}; to wait longer, pass timeout=",
         key=key,
         region_id=region_id,
         history=str(history),

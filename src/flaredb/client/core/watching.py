@@ -51,18 +51,20 @@ class Event:
     """The new value; None: the key was deleted, or has expired."""
 
     old_value: bytes | None
-    """The value before, if the watch has ``old_values``; None if there was none."""
+    """The previous value, if the watch has ``old_values``; None if there was none."""
 
     expired: bool
-    """True if the key was removed because its time was over."""
+    """True if the value was removed because it expired."""
 
     cluster_id: int
     places: tuple[_Place, ...]
 
     @property
     def revision(self) -> str:
-        """Where to go on after this event: ``watch(..., after=event.revision)``. Changes of other keys that the watch
-        has not returned yet follow there, too."""
+        """The position to resume from after this event: ``watch(..., after=event.revision)``.
+
+        Changes of other keys that the watch has not returned yet follow there, too.
+        """
         return encode_revision(self.cluster_id, self.places)
 
     def __repr__(self) -> str:
@@ -113,7 +115,9 @@ def decode_revision(revision: str) -> tuple[int, list[_Place]]:
             return cluster_id, places
     except (ValueError, AttributeError, msgspec.MsgspecError):
         pass
-    raise ValueError(f"{str(revision)[:60]!r} is no revision of a watch; take it from event.revision or watch.revision")
+    raise ValueError(
+        f"{str(revision)[:60]!r} is not a revision of a watch; take it from event.revision or watch.revision"
+    )
 
 
 _FORM = 1
@@ -132,7 +136,7 @@ class Watching:
         self._cluster_id, places = decode_revision(after) if after is not None else (0, [])
         """The cluster that the revision is of; 0: any."""
         if places and (places[0][0], places[-1][1]) != (low, high):
-            raise ValueError("the revision is of a watch of another range; watch the same range again")
+            raise ValueError("the revision belongs to a watch of another range; watch the same range again")
         self._parts = [_Part(*place, number) for number, place in enumerate(places)] or [_Part(low, high, None)]
         self._places: tuple[_Place, ...] = tuple(places)
         """One for each part, once all have begun."""

@@ -34,17 +34,18 @@ T = TypeVar("T")
 
 
 class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
-    """A database, by ``open``. Every call is one transaction, on the data that transactions see.
+    """A database, as ``open`` returns it. Every call is a transaction of its own.
 
     Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that
-    of ``open``. A call that conflicts with another is repeated until then. ``cf`` and ``idempotent`` are there for
-    code that also runs on raw data: the only column family is "default", and no write is ever applied twice.
+    of ``open``. A call that conflicts with another is retried until then. ``cf`` and ``idempotent`` are there for code
+    that also runs on raw data: the only column family is "default", and no write is ever applied twice.
 
-    ``ttl`` is the time until a value expires, in seconds or as a timedelta. Without it a value that is written stays,
-    but counters and appended values keep the expiry that they had. Errors: NotSupportedError on TiKV.
+    ``ttl`` is the time until a value expires, in seconds or as a timedelta. A write without it removes the key's
+    expiry, except that counters and appended values keep theirs. On TiKV, a ``ttl`` raises NotSupportedError.
 
     Errors of all calls: TypeError and ValueError for invalid arguments, LimitError for what is too large, and other
-    ClientErrors (flaredb.errors). Nothing was applied, except after UndeterminedError: then all or nothing was.
+    ClientErrors (flaredb.errors). Nothing was applied, except after UndeterminedError: then the call was applied either
+    completely or not at all.
     """
 
     def __init__(self, client: SyncCalls, isolation: Isolation = "serializable") -> None:
@@ -54,7 +55,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         self.isolation = isolation
 
     def close(self) -> None:
-        """Close all connections. Calls under way and later calls fail. Closing again does nothing."""
+        """Close all connections. Calls in progress and later calls fail. Closing again does nothing."""
         self._client.close()
 
     def __enter__(self) -> Self:
@@ -67,9 +68,10 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         return f"<Database of {self._client!r}>"
 
     def ping(self, *, timeout: float | None = None) -> float:
-        """Read a key that need not exist, and return how many seconds that took. Errors if the cluster cannot serve.
+        """Check that the cluster serves reads, and return how many seconds one took. Raises an error otherwise.
 
-        If this client has no right to that key, the store's refusal counts as the answer.
+        It reads a key that need not exist. If this client has no right to that key, the store's refusal counts as
+        success.
         """
         began = time.perf_counter()
         try:
@@ -87,11 +89,11 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         prefix: Buffer | None = None,
         timeout: float | None = None,
     ) -> RangeSize:
-        """About how many rows and bytes [start, end) or a prefix has, by default the database.
+        """Estimate the rows and bytes in [start, end) or with a prefix, by default in the whole database.
 
         It reads a sample of each region, however large that is, and waits for no lock. The bytes are those of the
         present keys and values, before compression: old versions, deleted and expired rows, and replicas are left out.
-        Errors: NotSupportedError on TiKV, and until all stores run 0.4.
+        Errors: NotSupportedError on TiKV, or if a store is too old.
         """
         return self._run(self._operations.estimate_size(start, end, prefix, timeout), timeout)
 
@@ -116,9 +118,9 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         self._run(self._operations.add(key, amount, ttl, timeout), timeout)
 
     def new_id(self, *, timeout: float | None = None) -> int:
-        """A number that no other call in this database gets, above all that were returned before this call began.
+        """Return a unique number that is greater than all that any client had received before this call began.
 
-        It is positive and fits a signed integer of 64 bits. There are large gaps. No key is written.
+        It is positive and fits into a signed 64-bit integer. There are large gaps between ids. No key is written.
         """
         return self._run(self._operations.new_id(timeout), timeout)
 
@@ -127,9 +129,10 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     ) -> Table[R]:
         """A table of ``record``: a dataclass, a msgspec Struct or a Pydantic model. Does no I/O.
 
-        ``key``: the fields of the primary key. ``indexes``: by name, the fields of each, or ``flaredb.Unique(fields)``;
-        ``flaredb.Each(field)`` stands for the items of a list. The first write creates the table with these indexes;
-        ``build_indexes`` adds later ones. Errors: ValueError and TypeError for fields that cannot be used.
+        ``key``: the fields of the primary key. ``indexes``: a dict from each index's name to its fields, or to
+        ``flaredb.Unique(fields)``; ``flaredb.Each(field)`` stands for the items of a list. The first write creates the
+        table with these indexes; ``build_indexes`` adds later ones. Errors: ValueError and TypeError for fields that
+        cannot be used.
         """
         from flaredb.client.tables.declaration import Declaration
         from flaredb.client.tables.sync_table import Table
@@ -141,14 +144,14 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     def transaction(
         self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: float | None = None
     ) -> Transaction:
-        """A transaction, for ``with``: it commits at the end, and rolls back if an exception leaves the block.
+        """A transaction for a ``with`` block. It commits at the end, and rolls back if the block raises.
 
-        Its reads see one moment and its own writes. Its commit raises ConflictError if another transaction has changed
-        a key that it writes, or anything that it has read or scanned; run_transaction repeats it then. One that only
-        reads, without locks, never conflicts. With ``isolation="snapshot"`` reads are not checked, which allows write
-        skew. With ``pessimistic`` each write and get_for_update locks its key at once, and waits for others that hold
-        it; a serializable one also locks the ranges that it scans. ``timeout``: seconds that each call and the commit
-        may take.
+        Its reads see one snapshot and its own writes. Its commit raises ConflictError if another transaction has
+        changed a key that it writes, or anything that it has read or scanned; run_transaction retries in that case. A
+        transaction that neither writes nor locks never conflicts. With ``isolation="snapshot"`` reads are not checked,
+        which allows write skew. With ``pessimistic`` each write and get_for_update locks its key at once, and waits for
+        others that hold it; a serializable transaction then also locks the ranges that it scans. ``timeout``: seconds
+        that each call and the commit may take.
         """
         serializable = is_serializable(self.isolation if isolation is None else isolation)
         return Transaction(self._client, pessimistic, timeout, None, serializable)
@@ -163,15 +166,15 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``.
 
-        After a conflict or deadlock everything is repeated, until ``timeout`` seconds have passed; then the last error
-        is raised. So ``work`` must change nothing but its transaction. From the third attempt on it first queues for
-        the keys and ranges that it has lost on, so that it cannot starve.
+        After a conflict or deadlock it starts again, until ``timeout`` seconds have passed; then the last error is
+        raised. So ``work`` must have no side effects outside its transaction. After two conflicts it locks the
+        conflicting keys and ranges before it retries, so that it cannot starve.
         """
         serializable = is_serializable(self.isolation if isolation is None else isolation)
         return run(self._client, work, pessimistic, timeout, serializable)
 
     def snapshot(self, at: datetime | int | None = None, *, timeout: float | None = None) -> Snapshot:
-        """Reads of one moment, for ``with``: the present one, or ``at``, a datetime or a timestamp (``commit_ts``)."""
+        """A snapshot for a ``with`` block, of the present or of ``at``: a datetime, or a timestamp (``commit_ts``)."""
         return Snapshot(self._client, at, timeout)
 
     # ------------------------------------------------------------ ranges
@@ -208,11 +211,12 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
 
         The result is an iterator over the puts, deletes and expiries of all clients, in commit order, none missing and
         none twice. It returns all commits that begin after this call has returned. ``after``: a snapshot or a
-        timestamp, to begin exactly behind what is read there, or the revision of an earlier watch. ``old_values``:
-        events have the value before, too. ``timeout`` applies to this call; the iterator waits however long it takes.
+        timestamp, to start right after it, or the revision of an earlier watch, to resume that. ``old_values``: events
+        also have the previous value. ``timeout`` applies to this call; the iterator waits however long it takes.
 
-        Errors: NotSupportedError on TiKV. This call and the iterator raise WatchLostError, which says where to go on,
-        if the versions are gone: by garbage collection, a restore, or another client's range delete.
+        Errors: NotSupportedError on TiKV. This call and the iterator raise WatchLostError if garbage collection, a
+        restore or an official client's range delete has removed the versions that they need. The error says where to
+        resume.
         """
         from flaredb.client.core.txn.watching import new_watch  # here, because most programs never watch
 

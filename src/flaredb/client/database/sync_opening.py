@@ -55,12 +55,16 @@ def open(
     cert: str | None = None,
     key: str | None = None,
 ) -> Database | TypedDatabase[Any, Any]:
-    """The database at ``location``; use it by ``with``, or close it.
+    """Open the database at ``location``. Use it in a ``with`` block, or close it.
 
-    ``location``: a directory, "./shop", which is made if it is missing; or a cluster's URL, "flaredb://pd1,pd2,pd3";
-    None: the environment's FLAREDB_URL, else 127.0.0.1:2379. The servers of a directory run for as long as any process
-    has it open. ``isolation``: of its transactions, "serializable" or "snapshot". The other arguments are Client's.
-    With a ``codec``, as for connect, the result is a TypedDatabase.
+    ``location``: a directory such as "./shop", which is created if it is missing, or a cluster's URL such as
+    "flaredb://pd1,pd2,pd3". The default is the variable FLAREDB_URL, or else 127.0.0.1:2379. The servers of a directory
+    run for as long as any process has it open.
+
+    ``isolation``: the isolation level of transactions, "serializable" or "snapshot". ``timeout``: the deadline of each
+    call in seconds, by default 5. ``ca``, ``cert``, ``key``: the files for TLS, by default those in FLAREDB_CA,
+    FLAREDB_CERT and FLAREDB_KEY. ``options``: all other options. ``codec``: "utf-8", "json", "msgpack" or a
+    flaredb.codecs.Codec, for text and objects instead of bytes; the result is then a TypedDatabase.
 
     Errors: ConfigError, ValueError; ConnectionError if the servers of a directory cannot be started.
     """

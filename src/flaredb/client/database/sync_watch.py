@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class DatabaseWatch(Iterator["CommitEvent"]):
-    """Iterator over the changes of a range in commit order, without an end. One thread or task uses it at a time.
+    """An endless iterator over the changes of a range, in commit order. Only one thread or task may use it at a time.
 
     The versions that it has yet to read are kept until it is closed or collected, or was not used for an hour.
     """
@@ -28,11 +28,11 @@ class DatabaseWatch(Iterator["CommitEvent"]):
 
     @property
     def revision(self) -> str:
-        """Where a later watch can go on: ``watch(..., after=revision)`` returns what follows the last event."""
+        """The position to resume from: ``watch(..., after=revision)`` returns what follows the last event."""
         return self._watching.revision
 
     def close(self) -> None:
-        """Keep no old versions for this watch any more. ``with`` does this, too."""
+        """Release the old versions that are kept for this watch, as the end of ``with`` does."""
         self._watching.close()
 
     def __del__(self) -> None:
@@ -53,11 +53,11 @@ class DatabaseWatch(Iterator["CommitEvent"]):
         return event
 
     def next(self, timeout: float | None = None) -> CommitEvent | None:
-        """The next event; None if there is none within ``timeout`` seconds. Errors: as iterating."""
+        """The next event; None if there is none within ``timeout`` seconds. Errors: the same as when iterating."""
         return self._take(self._watching.pop, timeout, whole=False)
 
     def next_transaction(self, timeout: float | None = None) -> Committed | None:
-        """All events of the next transaction, or those that ``next`` has left of it; None after ``timeout`` seconds."""
+        """The next transaction's events, or those that ``next`` has not returned; None after ``timeout`` seconds."""
         return self._take(self._watching.pop_transaction, timeout, whole=True)
 
     def transactions(self) -> Iterator[Committed]:

@@ -84,7 +84,7 @@ def unusable(path: str | Path, error: Exception) -> ConfigError:
     if file := getattr(error, "filename", None):
         reason = f"{file}: {reason}"
     if isinstance(error, PermissionError):
-        reason = f"{reason}; make it writable, as by chmod -R u+w, or open a copy"
+        reason = f"{reason}; make it writable, for example with chmod -R u+w, or open a copy"
     elif getattr(error, "errno", 0) == errno.EROFS:
         reason = f"{reason}; mount it for writing, or open a copy on another disk"
     return ConfigError(f"{path} cannot hold a database, which needs a directory that it can write to: {reason}")
@@ -137,7 +137,7 @@ def _make_private(directory: Path) -> None:
     if found.st_mode & 0o077:
         directory.chmod(0o700)
         if directory.stat().st_mode & 0o077:
-            raise ConfigError(f"the file system of {directory} cannot keep other users out: choose another place")
+            raise ConfigError(f"the file system of {directory} cannot keep other users out: choose another location")
 
 
 def read_marker(directory: Path) -> Marker:

@@ -118,14 +118,14 @@ class Locks:
         if network and _network() not in ("", network):
             raise ConfigError(
                 f"{self._directory} is open on another machine, or in a container with another network ({host}): "
-                "close it there first, or make it a cluster by flaredb grow"
+                "close it there first, or make it a cluster with flaredb grow"
             )
         if data != self._data():
             return False
         if store != self._store():
             raise ConfigError(
-                f"{self._directory} shares its files, by hard links, with a database that is open: close that one, and "
-                "copy it by cp -a"
+                f"{self._directory} shares files through hard links with an open database: close that one, and "
+                "copy it with cp -a"
             )
         return True
 

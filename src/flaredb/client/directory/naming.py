@@ -32,10 +32,12 @@ def path_of(given: object, options: ClientOptions | None = None) -> str | None:
     if isinstance(given, os.PathLike):
         path = os.fsdecode(given)
         if _URL_AS_PATH.match(path):
-            raise ConfigError(f"{path} looks like a URL that was made a path: pass a URL as a str")
+            raise ConfigError(f"{path} looks like a URL that was converted to a Path: pass a URL as a str")
         return path
     if isinstance(given, bytes) or not isinstance(given, Iterable):
-        raise TypeError(f"a database is named by a path or a URL, as a str or Path, not by {type(given).__name__}")
+        raise TypeError(
+            f"the location of a database must be a path or a URL, as a str or Path, not {type(given).__name__}"
+        )
     if not isinstance(given, str):
         return None
     if is_spelled_as_path(given):
@@ -43,7 +45,9 @@ def path_of(given: object, options: ClientOptions | None = None) -> str | None:
     if "://" in given:
         return None
     if not given.strip():
-        raise ConfigError('the database has no name: write a path such as "./shop", or a URL such as "flaredb://pd1"')
+        raise ConfigError(
+            'the location of the database is empty: write a path such as "./shop", or a URL such as "flaredb://pd1"'
+        )
     if given == ":memory:":
         raise ConfigError("a database in memory is flaredb.testing.MemoryDatabase()")
     has_port = _WITH_PORT.fullmatch(given.strip())

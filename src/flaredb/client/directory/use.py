@@ -88,7 +88,7 @@ class Directory:
     @property
     def advice(self) -> str:
         """What to do if the cluster into which it has grown does not answer."""
-        return f"{self.path} has grown into a cluster, whose nodes are started by: flaredb node {self.path}"
+        return f"{self.path} has grown into a cluster; start its nodes with: flaredb node {self.path}"
 
     @property
     def url(self) -> str:

@@ -19,23 +19,23 @@ Ttl = float | timedelta
 
 
 class TableWrites(TableReads[R]):
-    """The reads and writes of a table, also by ``table.within(txn)``. A write changes rows and entries, or nothing.
+    """The reads and writes of a table, and of ``table.within(txn)``. A row and its index entries change atomically.
 
     ``ttl``: seconds or a timedelta until a record expires, together with its entries. Stored fields that the record's
     class does not know are kept.
 
-    Errors: also UniqueError and KeyExistsError, after which a transaction can go on; CodecError for a record that could
-    not be read back, or does not fit a stored index.
+    Errors: also UniqueError and KeyExistsError, after which a transaction can continue; CodecError for a record that
+    could not be read back, or does not fit a stored index.
     """
 
     _source: Source | Transaction
 
     async def insert(self, record: R, *, ttl: Ttl | None = None) -> None:
-        """Write a record whose key must not have one. Errors: KeyExistsError."""
+        """Write a new record. Errors: KeyExistsError if a record with its key exists."""
         await self._put([record], ttl, is_insert=True)
 
     async def put(self, record: R, *, ttl: Ttl | None = None) -> None:
-        """Write a record, in place of the one with its key. Without ``ttl`` it stays."""
+        """Write a record, replacing any with the same key. Without ``ttl`` it never expires."""
         await self._put([record], ttl, is_insert=False)
 
     async def put_many(self, records: Iterable[R], *, ttl: Ttl | None = None) -> None:
@@ -45,7 +45,7 @@ class TableWrites(TableReads[R]):
     async def update(self, key: Any, change: Callable[[R], R]) -> R | None:
         """Write ``change(record)`` in place of a record, and return it; None if there is none. It keeps its expiry.
 
-        ``change`` is called again after a conflict, so it must do nothing else. If it changes the key, the record
+        ``change`` is called again after a conflict, so it must have no side effects. If it changes the key, the record
         moves. Errors: KeyExistsError if the new key has a record.
         """
 
@@ -65,7 +65,7 @@ class TableWrites(TableReads[R]):
         return await self._write([self._declared.packed_key(key)], work)
 
     async def expire(self, key: Any, ttl: Ttl | None) -> bool:
-        """Let a record expire after ``ttl``; None: never. False if there is none."""
+        """Make a record expire after ``ttl``, or never if that is None. Returns False if there is no such record."""
         check_exact_ttl(ttl)
 
         async def work(rows: Rows[R]) -> bool:

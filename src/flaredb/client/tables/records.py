@@ -243,7 +243,9 @@ def record_type(kind: type[R]) -> RecordType[R]:
         return _PydanticType(kind)
     if isinstance(kind, type) and (is_dataclass(kind) or issubclass(kind, msgspec.Struct)):
         return RecordType(kind)
-    raise TypeError(f"records must be of a dataclass, a msgspec.Struct or a model of Pydantic 2.11 on, not {kind!r}")
+    raise TypeError(
+        f"records must be of a dataclass, a msgspec.Struct or a model of Pydantic 2.11 or later, not {kind!r}"
+    )
 
 
 def suggestion(wrong: object, names: Iterable[str]) -> str:

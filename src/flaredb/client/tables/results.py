@@ -7,16 +7,16 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Progress:
-    """How far the build of an index or a rewrite is."""
+    """The progress of an index build or a rewrite."""
 
     name: str
-    """Of the index or the rewrite."""
+    """The name of the index or the rewrite."""
 
     rows: int
-    """The rows that are done, also by earlier calls and other programs."""
+    """The number of rows that are done, including those of earlier calls and other programs."""
 
     total: int
-    """An estimate, since the table may change. In the last report it equals ``rows``."""
+    """The estimated number of all rows; the table may change meanwhile. In the last report it equals ``rows``."""
 
     def __str__(self) -> str:
         return f"{self.name}: {self.rows:,} of {self.total:,} rows"
@@ -31,10 +31,10 @@ class TableCheck:
     """The number of entries of each complete index."""
 
     unfinished: list[str]
-    """The builds and rewrites that are under way, or were interrupted. An index is compared once it is complete."""
+    """The builds and rewrites that are in progress or were interrupted. An index is compared once it is complete."""
 
     problems: list[str]
-    """What is wrong, as text; at most 100."""
+    """Descriptions of the differences, at most 100."""
 
     def __bool__(self) -> bool:
         return not self.problems

@@ -54,7 +54,7 @@ class Jobs(Generic[R]):
         progress: Callable[[Progress], object] | None = None,
     ) -> None:
         if isinstance(batch, bool) or not isinstance(batch, int) or batch < 1:
-            raise ValueError(f"batch must be a number of rows from 1 on, not {batch!r}")
+            raise ValueError(f"batch must be a number of rows, at least 1, not {batch!r}")
         if progress is not None and (not callable(progress) or iscoroutinefunction(progress)):
             raise TypeError(f"progress must be a function, and not an async one: {progress!r}")
         self._db = db

@@ -40,7 +40,7 @@ class Query(Generic[R]):
     def scan(
         self, prefix: Any = (), *, start: Any = None, end: Any = None, reverse: bool = False, limit: int | None = None
     ) -> Iterator[R]:
-        """Iterate over the records. One that matches with several items of a list comes once, at the first of them."""
+        """Iterate over the records. If several items of a record's list match, it comes once, at the first."""
         return self._scan(bounds(self._columns, prefix, start, end), reverse, limit)
 
     def page(
@@ -53,7 +53,7 @@ class Query(Generic[R]):
         reverse: bool = False,
         after: str | None = None,
     ) -> Page[R]:
-        """The next ``limit`` records of a scan. ``after``: the cursor of the page before, of the same query."""
+        """The next ``limit`` records of a scan. ``after``: the cursor of the query's previous page."""
         wanted = bounds(self._columns, prefix, start, end)
         with self._moment() as reader:
             index, low, high = self._range(reader, wanted)
@@ -131,7 +131,7 @@ class Query(Generic[R]):
 
 
 class Index(Query[R]):
-    """An index of a table, by ``table.index(name)``. Records with equal values are in the order of their keys."""
+    """A table's index, from ``table.index(name)``. Records with equal values are in the order of their keys."""
 
     @overload
     def get(self, values: Any) -> R | None: ...
@@ -147,10 +147,10 @@ class Index(Query[R]):
 
 
 class TableReads(Query[R]):
-    """The reads of a table, also by ``table.within(snapshot)``. A key is a tuple, or the value of its only field."""
+    """The reads of a table, and of ``table.within(snapshot)``. A key is a tuple, or the value of its only field."""
 
     def index(self, name: str) -> Index[R]:
-        """A declared index. Does no I/O. Errors: ValueError for another name."""
+        """A declared index. Does no I/O. Errors: ValueError if no index has that name."""
         return Index(self._source, self._declared, self._declared.index(name).name)
 
     @overload
@@ -175,7 +175,7 @@ class TableReads(Query[R]):
         return [None if data is None else self._declared.decode(key, data) for key, data in pairs]
 
     def ttl(self, key: Any) -> float | None:
-        """Seconds until a record expires; math.inf if it stays, None if there is none."""
+        """Seconds until a record expires; math.inf if it never does, and None if there is no such record."""
         name = self._declared.layout.rows + self._declared.packed_key(key)
         self._confirm_key()
         return self._source.ttl(name)

@@ -84,7 +84,7 @@ class Rows(Generic[R]):
         """Set the change of a row that was read. Errors: KeyExistsError for an insert; CodecError."""
         change = self.changes[key]
         if is_insert and change.new is not None:
-            text = f"table {self._layout.name!r} has a row with the key {shown_key(key)} already"
+            text = f"table {self._layout.name!r} already has a row with the key {shown_key(key)}"
             raise KeyExistsError(text, key=self._layout.rows + key)
         change.new = row if change.new is None else self._declared.records.keeping_unknown(change.new, row)
         change.ttl = ttl

@@ -28,9 +28,9 @@ OnProgress = Callable[[Progress], object]
 
 
 class Table(TableWrites[R]):
-    """Records with a primary key and indexes, by ``db.table``. Each call is one transaction, repeated after conflicts.
+    """Records with a primary key and indexes, from ``db.table``. Each call is a transaction, retried after conflicts.
 
-    Writes maintain the indexes that are stored with the table, whichever this program declares.
+    Writes maintain all indexes that are stored with the table, even those that this program does not declare.
     """
 
     _source: Source
@@ -38,7 +38,7 @@ class Table(TableWrites[R]):
     def __init__(self, db: Source, declared: Declaration[R]) -> None:
         """See Database.table."""
         if client_of(db) is db:
-            raise TypeError("raw data has no tables: use a database of open()")
+            raise TypeError("raw data has no tables: use a database from flaredb.open()")
         super().__init__(db, declared)
 
     @property
@@ -56,7 +56,7 @@ class Table(TableWrites[R]):
     def within(self, txn: Any) -> TableReads[R]:
         """This table as a part of a transaction or snapshot, or its reads in ``txn.unchecked``.
 
-        Errors: ValueError if that is of another database.
+        Errors: ValueError if that belongs to another database.
         """
         found = joined(self._source, txn, (Transaction, Snapshot, UncheckedReads))
         if isinstance(found, Transaction):
@@ -88,9 +88,9 @@ class Table(TableWrites[R]):
     def build_indexes(self, *, batch: int = BATCH_ROWS, progress: OnProgress | None = None) -> None:
         """Create the table, and build the declared indexes that it lacks. Returns when all of them can be used.
 
-        It goes on where an interrupted call has stopped, and any number of programs may call it at once. ``progress``
-        is called after each ``batch`` of rows. Errors: UniqueError, CodecError or KeyTooLargeError if rows do not fit
-        an index, which is then dropped again; TableError if an index of that name has other fields.
+        It continues where an interrupted call stopped, and any number of programs may call it at once. ``progress`` is
+        called after each ``batch`` of rows. Errors: UniqueError, CodecError or KeyTooLargeError if rows do not fit an
+        index, which is then dropped again; TableError if an index of that name has other fields.
         """
         Jobs(self._source, self._declared, batch, progress).build_indexes()
 
@@ -123,12 +123,13 @@ class Table(TableWrites[R]):
     ) -> int:
         """Update all records with ``change``, a ``batch`` in each transaction, and return how many there were.
 
-        The table remembers how far the rewrite of this ``name`` is: after a kill or an error the same call goes on, and
-        after the end it does nothing. Records that are written meanwhile may or may not be passed to ``change``.
-        ``old``: the class to read records as; its fields that the table's class lacks are removed. Errors: as update.
+        The table saves the progress under ``name``. After a crash or an error, the same call continues from there, and
+        once the rewrite has finished, it does nothing. Records that are written meanwhile may or may not be passed to
+        ``change``. ``old``: the class to read records as; its fields that the table's class lacks are removed. Errors:
+        as update.
         """
         if not isinstance(name, str) or not name:
-            raise TypeError(f"a rewrite needs a name, by which it is resumed, not {name!r}")
+            raise TypeError(f"a rewrite needs a name under which to save its progress, not {name!r}")
         source = self._declared.records if old is None else record_type(old)
         return Jobs(self._source, self._declared, batch, progress).rewrite(name, change, source)
 

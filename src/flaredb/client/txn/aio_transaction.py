@@ -47,7 +47,7 @@ class _Reads(AsyncReads, Paging, AsyncDictReads):
 
 
 class Snapshot(_Reads):
-    """Reads of one moment, by ``db.snapshot()``."""
+    """A read-only view of the database at one moment, as ``db.snapshot()`` returns it."""
 
     def __init__(self, client: AsyncRunner, at: datetime | int | None, timeout: float | None) -> None:
         """See AsyncBegin.snapshot."""
@@ -56,7 +56,7 @@ class Snapshot(_Reads):
 
     @property
     def ts(self) -> int:
-        """The timestamp that is read at; 0 before the block begins, or without one before the first read."""
+        """The snapshot's timestamp. It is 0 until its ``with`` block starts, or else until the first read."""
         view = self._operations.txn.view
         return view.ts if view is not None else 0
 
@@ -69,7 +69,7 @@ class Snapshot(_Reads):
         reverse: bool = False,
         limit: int | None = None,
     ) -> AsyncIterator[tuple[bytes, bytes, float | None]]:
-        """Like scan, and as fast, for (key, value, Unix time in seconds at which it expires or None if it stays)."""
+        """Like scan, but yields (key, value, expiry), where expiry is a Unix time in seconds, or None for never."""
         cursor = self._operations.cursor(start, end, prefix, reverse, False, limit)
         return AsyncScan(lambda: self._begin(self._operations.page_with_expiry(cursor)), cursor)
 
@@ -85,7 +85,7 @@ class Snapshot(_Reads):
 
 
 class UncheckedReads(AsyncReads, Paging, AsyncDictReads):
-    """A transaction's reads that cause no conflicts, by ``txn.unchecked``."""
+    """The reads of ``txn.unchecked``, which cause no conflicts."""
 
     def __init__(self, txn: Transaction) -> None:
         self._txn = txn
@@ -100,14 +100,14 @@ class UncheckedReads(AsyncReads, Paging, AsyncDictReads):
 
 
 class Transaction(_Reads, DictCalls, AsyncDictWrites):
-    """One transaction, by ``db.transaction()`` or ``db.run_transaction()``.
+    """One transaction, from ``db.transaction()`` or ``db.run_transaction()``.
 
     It has the calls of a database. Others see its writes from the commit on, and a ``ttl`` counts from then; its own
-    reads see them at once. A change that depends on a value reads it as get_for_update does. A call's ``timeout`` takes
-    the place of the transaction's. Calls that are made at the same time, as by asyncio.gather, take effect one after
-    the other.
+    reads see them at once. A call that modifies a value, such as increment, reads it as get_for_update does. A call's
+    ``timeout`` overrides the transaction's. Calls that are made at the same time, as by asyncio.gather, take effect one
+    after the other.
 
-    Errors of writes: TransactionTooLargeError; NotSupportedError for a ttl on TiKV, or while a store runs 0.2; in a
+    Errors of writes: TransactionTooLargeError; NotSupportedError for a ttl on TiKV, or if a store is too old; in a
     pessimistic transaction also those of get_for_update.
     """
 
@@ -144,7 +144,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
 
     @property
     def commit_ts(self) -> int:
-        """The timestamp from which on others see its writes; 0 if it is not committed or has written nothing."""
+        """The timestamp from which others see its writes; 0 if it is not committed or has written nothing."""
         return self._operations.txn.commit_ts
 
     # ------------------------------------------------------------ writes
@@ -158,7 +158,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
     async def add(
         self, key: Buffer, amount: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
     ) -> None:
-        """Add to a counter without reading it, so that transactions which count do not conflict.
+        """Add to a counter without reading it, so that transactions that add to it do not conflict.
 
         The commit adds to the value that the key has then. Values and ``ttl`` are as for increment, but it is the
         commit that raises RequestRefusedError. Reads of the key see the sum, and are checked like any other.
@@ -166,26 +166,26 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         await self._order.change(self._operations.add(key, amount, ttl, timeout), timeout)
 
     async def new_id(self, *, timeout: float | None = None) -> int:
-        """As Database's: a unique, increasing number, for which transactions share no key."""
+        """A unique, increasing number, as from Database.new_id. It uses no key, so it causes no conflict."""
         return await self._run(self._operations.new_id(timeout), timeout)
 
     @property
     def unchecked(self) -> UncheckedReads:
-        """All reads, exempt from the commit's check: ``txn.unchecked.get(key)``. They see what the others see.
+        """Reads that the commit does not check, as in ``txn.unchecked.get(key)``. They see the same snapshot.
 
         An optimistic commit still fails if a key that it writes has changed. A pessimistic transaction locks such a key
-        whether it has changed or not, so take the value to build on from get_for_update.
+        whether it has changed or not, so use get_for_update for a value that you will modify.
         """
         return UncheckedReads(self)
 
     # ------------------------------------------------------------ locks
 
     async def get_for_update(self, key: Buffer) -> bytes | None:
-        """The value of a key that no other transaction may change before this one ends.
+        """Read a key, and make sure that no other transaction changes it before this one commits.
 
         A pessimistic transaction locks the key now, and gets its newest value. Errors then: LockTimeoutError,
-        DeadlockError, and ConflictError if it had read the key by get and another transaction has changed it since. An
-        optimistic one reads the key as get does, and its commit fails if another transaction has changed it.
+        DeadlockError, and ConflictError if it had already read the key with get and another transaction has changed it
+        since. An optimistic one reads the key as get does, and its commit fails if another transaction has changed it.
         """
         return await self._order.change(self._operations.get_for_update(key))
 
@@ -199,7 +199,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         """Apply all writes together. ``with`` does it at the end of its block.
 
         Errors: ConflictError, LockTimeoutError, TimeoutError and others: nothing was applied. UndeterminedError: the
-        cluster failed to answer, and either everything was applied or nothing.
+        cluster did not respond, and either everything was applied or nothing.
         """
         try:
             async with self._order.alone():  # no recipe can join after the others are prepared
@@ -212,7 +212,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
             raise
 
     async def rollback(self) -> None:
-        """Give all writes and locks up. Does nothing after the end."""
+        """Discard all writes and release all locks. Does nothing if the transaction has already ended."""
         await self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
 
     async def __aenter__(self) -> Transaction:

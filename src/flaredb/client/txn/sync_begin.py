@@ -19,12 +19,12 @@ class SyncBegin(SyncRunner):
     """Begins transactions and snapshots. Subclasses run the plans."""
 
     def transaction(self, *, pessimistic: bool = False, timeout: float | None = None) -> Transaction:
-        """A transaction, for ``with``: it commits at the end, and rolls back if an exception leaves the block.
+        """A transaction for a ``with`` block. It commits at the end, and rolls back if the block raises.
 
         Its reads see one moment, that of the first read, and its own writes. Its writes are applied together, or not at
         all. If another transaction has changed one of the keys that it writes, the commit raises ConflictError;
-        run_transaction repeats it then. With ``pessimistic`` each write and get_for_update locks its key at once, and
-        waits for others that hold it. ``timeout``: seconds that each call and the commit may take.
+        run_transaction retries in that case. With ``pessimistic`` each write and get_for_update locks its key at once,
+        and waits for others that hold it. ``timeout``: seconds that each call and the commit may take.
         """
         from flaredb.client.txn.sync_transaction import Transaction
 
@@ -39,21 +39,21 @@ class SyncBegin(SyncRunner):
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``.
 
-        After a conflict or deadlock everything is repeated until ``timeout`` seconds have passed; then the last error
-        is raised. So ``work`` must change nothing but its transaction. From the third attempt on it first queues for
-        the keys and ranges that it has lost on, so that it cannot starve.
+        After a conflict or deadlock it starts again, until ``timeout`` seconds have passed; then the last error is
+        raised. So ``work`` must have no side effects outside its transaction. After two conflicts it locks the
+        conflicting keys and ranges before it retries, so that it cannot starve.
         """
         from flaredb.client.txn.sync_transaction import run
 
         return run(self, work, pessimistic, timeout)
 
     def snapshot(self, at: datetime | int | None = None, *, timeout: float | None = None) -> Snapshot:
-        """Reads of one moment: the present one, or ``at``. Use it by ``with``, which ends it.
+        """A snapshot of the present, or of ``at``. Use it in a ``with`` block, which ends it.
 
         ``at``: a datetime (without a time zone: local time) or a timestamp, such as ``commit_ts`` of a transaction. Old
         versions are kept for a limited time, at least 10 minutes by default, and as long as a snapshot needs them.
         ``timeout``: seconds that each call may take, and each page of a scan. Without ``with`` the present moment is
-        that of the first read. Errors: TypeError for another ``at``.
+        that of the first read. Errors: TypeError if ``at`` has any other type.
         """
         from flaredb.client.txn.sync_transaction import Snapshot
 

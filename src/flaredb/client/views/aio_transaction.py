@@ -18,13 +18,13 @@ V = TypeVar("V")
 
 
 class TypedSnapshot(TypedReads[K, V]):
-    """A view's reads of one moment, by ``view.snapshot()`` or ``view.within(snapshot)``."""
+    """A snapshot as a view sees it, from ``view.snapshot()`` or ``view.within(snapshot)``."""
 
     _calls: Snapshot
 
     @property
     def raw(self) -> Snapshot:
-        """The snapshot of bytes below it."""
+        """The underlying snapshot, which works with bytes."""
         return self._calls
 
     @property
@@ -41,7 +41,7 @@ class TypedSnapshot(TypedReads[K, V]):
         reverse: bool = False,
         limit: int | None = None,
     ) -> AsyncIterator[tuple[K, V, float | None]]:
-        """Like scan, for (key, value, Unix time in seconds at which it expires or None if it stays)."""
+        """Like scan, but yields (key, value, expiry), where expiry is a Unix time in seconds, or None for never."""
         low, high = self._coding.range(start, end, prefix)
         async for name, data, expires_at in self._calls.scan_with_expiry(low, high, reverse=reverse, limit=limit):
             yield *self._coding.pair((name, data)), expires_at
@@ -57,7 +57,7 @@ class TypedSnapshot(TypedReads[K, V]):
 
 
 class TypedTransaction(TypedWrites[K, V]):
-    """A view's part of a transaction, by ``view.transaction()`` or ``view.within(txn)``.
+    """A transaction as a view sees it, from ``view.transaction()`` or ``view.within(txn)``.
 
     ``commit``, ``rollback`` and ``with`` end the whole transaction, with the writes of all views that have joined it.
     """
@@ -66,7 +66,7 @@ class TypedTransaction(TypedWrites[K, V]):
 
     @property
     def raw(self) -> Transaction:
-        """The transaction of bytes below it."""
+        """The underlying transaction, which works with bytes."""
         return self._calls
 
     @property
@@ -85,11 +85,11 @@ class TypedTransaction(TypedWrites[K, V]):
 
     @property
     def unchecked(self) -> TypedReads[K, V]:
-        """As Transaction's: all reads, exempt from the commit's check."""
+        """Reads that the commit does not check; see Transaction.unchecked."""
         return TypedReads(self._calls.unchecked, self._coding)
 
     async def get_for_update(self, key: K) -> V | None:
-        """The value of a key that no other transaction may change before this one ends."""
+        """Read a key, and make sure that no other transaction changes it before this one commits."""
         name = self._coding.name(key)
         return self._coding.value(name, await self._calls.get_for_update(name))
 

@@ -26,10 +26,10 @@ class Viewing:
     @overload
     def view(self, prefix: Buffer | str, codec: Codec[K, V]) -> View[K, V]: ...
     def view(self, prefix: Buffer | str, codec: Name | Codec[Any, Any] | None = None) -> View[Any, Any]:
-        """The keys that begin with ``prefix`` (text is UTF-8), without it, and with all calls. Does no I/O.
+        """A view of the keys that start with ``prefix`` (bytes, or text as UTF-8). Does no I/O.
 
-        ``codec``: how keys and values become bytes: "utf-8", "json", "msgpack" or a flaredb.codecs.Codec; None: they
-        are bytes.
+        ``codec``: how keys and values become bytes: "utf-8", "json", "msgpack" or a flaredb.codecs.Codec. Without one,
+        they are bytes. The view has all the calls of this object, and takes keys without the prefix.
         """
         from flaredb.client.views.aio_view import View
         from flaredb.client.views.coding import Coding

@@ -16,21 +16,21 @@ V = TypeVar("V")
 
 
 class TypedWatch(AsyncIterator[TypedEvent[K, V]]):
-    """Iterator over the changes of a view. After a CodecError it goes on behind what did not decode."""
+    """Iterator over the changes of a view. After a CodecError it continues after the event that failed."""
 
     def __init__(self, raw: Any, coding: Coding[K, V]) -> None:
         self.raw = raw
-        """The watch of bytes."""
+        """The underlying watch, which works with bytes."""
         self._coding = coding
 
     @property
     def revision(self) -> str:
-        """Where a later watch can go on: ``watch(..., after=revision)`` returns what follows the last event."""
+        """The position to resume from: ``watch(..., after=revision)`` returns what follows the last event."""
         revision: str = self.raw.revision
         return revision
 
     def close(self) -> None:
-        """Keep no old versions for this watch any more. ``with`` does this, too. A raw watch keeps none."""
+        """Release the old versions kept for this watch, as the end of ``with`` does. A raw watch keeps none."""
         if isinstance(self.raw, DatabaseWatch):
             self.raw.close()
 
@@ -56,7 +56,7 @@ class TypedWatch(AsyncIterator[TypedEvent[K, V]]):
     async def next_transaction(self, timeout: float | None = None) -> TypedCommitted[K, V] | None:
         """All events of the next transaction; None after ``timeout`` seconds. Errors: NotSupportedError on raw data."""
         if not isinstance(self.raw, DatabaseWatch):
-            raise NotSupportedError("raw data has no transactions to watch: use a database of open()")
+            raise NotSupportedError("raw data has no transactions to watch: use a database from flaredb.open()")
         found = await self.raw.next_transaction(timeout)
         return None if found is None else TypedCommitted(found, self._coding)
 

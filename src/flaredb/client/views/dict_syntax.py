@@ -23,7 +23,7 @@ class TypedDictReads(Generic[K, V]):
         raise NotImplementedError
 
     def __getitem__(self, key: K) -> V:
-        """The value. Errors: KeyError if there is none; as get."""
+        """The value of a key. Errors: KeyError if the key is missing, and those of get."""
         name = self._coding.name(key)
         data = self._calls.get(name)
         if data is None:
@@ -64,7 +64,7 @@ class TypedDictWrites(Generic[K, V]):
         self._calls.delete(self._coding.name(key))
 
     def mapping(self) -> MutableMapping[K, V]:
-        """All its pairs as a MutableMapping, as ``shelve`` needs one. That has a ``len``, and is false if empty."""
+        """All pairs as a MutableMapping, such as ``shelve`` needs. It has a ``len``, and is false if it is empty."""
         return StoredMapping(self)
 
 

@@ -15,21 +15,21 @@ class TypedEvent(Generic[K, V]):
 
     def __init__(self, raw: Any, coding: Coding[K, V]) -> None:
         self.raw = raw
-        """The event of bytes."""
+        """The underlying event, with the key and values as bytes."""
         self.key: K = coding.key(raw.key)
         """The key, without the view's prefix."""
         self.value: V | None = coding.value(raw.key, raw.value)
         """The new value; None: the key was deleted, or has expired."""
         self.old_value: V | None = coding.value(raw.key, raw.old_value)
-        """The value before, if the watch has ``old_values``; None if there was none."""
+        """The previous value, if the watch has ``old_values``; None if there was none."""
         self.deleted: bool = raw.value is None
-        """True if the key has no value now. That tells it from a value that decodes to None."""
+        """True if the key has no value now. This distinguishes a delete from a value that decodes to None."""
         self.expired: bool = raw.expired
-        """True if the key was removed because its time was over."""
+        """True if the value was removed because it expired."""
 
     @property
     def revision(self) -> str:
-        """Where to go on after this event: ``watch(..., after=event.revision)``."""
+        """The position to resume from after this event: ``watch(..., after=event.revision)``."""
         revision: str = self.raw.revision
         return revision
 
@@ -61,5 +61,5 @@ class TypedCommitted(Generic[K, V]):
 
     @property
     def revision(self) -> str:
-        """Where to go on after this transaction."""
+        """The position to resume from after this transaction."""
         return self.events[-1].revision

@@ -42,7 +42,7 @@ class TypedReads(TypedDictReads[K, V]):
 
     @property
     def prefix(self) -> bytes:
-        """What all its stored keys begin with."""
+        """The prefix of all of the view's stored keys."""
         return self._coding.prefix
 
     @overload
@@ -149,9 +149,10 @@ class TypedReads(TypedDictReads[K, V]):
         after: str | None = None,
         timeout: float | None = None,
     ) -> Page[tuple[K, V]]:
-        """Up to ``limit`` (key, value) with a prefix and in [start, end), and a cursor if more follow.
+        """Return up to ``limit`` pairs with a prefix and in [start, end), and a cursor if more follow.
 
-        ``after``: the cursor of the page before. Errors: ValueError if it is damaged, or of another range or direction.
+        ``after``: the cursor of the previous page. Errors: ValueError if it is damaged, or belongs to another range or
+        direction.
         """
         low, high = self._coding.range(start, end, prefix)
         page = read_page(self._calls, low, high, None, limit, reverse, after, timeout)
@@ -178,7 +179,7 @@ class _Attempts:
         if self._timeout is not None and now_s() - self._began_s >= self._timeout:
             raise TimeoutError(
                 f"the deadline passed because of conflicts with other writers of key {shown(self._name)} "
-                f"(attempts lost: {self._lost:,}); nothing was applied. A longer deadline: timeout=",
+                f"(attempts lost: {self._lost:,}); nothing was applied. To wait longer, pass timeout=",
                 key=self._name,
             )
 
@@ -237,12 +238,12 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
 
     def expire(self, key: K, ttl: Ttl | None, *, timeout: float | None = None) -> bool:
-        """Let a key expire after ``ttl``; None: never. False if it has no value."""
+        """Make a key expire after ``ttl``, or never if that is None. Returns False if the key is missing."""
         found: bool = self._calls.expire(self._coding.name(key), ttl, timeout=timeout)
         return found
 
     def persist(self, key: K, *, timeout: float | None = None) -> bool:
-        """Let a key never expire. False if it has no value."""
+        """Remove a key's expiry. Returns False if the key is missing."""
         found: bool = self._calls.persist(self._coding.name(key), timeout=timeout)
         return found
 
@@ -259,11 +260,11 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     def get_and_set(
         self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> V | None:
-        """Write a pair and return the value before. One that does not decode stays."""
+        """Write a pair and return the previous value. If that cannot be decoded, it is kept: CodecError."""
         return self._exchange(*self._coding.row(key, value), ttl, given(raw, timeout))
 
     def get_and_delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
-        """Remove a key and return the value that it had. One that does not decode stays."""
+        """Remove a key and return the value that it had. If that cannot be decoded, it is kept: CodecError."""
         return self._exchange(self._coding.name(key), None, None, given(raw, timeout))
 
     @overload
@@ -271,7 +272,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     @overload
     def pop(self, key: K, default: T, *, timeout: float | None = None) -> V | T: ...
     def pop(self, key: K, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
-        """Like get_and_delete, but for a key without a value: ``default``. Errors: KeyError without a ``default``."""
+        """Like get_and_delete, but returns ``default`` for a missing key. Errors: KeyError if there is no default."""
         coding = self._coding.marking_none
         value = self._exchange(coding.name(key), None, None, {"timeout": timeout}, coding)
         if value is None:
@@ -279,7 +280,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         return None if value is STORED_NONE else value
 
     def setdefault(self, key: K, default: V, *, ttl: Ttl | None = None, timeout: float | None = None) -> V:
-        """Write ``default`` unless the key has a value, and return the value afterwards. ``ttl``: if it writes."""
+        """Write ``default`` if the key is missing, and return the key's value. ``ttl`` applies only if it writes."""
         name, data = self._coding.row(key, default)
         before = (self._calls.compare_and_swap(name, None, data, ttl=ttl, timeout=timeout)).previous
         return default if before is None else self._coding.pair((name, before))[1]
@@ -294,9 +295,9 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         timeout: float | None = None,
         **raw: Unpack[RawOptions],
     ) -> TypedSwapResult[V]:
-        """Write ``new`` if the value is ``old``; None stands for no value, in both. The result is true if it swapped.
+        """Write ``new`` if the value is ``old``; None stands for a missing key. The result is true if it swapped.
 
-        A stored value that decodes to ``old`` matches, even if another program has spelled it differently.
+        A stored value that decodes to ``old`` matches, even if another program has encoded it differently.
         """
         coding, options = self._coding, given(raw, timeout, ttl=ttl)
         name = coding.name(key) if new is None else coding.new_name(key)
@@ -315,8 +316,9 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     ) -> V | None:
         """Write ``change(value)`` in place of the value, and return it. None stands for no value.
 
-        ``change`` is called again whenever another client has written the key meanwhile, so it must do nothing else.
-        Errors: TypeError if it has changed the value that it got, and returned None, unless nothing is left in it.
+        ``change`` is called again whenever another client has written the key meanwhile, so it must have no side
+        effects. Errors: TypeError if it modifies the value in place and returns None, which is usually a missing
+        ``return``. That is allowed if it has emptied the value.
         """
         coding, name = self._coding, self._coding.new_name(key)
         attempts = _Attempts(name, timeout)
@@ -339,14 +341,16 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     def increment(
         self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
-        """Add ``by`` to a counter and return the sum. No value counts as 0. ``ttl`` applies if this creates the value.
+        """Add ``by`` to a counter and return the sum. A missing key counts as 0.
+
+        ``ttl`` applies if this creates the value.
 
         Errors: TypeError if the codec holds neither integers nor text; RequestRefusedError for another value.
         """
         return self._count("increment", int.__add__, key, by, given(raw, timeout, ttl=ttl))
 
     def add(self, key: K, amount: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
-        """Add to a counter without reading it, so that transactions which count do not conflict. Not on raw data."""
+        """Add to a counter without reading it, so that transactions that add to it do not conflict. Not on raw data."""
         calls, coding = self._database_calls("add"), self._coding
         plan = calls._operations.add(coding.new_name(key), amount, ttl, timeout, coding.summing(amount))
         calls._change(plan, timeout)
@@ -357,19 +361,19 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
 
     def _database_calls(self, call: str) -> Any:
         if not hasattr(self._calls, call):
-            raise TypeError(f"{call} needs a database, by flaredb.open: on raw data use increment")
+            raise TypeError(f"{call} needs a database from flaredb.open: on raw data use increment")
         return self._calls
 
     def minimum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
-        """Write ``number`` unless the value is less, and return the value afterwards. Values as for increment."""
+        """Set a counter to the smaller of its value and ``number``, and return the result. See increment."""
         return self._count("minimum", min, key, number, given(raw, timeout, ttl=ttl))
 
     def maximum(
         self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
     ) -> int:
-        """Write ``number`` unless the value is greater, and return the value afterwards. Values as for increment."""
+        """Set a counter to the larger of its value and ``number``, and return the result. See increment."""
         return self._count("maximum", max, key, number, given(raw, timeout, ttl=ttl))
 
     def append(
@@ -377,7 +381,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     ) -> int:
         """Add text, bytes or a list at the end of a value of that kind. Returns the stored length in bytes.
 
-        Errors: TypeError for another ``value``; RequestRefusedError if the key's value is of another kind.
+        Errors: TypeError if ``value`` has any other type; RequestRefusedError if the key's value is of another kind.
         """
         name, options = self._coding.new_name(key), given(raw, timeout, ttl=ttl)
         if self._coding.joins_bytes(value):

@@ -32,12 +32,14 @@ T = TypeVar("T")
 
 
 class View(TypedWrites[K, V]):
-    """The keys below a prefix as K, and their values as V, by ``db.view(prefix, codec)``. It has all calls of ``db``,
-    with their guarantees and errors; reads also raise CodecError for what the codec does not understand.
+    """What ``db.view(prefix, codec)`` returns: the keys under a prefix as type K, and their values as type V.
+
+    It has all calls of ``db``, with their guarantees and errors; reads also raise CodecError for what the codec does
+    not understand.
     """
 
     raw: Any
-    """The client or database of bytes below it."""
+    """The underlying database or client, which works with bytes."""
 
     def __init__(self, raw: Any, coding: Coding[K, V]) -> None:
         """See Database.view."""
@@ -73,7 +75,7 @@ class View(TypedWrites[K, V]):
     @overload
     def view(self, prefix: Buffer | str, codec: Codec[InnerK, InnerV]) -> View[InnerK, InnerV]: ...
     def view(self, prefix: Buffer | str, codec: Name | Codec[Any, Any] | None = None) -> View[Any, Any]:
-        """A view inside this one: ``prefix`` follows this one's. Without ``codec`` it has the same."""
+        """A nested view, whose ``prefix`` is appended to this view's. Without ``codec``, it uses this view's."""
         return View(self.raw, self._coding.below(prefix, codec))
 
     def checksum(
@@ -86,9 +88,9 @@ class View(TypedWrites[K, V]):
     def estimate_size(
         self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: float | None = None
     ) -> RangeSize:
-        """Of a database's view: about how many rows and bytes [start, end) or a prefix has, by default the view."""
+        """Estimate the rows and bytes in [start, end) or with a prefix, by default in the view. Not on raw data."""
         if not hasattr(self.raw, "estimate_size"):
-            raise TypeError("raw data has no estimate of its size: use checksum, or a database by flaredb.open")
+            raise TypeError("raw data has no estimate of its size: use checksum, or a database from flaredb.open")
         size: RangeSize = self.raw.estimate_size(*self._coding.range(start, end, prefix), timeout=timeout)
         return size
 
@@ -122,7 +124,7 @@ class View(TypedWrites[K, V]):
     def transaction(
         self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: float | None = None
     ) -> TypedTransaction[K, V]:
-        """A transaction of ``raw``, for ``with``, seen through this view. Other views join it by ``within``."""
+        """A transaction for a ``with`` block, seen through this view. Other views can join it with ``within``."""
         txn = self._calls.transaction(pessimistic=pessimistic, timeout=timeout, **_isolation(isolation))
         return TypedTransaction(txn, self._coding)
 
@@ -134,13 +136,13 @@ class View(TypedWrites[K, V]):
         isolation: Isolation | None = None,
         timeout: float = 30.0,
     ) -> T:
-        """Call ``work`` with a transaction, commit it, and return the result of ``work``; again after a conflict."""
+        """Call ``work`` with a transaction, commit it, and return the result of ``work``. Retries after a conflict."""
         options = {"pessimistic": pessimistic, "timeout": timeout, **_isolation(isolation)}
         result: T = self._calls.run_transaction(lambda txn: work(TypedTransaction(txn, self._coding)), **options)
         return result
 
     def snapshot(self, at: datetime | int | None = None, *, timeout: float | None = None) -> TypedSnapshot[K, V]:
-        """Reads of one moment, for ``with``: the present one, or ``at``. Other views join it by ``within``."""
+        """A snapshot for a ``with`` block, of the present or of ``at``. Other views can use it with ``within``."""
         return TypedSnapshot(self.raw.snapshot(at, timeout=timeout), self._coding)
 
     @overload
@@ -148,7 +150,7 @@ class View(TypedWrites[K, V]):
     @overload
     def within(self, txn: Snapshot | TypedSnapshot[Any, Any]) -> TypedSnapshot[K, V]: ...
     def within(self, txn: Any) -> TypedTransaction[K, V] | TypedSnapshot[K, V]:
-        """This view as a part of a transaction or snapshot. Errors: ValueError if that is of another database."""
+        """This view as a part of a transaction or snapshot. Errors: ValueError if that belongs to another database."""
         from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 
         found = joined(self.raw, txn, (Transaction, Snapshot))

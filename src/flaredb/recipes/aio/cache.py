@@ -33,9 +33,9 @@ class Cache:
 
         await report.forget("2024-05-01")
 
-    Arguments and results are whatever MessagePack can hold, dataclasses too. The annotation of the result says what to
-    make of it: without one, a tuple becomes a list and a dataclass a dict, at the first call, too.
-    If the cluster does not answer within ``timeout`` seconds, the function is called.
+    Arguments and results are whatever MessagePack can hold, dataclasses too. The function's return annotation says how
+    to decode the result. Without one, a tuple becomes a list and a dataclass a dict, even at the first call. If the
+    cluster does not answer within ``timeout`` seconds, the function is called.
 
     Functions of the same module and name share their results. For a function defined inside another, the numbers, texts
     and bytes that it takes from there count as arguments; other values do not.

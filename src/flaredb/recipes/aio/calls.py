@@ -38,7 +38,7 @@ def locate(db: DbOrView, key: Key, what: str) -> tuple[Db, bytes]:
 def transaction_of(db: Db, txn: Txn) -> Transaction:
     """The transaction that a recipe joins. Errors: TypeError on raw data; ValueError for another database."""
     if not isinstance(db, Database):
-        raise TypeError("raw data cannot join a transaction: make this recipe with a database of open(), not connect()")
+        raise TypeError("raw data cannot join a transaction: give this recipe a database from open(), not connect()")
     found: Transaction = joined(db, txn, (Transaction,))
     return found
 

@@ -10,24 +10,27 @@ _NUMBERS: Codec[bytes, int] = Codec(bytes, bytes, lambda number: b"%d" % number,
 
 
 class Counter:
-    """An integer of 64 bits in ``key``."""
+    """A signed 64-bit counter, stored in ``key``."""
 
     def __init__(self, db: DbOrView, key: Key) -> None:
         self._db, self._key = locate(db, key, "the key")
 
     @property
     async def value(self) -> int:
-        """The present number."""
+        """The current value."""
         return int(await self._db.get(self._key) or 0)
 
     async def add(self, by: int = 1, *, txn: Txn | None = None) -> int:
-        """Add ``by``, as a part of ``txn`` if given, and return the sum. After an UndeterminedError it may count."""
+        """Add ``by``, as a part of ``txn`` if given, and return the sum.
+
+        After an UndeterminedError, the addition may or may not have been applied.
+        """
         if txn is None:
             return await self._db.increment(self._key, by, idempotent=False)
         return await transaction_of(self._db, txn).increment(self._key, by)
 
     async def reset(self) -> int:
-        """Begin again at 0. Returns the number before; no change is lost between two resets."""
+        """Reset the counter to 0, and return its previous value; no change is lost between two resets."""
         numbers = self._db.view(b"", _NUMBERS)  # it leaves a value that is no number
         try:
             return await numbers.get_and_delete(self._key) or 0

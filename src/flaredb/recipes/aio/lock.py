@@ -36,7 +36,7 @@ class Lock:
         self._turns_by_pid: dict[int, dict[Lease, Event]] = {}
         """A forked child neither has nor frees the lock of its parent."""
         self.token = 0
-        """The number of the last time that this object got the lock."""
+        """The token from the last time that this object acquired the lock."""
 
     @property
     def _turns(self) -> dict[Lease, Event]:
@@ -53,7 +53,7 @@ class Lock:
 
     @property
     def lost(self) -> Event:
-        """Set if the lock has ended although it was not released: stop the work then."""
+        """An event that is set if the lock expires before it is released. Stop the work then."""
         return self._lease.lost
 
     async def holder(self) -> str | None:
@@ -80,7 +80,7 @@ class Lock:
         due_s = None if timeout is None else now_s() + timeout
         if self._user == caller_id() and self._lease in self._turns:
             if self.is_held:
-                raise RuntimeError("this thread or task has the lock already")
+                raise RuntimeError("this thread or task already holds the lock")
             await self.release()  # the lock was lost
         lease = Lease(self._db, self._key, self._ttl, self._name)
 
@@ -144,4 +144,6 @@ class Lock:
         finally:  # even if it is interrupted just there
             await self.release()
         if not was_held and error is None:
-            raise LeaseLostError(f"the lock {self._key!r} ended before its work: others may have had it meanwhile")
+            raise LeaseLostError(
+                f"the lock {self._key!r} was lost before its block ended: others may have had it meanwhile"
+            )

@@ -64,7 +64,7 @@ class Job(Generic[V]):
 
 
 class Queue(Counted, Generic[V]):
-    """A queue below ``prefix``. Threads or tasks may share an object; one that is kept finds jobs with less work."""
+    """A job queue under ``prefix``. Threads or tasks may share the object. Reuse it, because a new one scans more."""
 
     @overload
     def __init__(
@@ -113,8 +113,11 @@ class Queue(Counted, Generic[V]):
         tries_max: int = 5,
         codec: Name | Codec[Any, Any] | None = None,
     ) -> None:
-        """``deadline``: seconds until a claimed job goes to another worker. ``tries_max``: a job that was claimed so
-        often and not done becomes a dead letter. ``codec``: how jobs become bytes; by default as the values of ``db``.
+        """Does no I/O.
+
+        ``deadline``: the seconds until a claimed job goes to another worker. ``tries_max``: a job that was claimed this
+        many times without being done becomes a dead letter. ``codec``: how jobs become bytes; by default as the values
+        of ``db``.
         """
         deadline = seconds_of(deadline)
         check_at_least(1, deadline=deadline, tries_max=tries_max)
@@ -131,7 +134,7 @@ class Queue(Counted, Generic[V]):
     async def put(self, data: V, *, txn: Txn | None = None, delay: float | timedelta = 0) -> bytes:
         """Add a job and return its id. With ``txn`` the job exists if and when that transaction commits.
 
-        ``delay``: no worker gets it before so many seconds have passed; with ``txn``, from the beginning of the commit.
+        ``delay``: the seconds until a worker can get the job; with ``txn``, they count from the start of the commit.
         Errors: ClientError; if it is undetermined, the job may have been added. TypeError for ``txn`` on raw data.
         """
         delay = seconds_of(delay)
@@ -147,9 +150,10 @@ class Queue(Counted, Generic[V]):
         return await self._jobs.put_in(joined, stored, delay)
 
     async def claim(self, timeout: float | None = None) -> Job[V] | None:
-        """Wait for a job, about in the order in which they became due. None after ``timeout`` seconds.
+        """Wait for a job and claim it; None after ``timeout`` seconds. Jobs come roughly in the order they became due.
 
-        Errors: CodecError for a job that does not decode. That counts as a try, and the next call gets the next job.
+        Errors: CodecError for a job that does not decode. That counts as an attempt, and the next call gets the next
+        job.
         """
         claims: list[Claim] = []
         try:
@@ -171,7 +175,7 @@ class Queue(Counted, Generic[V]):
         return await self._db.count(prefix=self._prefix + b"job/")
 
     async def dead_letters(self) -> AsyncIterator[tuple[bytes, V]]:
-        """(id, data) of jobs that were given up."""
+        """The (id, data) of the jobs that have reached ``tries_max``."""
         stem = self._prefix + b"dead/"
         async for key, data in self._db.scan(prefix=stem):
             yield key.removeprefix(stem), self._decoded(key, data)
@@ -180,7 +184,7 @@ class Queue(Counted, Generic[V]):
         return cast(V, data if self._coding is None else self._coding.value(key, data))
 
     async def revive(self, job_id: bytes) -> None:
-        """Make a job of a dead letter again."""
+        """Put a dead letter back into the queue."""
         await whole(self._jobs.revive(job_id))
 
     # ------------------------------------------------ what jobs call

@@ -533,8 +533,8 @@ def _roll_back(core: TxnCore, start_ts: int, keys: Iterable[bytes]) -> Plan[None
 def undetermined(start_ts: int, primary: bytes, error: ClientError) -> UndeterminedError:
     """The error for a commit that may have been applied."""
     return UndeterminedError(
-        f"the outcome of the transaction that began at {start_ts} is unknown, because no answer to its commit "
-        f"came: either all of its writes are applied or none. Read one of its keys, such as {shown(primary)}, to "
+        f"the outcome of the transaction that began at {start_ts} is unknown, because its commit got no "
+        f"response: either all of its writes are applied or none. Read one of its keys, such as {shown(primary)}, to "
         f"find out ({error})",
         key=primary,
         region_id=error.region_id,

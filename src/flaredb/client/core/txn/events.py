@@ -28,10 +28,10 @@ class CommitEvent:
     """The new value; None: the key was deleted, or has expired."""
 
     old_value: bytes | None
-    """The value before, if the watch has ``old_values``; None if there was none."""
+    """The previous value, if the watch has ``old_values``; None if there was none."""
 
     expired: bool
-    """True if the key lost its value because its time was over."""
+    """True if the value was removed because it expired."""
 
     commit_ts: int
     """The timestamp from which snapshots see the change."""
@@ -44,7 +44,7 @@ class CommitEvent:
 
     @property
     def revision(self) -> str:
-        """Where to go on after this event: ``watch(..., after=event.revision)``."""
+        """The position to resume from after this event: ``watch(..., after=event.revision)``."""
         return encode_position(self.cluster_id, self.position)
 
     def __repr__(self) -> str:
@@ -61,7 +61,7 @@ class Committed:
 
     @property
     def revision(self) -> str:
-        """Where to go on after this transaction."""
+        """The position to resume from after this transaction."""
         return self.events[-1].revision
 
 
@@ -77,7 +77,9 @@ def position_of(after: object) -> tuple[int, Position]:
     """
     if isinstance(after, int) and not isinstance(after, bool):
         if not 0 < after < MAX_TS:
-            raise ValueError(f"after={after} is no timestamp; a snapshot has one inside its block, or after a read")
+            raise ValueError(
+                f"after={after} is not a timestamp; a snapshot has one only inside its block, or after a read"
+            )
         return 0, behind(after)
     if not isinstance(after, str):
         raise TypeError(f"after must be a revision (a str), a snapshot or its ts, or None, not {type(after).__name__}")
@@ -88,6 +90,6 @@ def position_of(after: object) -> tuple[int, Position]:
     except (ValueError, msgspec.MsgspecError):
         pass
     raise ValueError(
-        f"{after[:60]!r} is no revision of a database's watch; take it from event.revision or watch.revision. "
-        "Those of watches on raw data do not fit"
+        f"{after[:60]!r} is not a revision of a database's watch; take it from event.revision or watch.revision. "
+        "A revision of a raw watch cannot be used here"
     )

@@ -50,7 +50,7 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
 
 def key_exists(key: bytes) -> KeyExistsError:
     """The error for an insert of a key that has a value."""
-    return KeyExistsError(f"key {shown(key)} has a value already; it was not written", key=key)
+    return KeyExistsError(f"key {shown(key)} already has a value; nothing was written to it", key=key)
 
 
 def cannot_expire(key: bytes) -> NotSupportedError:

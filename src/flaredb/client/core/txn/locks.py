@@ -116,7 +116,7 @@ def lock_timeout(lock: LockInfo) -> LockTimeoutError:
     """The error for a lock that was held until the deadline."""
     return LockTimeoutError(
         f"another transaction (start_ts {lock.start_ts}) held the lock on key {shown(lock.key)} until the deadline; "
-        "nothing was applied. A longer deadline: timeout=",
+        "nothing was applied. To wait longer, pass timeout=",
         key=lock.key,
     )
 

@@ -201,7 +201,7 @@ class TxnOperations:
         """The cursor of a scan, which sees the writes made so far."""
         low, high = check_range(start, end, prefix, self._options)
         if limit is not None and (isinstance(limit, bool) or not isinstance(limit, int) or limit < 0):
-            raise ValueError(f"limit must be a number of rows from 0 on, or None for all, not {limit!r}")
+            raise ValueError(f"limit must be an integer of at least 0, or None for all rows, not {limit!r}")
         self.txn.check_open()
         self.txn.note_scan(low, high)
         cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())

@@ -28,13 +28,13 @@ def past_timestamp(at: Moment | int, now_ts: int, offset: Offset) -> int:
         ahead_ms = physical_ms(ts) - physical_ms(now_ts)
         if ahead_ms > AHEAD_MS_MAX:
             raise ValueError(
-                f"a snapshot can be of the past only: that moment is {ahead_ms / 1000:g} s ahead of the cluster's time"
+                f"a snapshot cannot be in the future: that moment is {ahead_ms / 1000:g} s ahead of the cluster's time"
             )
         at = min(ts, now_ts)
     else:
         refuse_unix_time(at, now_ts, "pass a datetime, such as datetime.fromtimestamp(seconds)")
     if not 0 < at <= now_ts:
-        raise ValueError(f"a snapshot can be of the past only: {at} is not a timestamp up to PD's newest, {now_ts}")
+        raise ValueError(f"a snapshot cannot be in the future: {at} is not a timestamp up to PD's newest, {now_ts}")
     return at
 
 
