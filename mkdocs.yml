@@ -16,7 +16,7 @@ nav:
   - A database in a directory: docs/directory.md
   - The database and its transactions: docs/transactions.md
   - Modelling data: docs/modelling.md
-  - The Python client and raw data: docs/client.md
+  - The Python client: docs/client.md
   - Recipes: docs/recipes.md
   - Raw data: docs/raw.md
   - The command line: docs/cli.md

@@ -61,7 +61,7 @@ def test_the_code_runs(
                 exec(compile(code, str(document), "exec", dont_inherit=True), names)
             expected = [one or other for one, other in _PRINTED.findall(code)]
             assert printed.getvalue().splitlines() == expected, code
-        for name in ("db", "client", "everything"):
+        for name in ("db", "client"):
             client = names.pop(name, None)
             if client is not None:
                 client.close()  # type: ignore[attr-defined]
