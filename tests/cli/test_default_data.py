@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 import re
 
 import pytest
 
+from flaredb import errors
 from flaredb.cli.kv import importing
+from flaredb.cli.kv.formats import Entry
 from flaredb.client.database.sync_database import Database
 from flaredb.errors import UndeterminedError
 from tests.cli.rig import run
@@ -136,3 +139,28 @@ def test_an_interrupted_move_goes_on(rig, db, tmp_path, monkeypatch):
     assert (ran.code, "--skip 50" in ran.err, db.get(b"050")) == (1, True, None)
     rig.done("import", file, "--data", "database", "--skip", "50")
     assert dict(db.scan()) == pairs
+
+
+@pytest.mark.parametrize(("pause_s", "code"), [(60, 0), (0, 1)])
+def test_a_batch_is_retried_if_reading_the_file_used_up_its_time(pause_s, code, rig, db, monkeypatch):
+    async def time_out_once(by_expiry, txn):
+        if b"1" in by_expiry[None] and not failed:
+            while len(read) < 10:
+                await asyncio.sleep(0)
+            failed.append(True)
+            raise errors.TimeoutError("the deadline passed")
+        await put(by_expiry, txn)
+
+    def slowly(*_arguments):
+        for number in range(10):
+            read.append(number)
+            yield Entry(number + 1, b"%d" % number, b"v")
+
+    read, failed, put = [], [], importing._put_timed
+    monkeypatch.setattr(importing, "monotonic", lambda: pause_s * (len(read) == 10))
+    monkeypatch.setattr(importing, "read_entries", slowly)
+    monkeypatch.setattr(importing, "_put_timed", time_out_once)
+    monkeypatch.setattr(importing, "BATCH_PAIRS", 1)
+    rig.stdin(b"")
+    assert rig.kv("import", "-", "--data", "database").code == code
+    assert (failed, db.get(b"1")) == ([True], None if code else b"v")

@@ -16,6 +16,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from time import monotonic
 from typing import Any, BinaryIO
 
 import click
@@ -31,7 +32,7 @@ from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadFile, BadLine, Lines
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.notation import KEY
 from flaredb.cli.terminal import echo
-from flaredb.client.core.errors import LimitError
+from flaredb.client.core.errors import LimitError, UndeterminedError
 from flaredb.client.core.limits import ClientOptions, check_pair
 from flaredb.model.errors import FlareDBError
 from flaredb.status.words import count
@@ -43,6 +44,9 @@ BATCH_BYTES = 256 * 1024
 BATCHES_AT_ONCE = 8
 TTLS_AT_ONCE = 32
 """A batch needs one call for each time to live in it."""
+
+STALL_SHARE = 0.2
+"""A batch that misses its deadline is retried if reading the file has blocked it for this share of the timeout."""
 
 _LIMITS = ClientOptions()
 _DELIMITER_NAMES = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";", "space": " "}
@@ -154,7 +158,7 @@ async def import_(
                     if key_field is None
                     else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
                 )
-                for entry in entries:
+                for entry in writing.timed(entries):
                     await writing.add(_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix))
                     if not writing.taken % BATCH_PAIRS:
                         progress.tell(writing.written, source.bytes_read)
@@ -276,12 +280,23 @@ class _Writing:
     _pairs_count: int = 0
     _pairs_bytes: int = 0
     _last_line: int = 0
+    _reading_s: float = 0.0
     _batches: deque[_Batch] = field(default_factory=deque)
 
     @property
     def is_done(self) -> bool:
         """Whether every pair that was added is written."""
         return not self._pairs_count and not self._batches
+
+    def timed(self, entries: Iterator[Entry]) -> Iterator[Entry]:
+        """The same entries. Adds up the time that reading them takes, in which no batch makes progress."""
+        while True:
+            began_s = monotonic()
+            entry = next(entries, None)
+            self._reading_s += monotonic() - began_s
+            if entry is None:
+                return
+            yield entry
 
     async def add(self, entry: Entry) -> None:
         """Add a pair. Waits while too many batches are being written.
@@ -323,7 +338,7 @@ class _Writing:
         keys = set(self._pairs)
         while len(self._batches) >= BATCHES_AT_ONCE or any(not keys.isdisjoint(item.keys) for item in self._batches):
             await self._finish_oldest()
-        task = asyncio.create_task(self._write(self._pairs))
+        task = asyncio.create_task(self._write_despite_stalls(self._pairs))
         self._batches.append(_Batch(self._last_line, self._pairs_count, keys, task))
         self._pairs = {}
         self._pairs_count = self._pairs_bytes = 0
@@ -347,6 +362,16 @@ class _Writing:
         self.expired += expired
         self.present += present
         self.written += batch.count - expired - present
+
+    async def _write_despite_stalls(self, entries: dict[_Place, Entry]) -> tuple[int, int]:
+        """A slow pipe or a huge line blocks the event loop, while the deadlines of the batches run."""
+        while True:
+            before_s = self._reading_s
+            try:
+                return await self._write(entries)
+            except (TimeoutError, UndeterminedError):
+                if self._reading_s - before_s < STALL_SHARE * (self.call.timeout_s or _LIMITS.timeout_ms / 1000):
+                    raise
 
     async def _write(self, entries: dict[_Place, Entry]) -> tuple[int, int]:
         """Returns how many pairs were left out because they have expired, and because their keys have a value."""
