@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from ruff.__main__ import find_ruff_bin
+
 CLIENT = Path(__file__).resolve().parents[1] / "src" / "flaredb" / "client"
 TWINS = {
     "aio_calls.py": "sync_calls.py",
@@ -68,7 +70,7 @@ def twin_of(name: str) -> str:
     source = name.removeprefix("../recipes/")
     text = f'"""Generated from {source} by scripts/gen_sync_calls.py: change that file and run the script."""\n{rest}'
     for command in (["check", "--fix-only", "--quiet"], ["format", "--quiet"]):
-        ruff = [sys.executable, "-m", "ruff", *command, "--stdin-filename", str((CLIENT / TWINS[name]).resolve()), "-"]
+        ruff = [find_ruff_bin(), *command, "--stdin-filename", str((CLIENT / TWINS[name]).resolve()), "-"]
         text = subprocess.run(ruff, input=text, capture_output=True, text=True, check=True).stdout
     return text
 

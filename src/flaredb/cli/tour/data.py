@@ -12,11 +12,8 @@ _COMPUTED_NAMES = ("CJK UNIFIED IDEOGRAPH-", "HANGUL SYLLABLE ")
 def unicode_names() -> dict[bytes, bytes]:
     """About 34,000 pairs of name and character (UTF-8), sorted by name."""
     named = ((unicodedata.name(character, ""), character) for character in map(chr, range(sys.maxunicode + 1)))
-    return {
-        name.encode(): character.encode()
-        for name, character in sorted(named)
-        if name and not name.startswith(_COMPUTED_NAMES)
-    }
+    kept = [(name, character) for name, character in named if name and not name.startswith(_COMPUTED_NAMES)]
+    return {name.encode(): character.encode() for name, character in sorted(kept)}
 
 
 def other_value(value: bytes) -> bytes:
