@@ -95,17 +95,25 @@ THOROUGH = (
 ALONE = ("sim", "raft")
 """Folders whose tests are handed to workers one by one."""
 
+TOGETHER = ("tidy",)
+"""Folders that one worker runs."""
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Mark the long tests, and put the folders that take longest first, so that no worker waits for another in the end.
 
-    A worker runs whole files, because their tests may share a cluster. Those of ALONE share nothing.
+    A worker runs whole files, because their tests may share a cluster. Those of ALONE share nothing, and those of
+    TOGETHER share the parsed source.
     """
     for item in items:
         if item.path.as_posix().endswith(THOROUGH):
             item.add_marker(pytest.mark.thorough)
-        if item.path.parent.name not in ALONE:
-            item.add_marker(pytest.mark.xdist_group(str(item.path)))
-    starts_processes = {item.path for item in items if item.get_closest_marker("process")}
-    items.sort(key=lambda item: (item.path.parent.name != "sim", item.path not in starts_processes))
+        if (folder := item.path.parent).name not in ALONE:
+            item.add_marker(pytest.mark.xdist_group(str(folder if folder.name in TOGETHER else item.path)))
+    starts_processes = {item.path for item in items if _starts_processes(item)}
+    items.sort(key=lambda item: (item.path.parent.name not in ("sim", *TOGETHER), item.path not in starts_processes))
+
+
+def _starts_processes(item: pytest.Item) -> bool:
+    return item.get_closest_marker("process") is not None or "shared_cluster" in getattr(item, "fixturenames", ())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
@@ -30,9 +29,10 @@ def parsed(file: Path) -> ast.Module:
     return ast.parse(file.read_text(encoding="utf-8"), filename=str(file))
 
 
-def calls(file: Path) -> Iterator[ast.Call]:
+@cache
+def calls(file: Path) -> list[ast.Call]:
     """Every call in the file."""
-    return (node for node in ast.walk(parsed(file)) if isinstance(node, ast.Call))
+    return [node for node in ast.walk(parsed(file)) if isinstance(node, ast.Call)]
 
 
 def place(file: Path, line: int) -> str:

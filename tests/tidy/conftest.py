@@ -1,0 +1,11 @@
+import pytest
+
+from tests.tidy.sources import calls, parsed
+
+
+@pytest.fixture(scope="package", autouse=True)
+def forget_syntax_trees():
+    """They are millions of objects, which every later garbage collection would visit."""
+    yield
+    parsed.cache_clear()
+    calls.cache_clear()
