@@ -5,6 +5,7 @@ import pytest
 from bench import raft_core
 
 
+@pytest.mark.nightly
 def test_runs_and_prints_three_figures(capsys: pytest.CaptureFixture[str]) -> None:
     assert raft_core.main(["--seconds", "0.02", "--groups", "20"]) == 0
     assert capsys.readouterr().out.count("raft core,") == 3

@@ -157,9 +157,12 @@ PROGRAMS = {
     "os forks a daemon": PRELUDE + "fork = os.fork" + DAEMON.replace("FORK", FORKS),
     "ctypes forks a daemon": PRELUDE + "import ctypes; fork = ctypes.PyDLL(None).fork" + DAEMON.replace("FORK", FORKS),
 }
+VARIANTS = ("gevent after the import", "eventlet", "time_machine", "os forks a daemon", "ctypes forks a daemon")
 
 
-@pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.thorough] * (name in VARIANTS)) for name in PROGRAMS]
+)
 def test_program(name, shared_cluster):
     if not find_spec(name.split()[0]):
         pytest.skip("needs the extra dev")

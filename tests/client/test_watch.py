@@ -129,6 +129,7 @@ async def split(address: str, *keys: bytes) -> None:
     await pd.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.process
 def test_no_event_is_missing_or_repeated_through_a_split_and_the_death_of_a_leader(cluster: Cluster) -> None:
     first = Reader(cluster)

@@ -17,6 +17,7 @@ import pytest
 
 from flaredb.local.waiting import wait_until
 from flaredb.testing import Cluster
+from tests.marks import quick_first
 from tests.patience import HANG_S
 
 pytestmark = [
@@ -79,7 +80,7 @@ def serving(folder: Path, cluster: Cluster, *words: str, fds: tuple[int, ...] = 
         assert "Traceback" not in said
 
 
-@pytest.mark.parametrize("kind", ["sync", "gthread", "gevent"])
+@pytest.mark.parametrize("kind", quick_first(1, ["sync", "gthread", "gevent"]))
 def test_gunicorn_with_preload(kind: str, shared_cluster: Cluster, tmp_path: Path) -> None:
     def visit(_number: int) -> int:
         connection = HTTPConnection(*listener.getsockname(), timeout=HANG_S)
@@ -99,6 +100,7 @@ def test_gunicorn_with_preload(kind: str, shared_cluster: Cluster, tmp_path: Pat
             assert sorted(pool.map(visit, range(12))) == list(range(1, 13))
 
 
+@pytest.mark.thorough
 def test_celery_with_its_prefork_pool(shared_cluster: Cluster, tmp_path: Path) -> None:
     words = ("-P", "prefork", "-c", "2", "--max-tasks-per-child", "4", "--prefetch-multiplier", "6")
     with serving(tmp_path, shared_cluster, "celery", "-A", "jobs", "worker", *words):

@@ -40,6 +40,7 @@ DAMAGES: list[tuple[str, Callable[[Path], None]]] = [
 ]
 
 
+@pytest.mark.thorough
 def test_damaged_files_of_a_stopped_store(tmp_path: Path) -> None:
     """Each damage alone is refused with status 65 and the directory's name; with its own files it serves as before."""
     with Cluster(tmp_path, stores=1, split_keys=()) as cluster:

@@ -44,6 +44,7 @@ def body(rng: Random) -> bytes | None:
     return json.dumps({rng.choice(NAMES): rng.choice(VALUES) for _ in range(rng.choice((0, 1, 3)))}).encode()
 
 
+@pytest.mark.thorough
 def test_http_of_any_content(tmp_path: Path) -> None:
     """Each request gets one answer, which is no 500; afterwards the cluster serves what it held before."""
     rng = Random(1)

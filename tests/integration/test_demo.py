@@ -117,6 +117,7 @@ def test_demo_serves_an_unmodified_client_and_leaves_nothing(tmp_path: Path) -> 
     assert not list((tmp_path / "tmp").iterdir())
 
 
+@pytest.mark.thorough
 def test_demo_keeps_its_data_directory(tmp_path: Path) -> None:
     data = tmp_path / "data"
     options = ("--data-dir", str(data), "--stores", "1", "--split-keys", "g,hex:78", "--pd-port", free_port())
@@ -144,6 +145,7 @@ def test_killed_demo_takes_its_processes_along(tmp_path: Path) -> None:
     assert wait_until(lambda: not any(is_alive(pid) for pid in pids_of(facts)), HANG_S)
 
 
+@pytest.mark.thorough
 def test_a_port_taken_after_it_was_looked_at_makes_the_demo_try_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

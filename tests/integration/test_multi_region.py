@@ -126,6 +126,7 @@ def test_regions_of_the_initial_layout_elect_leaders_and_take_writes(cluster: Cl
         assert [client.get(key) for key in REGION_KEYS] == [b"first " + key for key in REGION_KEYS]
 
 
+@pytest.mark.thorough
 def test_messages_of_regions_do_not_mix(calm_cluster: Cluster) -> None:
     """Writes of one region, one after the other, add exactly as many entries to its log and none to any other."""
     with Calls(calm_cluster.pd_address) as calls:
@@ -196,6 +197,7 @@ def cluster_address(cluster: Cluster, store_id: int) -> str:
 # ------------------------------------------------ restarts
 
 
+@pytest.mark.thorough
 def test_restarted_store_catches_up_with_what_it_missed(cluster: Cluster, calls: Calls) -> None:
     region_ids = [region.id for region in calls.regions()]
     with connected(cluster.pd_address) as client:
@@ -219,6 +221,7 @@ def name_other_split_keys(cluster: Cluster) -> None:
     config.write_text(text.replace('"g"', '"c"'))
 
 
+@pytest.mark.thorough
 def test_whole_cluster_restarts_with_all_its_data_and_stores_may_come_first(cluster: Cluster, calls: Calls) -> None:
     before = calls.regions()
     with connected(cluster.pd_address) as client:
@@ -249,6 +252,7 @@ def test_all_stores_killed_at_once_keep_what_they_acknowledged(cluster: Cluster,
             assert client.get(REGION_KEYS[number % 4] + b"/all/%d" % number) == b"%d" % number
 
 
+@pytest.mark.thorough
 def test_writes_go_on_without_pd_and_its_ids_and_timestamps_go_on_after_it(cluster: Cluster, calls: Calls) -> None:
     before = calls.regions()
     cluster_id, timestamp = calls.cluster_id(), calls.timestamp()
@@ -274,6 +278,7 @@ def test_writes_go_on_without_pd_and_its_ids_and_timestamps_go_on_after_it(clust
         assert client.get(b"a/pd") == b"written without PD"
 
 
+@pytest.mark.thorough
 def test_store_started_without_pd_waits_for_it(cluster: Cluster, calls: Calls) -> None:
     cluster.stop_store(1)
     cluster.kill_pd()
@@ -407,6 +412,7 @@ def test_killed_leader_loses_no_acknowledged_write(
     assert not missing
 
 
+@pytest.mark.thorough
 def test_paused_leader_never_answers_with_an_old_value(cluster: Cluster, calls: Calls) -> None:
     """A leader sleeps while another takes over; whatever it is asked, it never shows the past when it wakes.
 

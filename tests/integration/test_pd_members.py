@@ -51,6 +51,7 @@ def test_clients_go_on_when_pds_leader_is_killed() -> None:
             cluster.restart_pd(leader)
 
 
+@pytest.mark.thorough
 def test_a_single_pd_grows_to_three(tmp_path: Path) -> None:
     plan = private_plan(1, (), PortPicker())
     with Processes(tmp_path) as processes:

@@ -63,6 +63,7 @@ def call(address, name, **fields):
         return stub(method.request(**fields), timeout=HANG_S, compression=grpc.Compression.Gzip)
 
 
+@pytest.mark.thorough
 def test_every_member_keeps_clients_at_the_urls_of_their_kind():
     long_key = encode_memcomparable(b"A" * 500)  # gRPC compresses only what gets smaller
     with Cluster(1, split_keys=["L"], pds=3) as cluster:

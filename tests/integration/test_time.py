@@ -26,6 +26,7 @@ def post(address, path, body):
     urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=HANG_S).close()
 
 
+@pytest.mark.thorough
 def test_timestamps_stay_with_the_clock_when_the_leader_of_pd_changes():
     with Cluster(1, pds=3) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
         for value in (b"1", b"2"):
@@ -61,6 +62,7 @@ def test_times_keep_their_meaning_while_timestamps_are_ahead(tmp_path):
         assert db.get(b"k") == b"old"
 
 
+@pytest.mark.thorough
 def test_time_passes_between_short_programs_after_a_clock_was_ahead(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(
         "import os, time\n"

@@ -143,6 +143,7 @@ for _ in range(50):
 """
 
 
+@pytest.mark.thorough
 @process
 def test_fifty_programs_wait_for_one_launch(shop, tmp_path, monkeypatch):
     launches, go = tmp_path / "launches", tmp_path / "go"
@@ -221,6 +222,7 @@ def test_a_first_start_that_is_given_up_at_any_step_leaves_a_database(tmp_path):
             assert db.increment(b"n") == 1
 
 
+@pytest.mark.thorough
 def test_an_interruption_at_any_line_leaves_no_lock(shop, monkeypatch):
     monkeypatch.setattr(posix, "posix_spawnp", lambda *_, **__: 0)
     lines_left = 0

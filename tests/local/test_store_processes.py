@@ -127,6 +127,7 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
         running.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.process
 def test_several_stores_run_are_started_again_and_end_together(machine: Machine) -> None:
     assert wait_until(lambda: all(machine.ready(number) for number in (1, 2, 3)), HANG_S), machine.log()

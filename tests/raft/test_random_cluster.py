@@ -8,10 +8,12 @@ from collections import Counter
 
 import pytest
 
+from tests.marks import quick_first
+
 from .cluster import Cluster
 
 SEEDS_PER_CHUNK = 30
-CHUNKS = [*range(8), *(pytest.param(chunk, marks=pytest.mark.thorough) for chunk in range(8, 20))]
+CHUNKS = quick_first(2, range(20))
 
 
 @pytest.mark.parametrize("chunk", CHUNKS)

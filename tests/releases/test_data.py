@@ -60,6 +60,7 @@ def check_cluster(release, address, *, has_history=True):
             database.check(db, has_history=has_history)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("release", RECORDED)
 def test_the_demo_of_a_release_goes_on(tmp_path, release):
     with demo(tmp_path, "--data-dir", str(unpack_demo(release, tmp_path / "data"))) as (_, facts):
@@ -72,6 +73,7 @@ def test_the_directory_of_a_release_goes_on(tmp_path, release):
         database.check(db)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("release", WITH_DATABASE)
 def test_the_grown_directory_of_a_release_goes_on(tmp_path, release):
     shop = unpack(f"{release}-grown", tmp_path / "shop")
@@ -96,6 +98,7 @@ def test_the_backup_of_a_release_is_restored(tmp_path, release):
         check_cluster(release, cluster.address, has_history=False)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("release", WITH_DATABASE)
 def test_the_pd_backup_of_a_release_serves_its_stores(tmp_path, release):
     data, file = unpack_demo(release, tmp_path / "demo"), unpack(f"{release}-backups", tmp_path) / "pd.json"

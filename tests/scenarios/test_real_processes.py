@@ -46,6 +46,7 @@ READERS = 8
 PAUSES = 2
 
 
+@pytest.mark.thorough
 def test_r05_a_leader_stopped_inside_reads_serves_no_old_value(tmp_path: Path) -> None:
     """SIGSTOP of the leader while clients read there; another one leads and a write is acknowledged; reads sent to the
     stopped process after that wait in its sockets, beside the answers to its rounds; then it goes on.
@@ -116,6 +117,7 @@ class StoppedLeader:
 HOUR_S = 3600
 
 
+@pytest.mark.thorough
 def test_r07_wall_clocks_that_jump_by_an_hour_change_nothing(tmp_path: Path) -> None:
     """The wall clock of PD and all stores jumps forward and back; the monotonic one goes on."""
     needs.skip_without(*clocks.NEEDS)

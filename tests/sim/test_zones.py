@@ -33,6 +33,7 @@ BUGS = {
 }
 
 
+@pytest.mark.thorough
 def test_a_zone_fails_and_returns():
     ZoneOutage(0).run()
 

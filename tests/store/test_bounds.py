@@ -258,6 +258,7 @@ def test_a_scan_waits_until_deleted_rows_are_purged(queue: Cluster) -> None:
     assert queue.call(leader, ALL, checksum).total_kvs == 2
 
 
+@pytest.mark.thorough
 def test_a_scan_whose_purge_takes_too_long_is_told_so(queue: Cluster) -> None:
     leader = queue.await_leader(1)
     haunted = haunt(leader, [b"q/%06d" % number for number in range(20_000)])

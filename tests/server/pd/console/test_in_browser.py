@@ -48,6 +48,7 @@ async def test_the_busiest_client_is_named(page: Browser) -> None:
             await client.get(b"zebra 1")
 
 
+@pytest.mark.thorough
 async def test_a_region_is_found_explained_and_split(page: Browser) -> None:
     assert await page.run("document.querySelectorAll('#stores tbody tr').length") == 3
     assert await page.run("document.querySelector('#labels span:last-child').textContent") == HOSTILE
