@@ -12,19 +12,19 @@ matplotlib.use("Agg")
 from matplotlib import pyplot
 
 BETTER, WORSE, EDGE = "#d9622b", "#9a9a9a", "#444444"
-ROW_INCHES = 0.5
+ROW_INCHES = 0.3
 
 
 def draw(found: dict[str, Any], directory: Path) -> None:
     """Write chart.svg and chart.png. A bar to the left of 1 is a workload where etcd is faster."""
-    rows = list(reversed(found["rows"]))
+    rows = [*found.get("database", ()), *({**row, "name": f"raw {row['name']}"} for row in found["rows"])][::-1]
     if not rows:
         return
     ratios = [ratio(row, "ops_per_s") for row in rows]
     # The same input gives the same file.
     matplotlib.rcParams["svg.hashsalt"] = "flaredb"
     matplotlib.rcParams["svg.fonttype"] = "none"
-    figure, axes = pyplot.subplots(figsize=(9, 1.6 + ROW_INCHES * len(rows)))
+    figure, axes = pyplot.subplots(figsize=(11, 1.6 + ROW_INCHES * len(rows)))
     axes.barh(range(len(rows)), ratios, color=[BETTER if value >= 1 else WORSE for value in ratios], height=0.62)
     for at, (row, value) in enumerate(zip(rows, ratios, strict=True)):
         low, high = spread(row, "ops_per_s")

@@ -6,7 +6,7 @@ told are the medians of the rounds' ratios. Writes a table, a chart and the raw 
 
 ``--against tikv://PD`` adds a third side: any cluster that speaks TiKV's protocol and runs already (third_side.py).
 
-parts (--only): memory, load, readindex, recovery, cache
+parts (--only): database (compare_database.py); for raw data: memory, load, readindex, recovery, cache
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from bench.compare_database import compare_database
 from bench.demo import pause
 from bench.etcd_cluster import EtcdCluster, etcd_binary
 from bench.flare_cluster import STORES, FlareCluster, is_known, settings_of
@@ -37,7 +38,7 @@ from flaredb.model.limits import MIB
 from flaredb.server.settings.toml_file import merge
 
 RESULTS = Path(__file__).parent / "results"
-PARTS = ("memory", "load", "readindex", "recovery", "cache")
+PARTS = ("database", "memory", "load", "readindex", "recovery", "cache")
 KEYS = 20_000
 ETCD_CONNECTIONS = 4
 """For many operations in flight. One, four and eight were tried: none was clearly better for etcd, one the worst."""
@@ -122,6 +123,8 @@ class Comparison:
 
     def run(self, parts: Sequence[str]) -> None:
         """The parts that are asked for."""
+        if "database" in parts:
+            self.found |= compare_database(self._arguments, self._binary, self._directory / "database", say)
         has_lease = is_known(LEASE)
         if {"memory", "load"} & set(parts):
             self._with_both(LEASE if has_lease else {}, lambda flare, etcd: self._memory_and_load(parts, flare, etcd))

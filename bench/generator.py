@@ -67,6 +67,8 @@ class Figures:
 
     server_cpu_s_per_1000: float
     generator_cpu_s_per_1000: float
+    max_ms: float = 0.0
+    """The longest operation; 0 if the generator does not tell it."""
 
 
 def flare_target(routes: Sequence[Route], pids: Sequence[int], pd_address: str = "") -> Target:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -84,7 +84,9 @@ def _disk_bytes(directory: Path) -> int:
 class GrowingCluster(Servers):
     """PD and three stores, started as a user would. ``processes`` ends them."""
 
-    def __init__(self, directory: Path, processes: Processes, store_tables: Mapping[str, Any]) -> None:
+    def __init__(
+        self, directory: Path, processes: Processes, store_tables: Mapping[str, Any], split_keys: Sequence[str] = ()
+    ) -> None:
         super().__init__(directory, [])
         directory.mkdir(exist_ok=True)
         self._processes = processes
@@ -94,10 +96,16 @@ class GrowingCluster(Servers):
         self.address = self._new_address()
         self.pd = Pd(self.address)
         urls = ["--client-urls", f"http://{self.address}", "--peer-urls", f"http://{self._new_address()}"]
-        pd = self._start("pd", ["pd", *urls, "--initial-stores", str(STORES)])
+        layout = ["--initial-stores", str(STORES), *(["--split-keys", ",".join(split_keys)] if split_keys else [])]
+        self._pd_child = self._start("pd", ["pd", *urls, *layout])
         stores = [self.add_store() for _ in range(STORES)]
-        for child in (pd, *stores):
+        for child in (self._pd_child, *stores):
             child.wait_ready(START_SECONDS_MAX)
+
+    @property
+    def pids(self) -> list[int]:
+        """Of PD and the stores."""
+        return [child.pid for child in (self._pd_child, *self.children)]
 
     def add_store(self) -> Child:
         """Start one more, without waiting for it."""

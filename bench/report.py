@@ -39,15 +39,18 @@ def _parts(found: dict[str, Any]) -> Iterable[str]:
     yield (
         f"{machine['cores']} cores ({machine['processor']}), {machine['memory_gib']} GiB, {machine['system']}, "
         f"fdatasync {machine['fsync_us']} us, load average before the run {machine['load_average']}. "
-        f"Python {machine['python']}; {found['etcd'].replace(' Version:', '')}. Load by the {found['generator']}.\n"
+        f"Python {machine['python']}; {found['etcd'].replace(' Version:', '')}.\n"
     )
     yield (
         f"Three durable stores against three durable members; 128-byte values; {found['rounds']} rounds of "
         f"{found['seconds']:g} s, interleaved. FlareDB reads {found['reads']}. Ratios are FlareDB's figure divided by "
         "etcd's, medians over the rounds, with the lowest and highest round in brackets.\n"
     )
-    yield "## Throughput and latency\n"
-    yield from _rows(found["rows"])
+    yield from _database(found)
+    if found["rows"]:
+        yield "## Raw data\n"
+        yield f"Load by the {found['generator']}, on three regions. Server CPU is that of the stores, without PD.\n"
+        yield from _rows(found["rows"])
     yield from _third_side(found)
     yield from _memory(found.get("memory", []))
     yield from _recovery(found.get("recovery"))
@@ -60,6 +63,27 @@ _COLUMNS: tuple[tuple[str, str, Callable[[float], str]], ...] = (
     ("p99 ms", "p99_ms", lambda value: f"{value:.2f}"),
     ("server CPU s/1,000", "server_cpu_s_per_1000", lambda value: f"{value:.4f}"),
 )
+
+
+def _database(found: dict[str, Any]) -> Iterable[str]:
+    """A line for each workload and layout."""
+    if not found.get("database"):
+        return
+    regions = ", and ".join(f"{count} with {layout}" for layout, count in found["database_regions"].items())
+    yield "## The database\n"
+    yield (
+        "Load by one asyncio client (`flaredb.aio.open`; for etcd `bench/etcd_client.py`), or by one Go program "
+        f"with each side's official client. Server CPU includes PD. Regions at the end: {regions}.\n"
+    )
+    yield "| work | ops/s | etcd | ratio | p50 ms | etcd | longest ms | etcd | server CPU ratio |"
+    yield "|---|" + "---:|" * 8
+    for row in found["database"]:
+        sides = row["ours"], row["theirs"]
+        cells = [f"{middle(side, 'ops_per_s'):,.0f}" for side in sides] + [_ratio_cell(row, "ops_per_s")]
+        cells += [f"{middle(side, 'p50_ms'):.2f}" for side in sides]
+        cells += [f"{max(run['max_ms'] for run in side):.0f}" for side in sides]
+        yield f"| {row['name']} | {' | '.join(cells)} | {ratio(row, 'server_cpu_s_per_1000'):.2f} |"
+    yield ""
 
 
 def _rows(rows: Sequence[dict[str, Any]]) -> Iterable[str]:

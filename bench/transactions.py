@@ -4,13 +4,13 @@ transfer   two random accounts out of 20,000 are read and written, 1 and 64 at o
 contended  the same out of 200, 32 at once; a call lasts until one of its attempts has committed
 hot        16 pessimistic transactions at once add to one counter
 queue      a take from a queue after 40,000 jobs, against the first (`python -m bench deleted` has more cases)
-Only with --work: put (one key), get (one key, as of one moment that all reads share), scan (10,000 keys, likewise).
+Only with --work: put and get (one key with 128 bytes), scan (10,000 keys, as of one moment that all scans share).
 
 Each measurement runs in a process of its own: so many coroutines, each with one transaction after the other. FlareDB is
 `flaredb demo` with three stores; its transactions are in three regions, so two transfers in three go over two of them.
 The ratio is that to etcd's rate with a client in the same language.
 
-1pc       flaredb.aio as it is: one-phase commit where one region has all keys, else an asynchronous commit
+1pc       flaredb.aio.open as it is: one-phase commit where one region has all keys, else an asynchronous commit
 etcd      grpc.aio with hand-made bytes (etcd_client.py); a transfer is two gets and a Txn that compares both values
 go        TiKV's client-go as it is, in two phases (interop/go/transfers); this and the next two only if Go is installed
 go-async  client-go with one-phase and asynchronous commits
@@ -46,6 +46,7 @@ from flaredb.model.keys import encode_memcomparable
 KEYS = 20_000
 CONTENDED_KEYS = 200
 JOBS = 40_000
+VALUE = b"0" * 128
 AT_ONCE = {"transfer": (1, 64), "contended": (32,), "hot": (16,), "put": (1, 64), "get": (1, 64), "scan": (1,)}
 DEFAULT_WORK = ("transfer", "contended", "hot", "queue")
 READS = ("get", "scan")
@@ -58,6 +59,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
 GO_SIDES = ("go", "go-async", "go-etcd")
 SIDES = (*OPTIONS, "raw", "etcd", *GO_SIDES)
 DEFAULT_SIDES = ("1pc", "etcd", *GO_SIDES)
+_PYTHON = (sys.executable, "-m", "bench.transactions")
 Operation = Callable[[random.Random], Awaitable[Any]]
 
 
@@ -71,22 +73,22 @@ def accounts_of(work: str) -> range:
     return range(0, KEYS, KEYS // CONTENDED_KEYS if work == "contended" else 1)
 
 
+def bounds() -> list[bytes]:
+    """The keys that divide the accounts into three equal parts."""
+    return [key_of(KEYS * number // 3) for number in (1, 2)]
+
+
 def split_keys() -> str:
     """Bounds of three regions for raw keys, and of three for those of transactions, which are encoded."""
-    bounds = [key_of(KEYS * number // 3) for number in (1, 2)]
-    return ",".join(f"hex:{key.hex()}" for key in (*bounds, *map(encode_memcomparable, bounds)))
+    return ",".join(f"hex:{key.hex()}" for key in (*bounds(), *map(encode_memcomparable, bounds())))
 
 
 def operation_of(db: Any, side: str, work: str) -> Operation:
     """One operation of ``work`` with the client of a side."""
     accounts = accounts_of(work)
 
-    async def put_raw(rng: random.Random) -> None:
-        await db.put(key_of(rng.randrange(KEYS)), b"%d" % rng.randrange(1000))
-
-    async def put_txn(rng: random.Random) -> None:
-        async with db.transaction() as txn:
-            await txn.put(key_of(rng.randrange(KEYS)), b"%d" % rng.randrange(1000))
+    async def put(rng: random.Random) -> None:
+        await db.put(key_of(rng.randrange(KEYS)), VALUE)
 
     async def transfer_txn(rng: random.Random) -> None:
         keys = [key_of(number) for number in rng.sample(accounts, 2)]
@@ -116,10 +118,7 @@ def operation_of(db: Any, side: str, work: str) -> Operation:
             if await db.swap_all([*zip(keys, found, wanted, strict=True)]):
                 return
 
-    async def get_txn(rng: random.Random) -> None:
-        await moment.get(key_of(rng.randrange(KEYS)))
-
-    async def get_raw(rng: random.Random) -> None:
+    async def get(rng: random.Random) -> None:
         await db.get(key_of(rng.randrange(KEYS)))
 
     async def scan(rng: random.Random) -> None:
@@ -128,27 +127,24 @@ def operation_of(db: Any, side: str, work: str) -> Operation:
         if sum([1 async for _ in rows]) != ROWS_OF_A_SCAN:
             raise AssertionError("a scan missed rows")
 
-    if work in READS:
+    if work == "scan":
         moment: Any = db.snapshot() if side in OPTIONS else None
-        return scan if work == "scan" else get_txn if side in OPTIONS else get_raw
+        return scan
     if work == "hot":
         return lambda _rng: db.run_transaction(add, pessimistic=True)
-    if work == "put":
-        return put_raw if side in ("raw", "etcd") else put_txn
+    if work in ("put", "get"):
+        return put if work == "put" else get
     return {"raw": transfer_raw, "etcd": transfer_etcd}.get(side, transfer_txn)
 
 
 async def fill(db: Any, side: str) -> None:
     """Write all accounts, so that reads find them."""
     for first in range(0, KEYS, 1000):
-        rows = {key_of(number): b"%d" % number for number in range(first, first + 1000)}
-        if side in OPTIONS:
-            async with db.transaction() as txn:
-                await txn.put_many(rows)
-        elif side == "raw":
-            await db.put_many(rows)
-        else:
+        rows = {key_of(number): VALUE for number in range(first, first + 1000)}
+        if side == "etcd":
             await asyncio.gather(*(db.put(key, value) for key, value in rows.items()))
+        else:
+            await db.put_many(rows)
 
 
 async def run_one(arguments: argparse.Namespace) -> dict[str, float]:
@@ -158,8 +154,10 @@ async def run_one(arguments: argparse.Namespace) -> dict[str, float]:
     side = (arguments.side or DEFAULT_SIDES)[0]
     if side == "etcd":
         db: Any = EtcdByBytes(arguments.address)
+    elif side == "raw":
+        db = aio.connect(arguments.address, timeout=30)
     else:
-        db = aio.connect(arguments.address, timeout=30, options=ClientOptions(**OPTIONS.get(side, {})))
+        db = aio.open(f"flaredb://{arguments.address}", timeout=30, options=ClientOptions(**OPTIONS[side]))
     if arguments.fill:
         await fill(db, side)
         await db.close()
@@ -177,10 +175,11 @@ async def run_one(arguments: argparse.Namespace) -> dict[str, float]:
                 took.append(ended - started)
 
     await asyncio.gather(*(worker(number) for number in range(arguments.at_once or 1)))
+    seconds = time.perf_counter() - begin
     await db.close()
     took.sort()
     return {
-        "per_s": len(took) / (time.perf_counter() - begin),
+        "per_s": len(took) / seconds,
         "p50_ms": took[len(took) // 2] * 1000,
         "p99_ms": took[int(len(took) * 0.99)] * 1000,
         "max_ms": took[-1] * 1000,
@@ -207,14 +206,24 @@ def build_go(directory: Path) -> str | None:
     return program
 
 
-def measure(command: list[str], pids: list[int], arguments: argparse.Namespace) -> dict[str, float]:
+def fill_at(address: str, side: str) -> None:
+    """Write all accounts, in a process of its own."""
+    subprocess.run([*_PYTHON, "--address", address, "--side", side, "--fill"], check=True, stdout=subprocess.DEVNULL)
+
+
+def measure(
+    go: str | None, side: str, work: str, at_once: int, address: str, pids: list[int], arguments: argparse.Namespace
+) -> dict[str, float]:
     """One measurement in a process of its own, with the CPU time that the servers used for each transaction."""
-    command = [*command, "--seconds", str(arguments.seconds), "--warm-up", str(arguments.warm_up)]
+    command = [str(go)] if side in GO_SIDES else [*_PYTHON, "--work", work]
+    command += ["--address", address, "--side", side, "--at-once", str(at_once)]
+    command += ["--seconds", str(arguments.seconds), "--warm-up", str(arguments.warm_up)]
     before = cpu_seconds(pids)
     output = subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout
     result: dict[str, float] = json.loads(output.splitlines()[-1])
     used = cpu_seconds(pids) - before
     result["cpu_ms"] = used / max(1, result["per_s"] * (arguments.seconds + arguments.warm_up)) * 1000
+    result["operations"] = round(result["per_s"] * arguments.seconds)
     return result
 
 
@@ -251,7 +260,6 @@ def compare(arguments: argparse.Namespace) -> None:
     works = arguments.work or DEFAULT_WORK
     sides = arguments.side or DEFAULT_SIDES
     binary = etcd_binary() if any(side.endswith("etcd") for side in sides) else None
-    python = [sys.executable, "-m", "bench.transactions"]
     with ExitStack() as open_:
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory()))
         go = build_go(directory) if "transfer" in works and set(sides) & set(GO_SIDES) else None
@@ -262,13 +270,11 @@ def compare(arguments: argparse.Namespace) -> None:
             etcd = open_.enter_context(EtcdCluster(directory, binary))
             servers["etcd"] = etcd.leader_address, etcd.pids
         for side in ("1pc", *({"raw"} & set(sides)), *({"etcd"} & set(servers))):
-            address = servers.get(side, servers["flaredb"])[0]
-            subprocess.run([*python, "--address", address, "--side", side, "--fill"], check=True, capture_output=True)
+            fill_at(servers.get(side, servers["flaredb"])[0], side)
 
         def run(side: str, work: str, at_once: int) -> dict[str, float]:
             address, pids = servers["etcd" if side.endswith("etcd") else "flaredb"]
-            command = [str(go)] if side in GO_SIDES else [*python, "--work", work]
-            return measure([*command, "--address", address, "--side", side, "--at-once", str(at_once)], pids, arguments)
+            return measure(go, side, work, at_once, address, pids, arguments)
 
         print(f"{'work':<16}{'side':<10}{'per s':>9}{'ratio':>7}", end="")
         print(f"{'p50 ms':>9}{'p99 ms':>9}{'max ms':>9}{'server CPU ms':>15}")

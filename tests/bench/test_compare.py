@@ -155,6 +155,9 @@ def test_the_comparison_is_measured_and_told(
     table = (results / "table.md").read_text()
     assert table in capsys.readouterr().out
     assert "etcd 3.5" in table
+    for layout in ("default settings", "three regions"):
+        assert f"| transfer, 64 in flight; {layout} |" in table
+    assert found["database_regions"] == {"default settings": 1, "three regions": 3}
     assert table.count("| third side |") == len(rows)
     for row in rows:
         assert f"| {row.name} | FlareDB |" in table
