@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.model.commands import TxnRead
 from flaredb.model.ids import RegionId
-from flaredb.store.txn.riding import RIDE_MS
+from flaredb.store.txn.riding import BUSY_REQUESTS, RIDE_MS
 from flaredb.store.txn.waiting import PREWRITE_WAIT_MS, READ_WAIT_MS
 from flaredb.txn.answers import Locked, WriteConflict
 from flaredb.txn.commands import BatchRollback, KvBatchGet, KvGet, KvScan, PessimisticRollback
@@ -145,4 +145,48 @@ def test_the_commit_of_a_primary_does_not_wait() -> None:
     before = last_index(rig)
     rig.ask(commit(ts, rig.take_ts(), KEY))
     rig.round(1)
+    assert last_index(rig) == before + 1
+
+
+def busy_with_an_entry(requests: int) -> tuple[Rig, list[Any]]:
+    """So many prewrites share an entry, which the followers have not seen yet."""
+    rig = Rig()
+    rig.put(b"first")
+    tokens = [rig.ask(prewrite(rig.take_ts(), b"busy %d" % number)) for number in range(requests)]
+    step_leader(rig, 1)
+    return rig, tokens
+
+
+def step_leader(rig: Rig, advance_ms: int) -> None:
+    rig.now_ms += advance_ms
+    inputs, rig.leader.inbox = rig.leader.inbox, []
+    rig.step_node(rig.leader, inputs)
+
+
+def test_commands_of_a_busy_store_share_the_entry_after_the_one_under_way() -> None:
+    rig, tokens = busy_with_an_entry(BUSY_REQUESTS)
+    before = last_index(rig)
+    for key in (KEY, OTHER):
+        tokens.append(rig.ask(prewrite(rig.take_ts(), key)))
+        step_leader(rig, 1)
+    assert last_index(rig) == before
+    while last_index(rig) == before:
+        assert not rig.leader.store.has_work() or tokens[0] in rig.leader.answers
+        rig.round(0)
+    assert not any(rig.answered(token).errors for token in tokens)
+    assert last_index(rig) == before + 1
+
+
+@pytest.mark.parametrize("cause", ["time", "idle store", "many keys", "many bytes"])
+def test_a_command_does_not_wait_for_the_entry_under_way(cause: str) -> None:
+    rig, _ = busy_with_an_entry(1 if cause == "idle store" else BUSY_REQUESTS)
+    before = last_index(rig)
+    command = prewrite(rig.take_ts(), *(b"%d" % number for number in range(20 if cause == "many keys" else 1)))
+    command.size_bytes = 20_000 if cause == "many bytes" else 100
+    rig.ask(command)
+    step_leader(rig, 1)
+    if cause == "time":
+        assert last_index(rig) == before
+        assert rig.leader.store.next_deadline_ms() <= rig.leader.store.now_ms + RIDE_MS
+        step_leader(rig, RIDE_MS)
     assert last_index(rig) == before + 1

@@ -31,7 +31,7 @@ from flaredb.store.txn.deadlocks import waits_ended
 from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.referring import refers, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.store.txn.riding import wait_for_ride
+from flaredb.store.txn.riding import wait_for_last_entry, wait_for_ride
 from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_way
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
@@ -66,7 +66,7 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
         _delete(store, peer, txns)
     if txns.deletions or (txns.is_deleting and txns.in_log):
         return
-    if wait_for_ride(store, peer, txns):
+    if wait_for_last_entry(store, peer, txns) or wait_for_ride(store, peer, txns):
         return
     for walk in list(txns.walks):
         if not walk.is_under_way:
@@ -111,7 +111,7 @@ def settle(store: StoreState, peer: Peer) -> bool:
     if store.now_ms < store.delays.held_until(peer.region.id):
         store.delays.hold_txns(peer.region.id)
         return False
-    return _can_decide(peer)
+    return _can_decide(peer) and not wait_for_last_entry(store, peer, txns)
 
 
 def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> int:
@@ -243,6 +243,7 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
         return
     for pending in batch:
         txns.proposed(pending)
+    txns.proposed_ms = store.now_ms
     index = peer.last_index
     requests = [pending.request for pending in batch if pending.walk is None]
     proposal = Proposal(index, peer.term, version, store.now_ms, operations, requests, size_bytes, txns=batch)

@@ -45,6 +45,7 @@ class RegionTxns:
         "is_deleting",
         "is_hurried",
         "lock_waits",
+        "proposed_ms",
         "ready",
         "released_reads",
         "riders",
@@ -64,6 +65,8 @@ class RegionTxns:
         """All commands that are not proposed, in the order of their arrival."""
         self.in_log = 0
         """Number of commands that are proposed and not settled."""
+        self.proposed_ms = 0
+        """When the last of them was proposed."""
         self.deletions: list[Request] = []
         """Deletions of ranges. Each runs alone, because its keys have no latches: while one waits or is in the log,
         nothing is decided."""

@@ -1,8 +1,11 @@
-"""Commits that nobody waits for ride with the region's next log entry, instead of having one of their own.
+"""Commands that wait a moment to share a log entry, because an entry costs as much as several commands.
 
 The commit of an async commit's locks, or of secondary keys, only cleans up: the transaction is committed already, and
 clients send it in the background. So it waits a moment for another command of the region. Whoever meets one of its
 locks ends the wait. It is decided and answered as always, only later.
+
+In a busy store, a few small commands of any kind also wait until the region's last entry is applied, as raw writes do
+(writes/proposing.py).
 """
 
 from __future__ import annotations
@@ -20,6 +23,29 @@ RIDE_MS = 10
 
 RIDER_KEYS_MAX = 16
 RIDERS_MAX = 64
+
+BUSY_REQUESTS = 8
+"""A store is busy if so many requests wait in it."""
+
+
+def wait_for_last_entry(store: StoreState, peer: Peer, txns: RegionTxns) -> bool:
+    """True if the commands that are ready wait until the last entry is applied, for RIDE_MS at most."""
+    ready, config = txns.ready, store.config
+    if (
+        not txns.in_log
+        or store.now_ms >= txns.proposed_ms + RIDE_MS
+        or store.waiting_requests < BUSY_REQUESTS
+        or len(ready) >= config.coalesce_writes_max
+        or txns.walks
+    ):
+        return False
+    size_bytes = 0
+    for pending in ready:
+        size_bytes += pending.request.command.size_bytes  # type: ignore[union-attr]
+        if len(pending.keys) > RIDER_KEYS_MAX or size_bytes >= config.coalesce_bytes_max:
+            return False
+    store.delays.begin_ride(peer.region.id, store.now_ms + RIDE_MS)
+    return True
 
 
 def wait_for_ride(store: StoreState, peer: Peer, txns: RegionTxns) -> bool:
@@ -42,7 +68,7 @@ def wait_for_ride(store: StoreState, peer: Peer, txns: RegionTxns) -> bool:
 
 
 def end_rides(store: StoreState) -> None:
-    """Let the commits go that have waited for long enough."""
+    """Let the commands go that have waited for long enough."""
     riding = store.delays.riding
     while riding:
         region_id, until_ms = next(iter(riding.items()))
@@ -50,7 +76,7 @@ def end_rides(store: StoreState) -> None:
             return
         store.delays.end_ride(region_id)
         peer = store.awake.get(region_id)
-        if peer is not None and peer.txns is not None and peer.txns.hurry():
+        if peer is not None and peer.txns is not None and (peer.txns.hurry() or peer.txns.ready):
             store.touched.add(region_id)
 
 

@@ -38,7 +38,7 @@ class WriteDelays:
         self.held_txns: set[RegionId] = set()
         """Regions whose transactional commands wait for either."""
         self.riding: dict[RegionId, int] = {}
-        """Regions whose commits wait for another entry (store/txn/riding.py), and until when, the earliest first."""
+        """Regions whose commands wait to share an entry (store/txn/riding.py), and until when, the earliest first."""
 
     def hold(self, until_ms: int) -> None:
         """Let all writes wait."""
@@ -75,7 +75,7 @@ class WriteDelays:
         self.held_txns.add(region_id)
 
     def begin_ride(self, region_id: RegionId, until_ms: int) -> None:
-        """Let a region's commits wait for another entry, unless they do already."""
+        """Let a region's commands wait to share an entry, unless they do already."""
         self.riding.setdefault(region_id, until_ms)
 
     def end_ride(self, region_id: RegionId) -> None:
