@@ -66,6 +66,8 @@ COUNT_ROWS = 16_384
 CHUNK_KEYS = 64
 """Keys that a batch of gets looks up at once."""
 
+FEW_KEYS = 4
+
 SLICE_BYTES = 256 * 1024
 """Long values are read up to this size before the next pause."""
 
@@ -192,6 +194,28 @@ def _newer_version(command: KvGet | KvBatchGet | KvScan, key: bytes, latest: byt
 
 
 # --- several keys -----------------------------------------------------------------------------------------------------
+
+
+def get_few(command: KvBatchGet, view: View) -> PairsAnswer | None:
+    """The usual answer to a small batch, without the cost of slices. None: ask ``read_slices``.
+
+    It knows only unlocked keys whose newest version is visible, short and without expiry.
+    """
+    if len(command.keys) > FEW_KEYS or command.need_commit_ts:
+        return None
+    answer, version = PairsAnswer([]), command.version.to_bytes(8, "big")
+    for key in command.keys:
+        encoded = encode_key(key)
+        if view.get("txn-lock", encoded) is not None:
+            return None
+        row = view.get("txn-latest", encoded)
+        if row is None:
+            continue
+        if row[1:9] > version or row[0] not in (PUT, DELETE):
+            return None
+        if row[0] == PUT:
+            answer.pairs.append((key, row[HEAD_BYTES:]))
+    return answer
 
 
 def _batch_get(command: KvBatchGet, view: View) -> Generator[int, None, PairsAnswer]:

@@ -6,15 +6,17 @@ import pytest
 
 from flaredb.model.commands import TxnDelete, TxnRead
 from flaredb.model.errors import EpochNotMatch, KeyNotInRegion, NotLeader, ServerIsBusy, StaleCommand
+from flaredb.model.features import STORE_VERSION
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import encode_memcomparable
 from flaredb.store.txn.deciding import KEYS_PER_STEP
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.txn.answers import Locked, LockNotFound, PrewriteAnswer, WriteConflict
-from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, PessimisticRollback, ResolveLock
+from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, Mutation, Op, PessimisticRollback, Prewrite, ResolveLock
+from flaredb.txn.reads import FEW_KEYS
 from tests.store.harness import CONFIG
 
-from .rig import KEY, OTHER, Rig, commit, lock, prewrite, write
+from .rig import KEY, OTHER, TTL_MS, Rig, commit, lock, prewrite, write
 
 
 def test_a_committed_transaction_is_read_on_whatever_path() -> None:
@@ -295,3 +297,24 @@ def test_a_command_on_many_keys_begins_again_when_a_deletion_comes_between() -> 
     assert isinstance(rig.answered(committed).error, LockNotFound)
     assert rig.answered(deleted) is None
     assert len(rig.rows(1, "txn-latest")) == len(MANY) - 1
+
+
+@pytest.mark.parametrize("state", ["short", "empty", "missing", "deleted", "long", "expired", "newer", "locked"])
+def test_a_small_batch_of_gets_sees_what_a_large_one_sees(state: str) -> None:
+    rig = Rig()
+    rig.put(OTHER)
+    if state != "missing":
+        rig.put(KEY, value={"empty": b"", "long": b"x" * 1_000}.get(state, b"v"))
+    if state in ("deleted", "expired"):
+        mutation = Mutation(Op.DELETE, KEY) if state == "deleted" else Mutation(Op.PUT, KEY, b"w", expires_ms=1)
+        start_ts = rig.take_ts()
+        rig.leader.store.features.learn(STORE_VERSION)
+        assert rig.do(write(Prewrite([mutation], KEY, start_ts, TTL_MS, try_one_pc=True))).one_pc_commit_ts
+    if state == "locked":
+        rig.do(prewrite(rig.take_ts(), KEY))
+    ts = rig.take_ts()
+    if state == "newer":
+        rig.put(KEY, value=b"w")
+    small = rig.do(TxnRead(KvBatchGet([OTHER, KEY], ts)))
+    assert small == rig.do(TxnRead(KvBatchGet([OTHER, KEY, *[b"none"] * FEW_KEYS], ts)))
+    assert len(small.pairs) == (1 if state in ("missing", "deleted", "expired") else 2)

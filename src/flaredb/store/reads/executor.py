@@ -24,8 +24,8 @@ from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, SLICE_BYTES, ReadJob, clip
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import GetAnswer, Locked, PairsAnswer
-from flaredb.txn.commands import MAX_TS, KvGet
-from flaredb.txn.reads import get
+from flaredb.txn.commands import MAX_TS, KvBatchGet, KvGet
+from flaredb.txn.reads import FEW_KEYS, get, get_few
 from flaredb.txn.span_view import for_readers
 
 STEP_BYTES = 4 * SLICE_BYTES
@@ -171,6 +171,8 @@ class ReadExecutor:
             self._answer(request, read_ttl(self._engine, command.key, self._wall_ms))
         elif isinstance(command, TxnWrite):
             self._answer(request, command.answer)
+        elif isinstance(command, TxnRead) and self._get_few_versions(peer, request, command.command):
+            pass
         elif client is not None and sum(job.request.client is client for job in self._jobs) >= JOBS_MAX:
             self._held.append(request)
         elif self._has_put_off and self._jobs:
@@ -191,6 +193,18 @@ class ReadExecutor:
             self.met_errors.append((request, answer))
         else:
             self._answer(request, answer)
+
+    def _get_few_versions(self, peer: Peer, request: Request, command: object) -> bool:
+        """Answer a small batch of gets, which is how client-go reads. False if it needs a job."""
+        answer = get_few(command, self._engine) if type(command) is KvBatchGet and peer.spans is None else None
+        if answer is None:
+            return False
+        size_bytes = sum([len(key) + len(value) for key, value in answer.pairs])  # type: ignore[arg-type]
+        peer.stats.traffic.keys_read += len(answer.pairs)
+        peer.stats.traffic.bytes_read += size_bytes
+        self._left_bytes -= size_bytes + FEW_KEYS * GET_BYTES
+        self._answer(request, answer)
+        return True
 
     def _answer_job(self, job: ReadJob, result: Any) -> None:
         command: Any = job.request.command
