@@ -60,13 +60,30 @@ def test_a_turn_on_one_key_loses_no_update_of_another() -> None:
 
     def work(txn: Any) -> None:
         values = txn.get_many([b"a", b"b"])
+        keys = [b"a"] if len(victims) > 1 else [b"a", b"b"]
         if victims:
             assert overwrite(other, victims.pop(0))
-        txn.put_many({key: b"%d" % (int(value or 0) + 1) for key, value in zip((b"a", b"b"), values, strict=True)})
+        txn.put_many({key: b"%d" % (int(value or 0) + 1) for key, value in zip(keys, values, strict=False)})
 
     db.run_transaction(work)
     assert db.snapshot().get_many([b"a", b"b"]) == [b"21", b"11"]
     assert not locks_in(store)
+
+
+def test_a_turn_is_also_on_the_keys_that_each_attempt_writes() -> None:
+    store = MemoryStore()
+    db, other = MemoryClient(store), MemoryClient(store)
+    overtaken: list[bool] = []
+
+    def work(txn: Any) -> None:
+        txn.get_many([b"a", b"b"])
+        txn.put_many({b"a": b"1", b"b": b"1", b"attempt %d" % len(overtaken): b"1"})
+        if len(overtaken) == 2:
+            assert [lock.key for lock in locks_in(store)] == [b"a", b"b"]
+        overtaken.append(overwrite(other, b"a" if len(overtaken) < 2 else b"b"))
+
+    db.run_transaction(work)
+    assert overtaken == [True, True, False]
 
 
 def test_writes_that_depend_on_no_read_take_their_turn() -> None:

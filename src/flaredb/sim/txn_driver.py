@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.steps import AskPd, AskStore, AskTimestamp, KeepVersions
+from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.plan_driver import PlanRun
 from flaredb.model.cluster import RegionRoute
@@ -58,6 +59,7 @@ class TxnDriver(Driver):
 
     def __init__(self, cluster: SimCluster, name: str, core: TxnCore) -> None:
         super().__init__(cluster, name, core)
+        core.latches = LocalLatches(core.now_ms)
         self.steps_left = NEVER
         """After so many steps the client is dead: none of its plans goes on, those in the background included."""
 

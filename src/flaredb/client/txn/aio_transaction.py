@@ -242,6 +242,7 @@ async def run(
     repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
     while True:
         txn = Transaction(client, pessimistic, None, repeats.until_ms, serializable)
+        repeats.begin(txn._operations.txn)
         try:
             async with txn:
                 if repeats.needs_turn:

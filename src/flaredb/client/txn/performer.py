@@ -8,6 +8,7 @@ from typing import Any
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
 from flaredb.client.core.txn.keeping import keep_all, stop_keeping
+from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.releasing import release_all
 from flaredb.client.core.txn.state import Phase
 from flaredb.client.lookups import Lookups
@@ -39,6 +40,7 @@ class TxnPerformer:
         self._links = links
         self._timestamps = Timestamps(pd)
         self._core.offset = lambda: pd.offset
+        self._core.latches = LocalLatches(self._core.now_ms)
         self._lookups = _TxnLookups(pd, self._core, self._core.now_ms)
         self._tasks: set[asyncio.Task[None]] = set()
 

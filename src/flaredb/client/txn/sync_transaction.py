@@ -238,6 +238,7 @@ def run(
     repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
     while True:
         txn = Transaction(client, pessimistic, None, repeats.until_ms, serializable)
+        repeats.begin(txn._operations.txn)
         try:
             with txn:
                 if repeats.needs_turn:

@@ -31,8 +31,9 @@ from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
 from flaredb.client.core.txn.keeping import keep_alive, prolong
-from flaredb.client.core.txn.key_errors import AGAIN, error_of, rolled_back
+from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, error_of, rolled_back
 from flaredb.client.core.txn.key_ranges import NO_RANGES
+from flaredb.client.core.txn.local_latches import KEYS_MAX, LocalLatches
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
 from flaredb.client.core.txn.range_locks import finish_deletes, prewrite_deletes
@@ -155,6 +156,8 @@ def commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     Errors: ConflictError, LockTimeoutError and others: nothing was applied. UndeterminedError: all or nothing was.
     """
     txn.check_open()
+    if not txn.writes:
+        core.unlatch(txn)
     if (key := txn.unprotected) is not None:
         yield from _end(core, txn, Phase.ROLLED_BACK)
         raise ConflictError(f"a scan has read key {shown(key)} under a lock that was then given up: {AGAIN}", key=key)
@@ -184,8 +187,24 @@ def _commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
             unused = [key for key in txn.asked if key not in txn.adds and key not in txn.writes]
             yield Background(release(core, txn, unused, is_final=True))
         yield from _repeat_commit(core, txn, deadline_ms)
+    except Exception as error:
+        if not (txn.is_repeated and isinstance(error, ConflictError)):
+            core.unlatch(txn)
+        raise
     finally:
         core.commits -= 1
+    if core.latches is not None:
+        core.latches.note_commit(txn.writes, txn.commit_ts)
+        core.latches.leave(txn.place)
+
+
+def _latch(latches: LocalLatches, txn: TxnState, deadline_ms: int) -> Plan[None]:
+    """Wait for the client's earlier commits of the same keys. Errors: ConflictError if one of them has won."""
+    txn.place = place = latches.join(txn.writes, txn.place)
+    if place.blocked_at:
+        yield from latches.wait(place, deadline_ms)
+    if (key := latches.changed_since(txn.writes, txn.start_ts)) is not None:
+        raise changed_since_start(key)
 
 
 def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
@@ -217,6 +236,10 @@ def _commit_once(core: TxnCore, txn: TxnState, deadline_ms: int, repeats: Repeat
     """``repeats``: the earlier attempts of a transaction that has read nothing."""
     txn.phase, held = Phase.COMMITTING, len(txn.locks)
     try:
+        # One that has locks must not wait here: the holder of a latch may be waiting for them.
+        is_plain = repeats is None and not (txn.is_pessimistic or txn.for_update_ts or txn.asked_ranges)
+        if is_plain and core.latches is not None and 0 < len(txn.writes) <= KEYS_MAX:
+            yield from _latch(core.latches, txn, deadline_ms)
         if repeats is not None and txn.deleted and txn.size_bytes < LARGE_BYTES:
             yield from repeats.expect_writers(txn, TTL_MS_MIN)
         if repeats is not None and repeats.needs_turn:
@@ -275,6 +298,7 @@ def _end_ranges(core: TxnCore, txn: TxnState, commit_ts: int | None) -> Plan[Non
 def roll_back(core: TxnCore, txn: TxnState) -> Plan[None]:
     """Give the transaction up. Its locks are removed in the background."""
     if txn.phase is Phase.OPEN:
+        core.unlatch(txn)
         yield from _end(core, txn, Phase.ROLLED_BACK)
 
 

@@ -26,10 +26,7 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     if isinstance(error, WriteConflict):
         if error.reason == ConflictReason.SELF_ROLLED_BACK:
             return rolled_back(error.key or key)
-        return ConflictError(
-            f"another transaction has changed key {shown(error.key or key)} since this one began: {AGAIN}",
-            key=error.key or key,
-        )
+        return changed_since_start(error.key or key)
     if isinstance(error, AlreadyExist):
         return key_exists(error.key or key)
     if isinstance(error, Deadlock):
@@ -46,6 +43,11 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     if "GC safe point" in text:
         return SnapshotTooOldError(text, key=key)
     return refused(text, key, 0)
+
+
+def changed_since_start(key: bytes) -> ConflictError:
+    """The error for a write of a key that has a newer version than the transaction can see."""
+    return ConflictError(f"another transaction has changed key {shown(key)} since this one began: {AGAIN}", key=key)
 
 
 def key_exists(key: bytes) -> KeyExistsError:

@@ -12,6 +12,7 @@ from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T, Together
 from flaredb.client.core.txn.key_ranges import Range
+from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.state import Barrier, TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
@@ -56,6 +57,9 @@ class TxnCore(Core):
         self.ranges_refused_until_ms = 0
         """A store has refused a range lock, although the ``features`` allowed it: when to try again."""
 
+        self.latches: LocalLatches | None = None
+        """Set by a driver that runs all plans on one thread. Clients in memory have none."""
+
         self.is_keeping = False
         self.barrier = Barrier()
         self.commits = 0
@@ -80,6 +84,11 @@ class TxnCore(Core):
     def forget_outcome(self, start_ts: int) -> None:
         """Let the next question about a transaction go to its primary."""
         self._finished.pop(start_ts, None)
+
+    def unlatch(self, txn: TxnState) -> None:
+        """Give up the transaction's place at the local latches, if it has one."""
+        if txn.place is not None and self.latches is not None:
+            self.latches.leave(txn.place)
 
     def timestamp(self, deadline_ms: int) -> Plan[int]:
         """Get a new timestamp from PD. Errors: TimeoutError, ConnectionError."""

@@ -1,9 +1,10 @@
 """The attempts of a transaction that is repeated after conflicts.
 
 The first ones follow each other at once. After that it *takes its turn*: before it reads anything it queues for the
-locks of the keys and ranges that it has lost on, so that it cannot lose on them again. If it then loses on something
-else, it locks all that it has used. In an optimistic transaction these locks last only about as long as an attempt
-needs. So one that hangs, or waits for another one that it has started, does not hold up the others.
+locks of the keys and ranges that it has lost on, and of a few keys that each attempt writes, so that it cannot lose on
+them again. If it then loses on something else, it locks all that it has used. In an optimistic transaction these locks
+last only about as long as an attempt needs. So one that hangs, or waits for another one that it has started, does not
+hold up the others.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
+from flaredb.client.core.txn.local_latches import Place
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.range_locks import can_lock_ranges, protect
 from flaredb.client.core.txn.regions import TxnCore, cut_range
@@ -62,6 +64,9 @@ class Repeats:
         """The keys of the last conflicts."""
         self._wanted = NO_RANGES
         """What a turn locks. A range that holds one key only stands for the lock of that key."""
+        self._written: set[bytes] = set()
+        """The keys that the last attempt wrote, if they were few."""
+        self._place: Place | None = None
 
     @property
     def needs_turn(self) -> bool:
@@ -73,6 +78,10 @@ class Repeats:
         """How long ``take_turn`` may wait: a waiter that gave up earlier would lose its place."""
         return (self.until_ms - self._core.now_ms()) / 1000
 
+    def begin(self, txn: TxnState) -> None:
+        """Let an attempt take over the last one's place at the local latches, and keep it after a conflict."""
+        txn.place, txn.is_repeated = self._place, True
+
     def pause(self, error: Exception, txn: TxnState | None = None) -> Plan[None]:
         """Prepare the next attempt. It waits only if there is no reason to expect a better outcome at once.
 
@@ -83,7 +92,9 @@ class Repeats:
         if not isinstance(error, TransactionError) or not error.retryable:
             raise error
         self._lost += 1
+        self._place = None if txn is None else txn.place
         if left_ms <= 0:
+            self._unlatch(txn)
             if isinstance(error, ConflictError | DeadlockError):
                 last = str(error).replace(AGAIN, "nothing was applied")
                 error.args = (f"the deadline passed after conflicts (attempts lost: {self._lost:,}); last: {last}",)
@@ -93,8 +104,13 @@ class Repeats:
         if not self._learn(error, txn, is_slow=left_ms < SLOW_ATTEMPTS * took_ms):
             full_ms = min(RETRY_MS_MIN << min(self._pauses, 10), RETRY_MS_MAX)
             self._pauses += 1
+            self._unlatch(txn)
             yield Wait(max(1, min(left_ms, int(full_ms * self._core.rng.random()))))
         self._began_ms = self._core.now_ms()
+
+    def _unlatch(self, txn: TxnState | None) -> None:
+        if txn is not None:
+            self._core.unlatch(txn)
 
     def explain(self, error: ClientError) -> ClientError:
         """The error to raise for one that ends all attempts. The earlier ones may have used up the time."""
@@ -114,7 +130,9 @@ class Repeats:
         if txn is not None:
             wants_all = is_slow or (had_turn and is_new)
             used += [each for each in _ranges_of(self._core, txn, key) if wants_all or holds(each, key)]
-            used += map(_alone, _keys_of(txn) if wants_all else ())
+            written = set(txn.writes) if len(txn.writes) <= TURN_KEYS_MAX else set()
+            used += map(_alone, _keys_of(txn) if wants_all else written & self._written)
+            self._written = written
         self._wanted = _fewer(self._wanted.plus(sorted(used)))
         return not had_turn or (is_new and self._conflicts <= TURN_KEYS_MAX)
 

@@ -13,6 +13,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.adds import Add, Summing, decimal_sum
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
+from flaredb.client.core.txn.local_latches import Place
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
 from flaredb.client.core.txn.read_set import ReadSet
 from flaredb.client.core.txn.view import Changes, Expiry, ReadView
@@ -172,6 +173,12 @@ class TxnState:
 
     tried_ts: int = 0
     """start_ts of a one-phase commit of the same writes that may have taken effect: the commit goes on with that."""
+
+    place: Place | None = None
+    """Its place at the client's local latches, which may be that of an earlier attempt."""
+
+    is_repeated: bool = False
+    """After a conflict another attempt follows, and takes ``place`` over."""
 
     is_abandoned: bool = False
     """Its caller has left it, or its object was collected: the keeper gives up what it still has."""
