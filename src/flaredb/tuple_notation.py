@@ -9,6 +9,7 @@ import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime
+from itertools import accumulate
 from uuid import UUID
 
 from flaredb.tuples import Key, pack, unpack
@@ -33,6 +34,18 @@ def format_tuple_key(key: bytes) -> str | None:
 
     Nothing in a key says that it is a tuple, so this is a guess. The notation always stands for exactly these bytes.
     """
+    found = _guess(key)
+    return None if found is None else found[2]
+
+
+def part_ends(key: bytes) -> list[int]:
+    """Where the text and each part of the tuple end, in a key that format_tuple_key takes for a tuple; else []."""
+    found = _guess(key)
+    return [] if found is None else list(accumulate((len(pack((part,))) for part in found[1]), initial=found[0]))
+
+
+def _guess(key: bytes) -> tuple[int, Key, str] | None:
+    """Where the tuple begins, its parts, and the key's notation."""
     text = key.decode(errors="surrogateescape")
     if not _NOT_IN_TEXT.search(text):
         return None
@@ -41,7 +54,7 @@ def format_tuple_key(key: bytes) -> str | None:
         with suppress(ValueError):
             parts = unpack(key[at:])
             if pack(parts) == key[at:] and _is_likely(parts, key[at:]):
-                return f"{key[:at]!r}+{_format(parts)}"
+                return at, parts, f"{key[:at]!r}+{_format(parts)}"
     return None
 
 

@@ -33,6 +33,7 @@ COMMANDS: Places = {
     "server": ("flaredb.cli.server_command:server", "run one store"),
     "status": ("flaredb.cli.status.command:status", "show the cluster's health, and what failures it survives"),
     "top": ("flaredb.cli.top.command:top", "watch stores, regions, load and moves live"),
+    "console": ("flaredb.cli.console_command:console", "browse data and see the cluster's health in a web browser"),
     "bench": ("flaredb.cli.bench.command:bench", "measure the speed of a cluster"),
     "doctor": ("flaredb.cli.doctor.command:doctor", "find what is wrong, and how to fix it"),
     "ctl": ("flaredb.cli.ctl.command:ctl", "show a cluster in detail, and give it orders"),

@@ -40,8 +40,10 @@ _TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".
 _HEADERS = {
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
-        "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+        "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
     ),
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
     "Cache-Control": "no-cache",
@@ -63,20 +65,12 @@ class ConsolePages:
         self._overview.stop()
 
     def routes(self) -> Iterator[web.RouteDef]:
-        """The files are read once."""
-        for path in ("/", CONSOLE.rstrip("/"), "/dashboard", "/dashboard/"):
-            yield web.get(path, self.redirect)
-        for name, content in sorted(files_in(FILES).items()):
-            path = CONSOLE if name == "index.html" else f"{CONSOLE}{name}"
-            yield web.get(path, partial(_serve_file, content, _TYPES[Path(name).suffix]))
+        """The page's files, and what it asks about the cluster."""
+        yield from file_routes()
         yield web.get(f"{CONSOLE_DATA}overview", self.overview)
         yield web.get(f"{CONSOLE_DATA}keys", self.keys)
         yield web.get(f"{CONSOLE_DATA}slow", self.slow)
         yield web.get(f"{CONSOLE_DATA}why", self.why)
-
-    async def redirect(self, _request: web.Request) -> web.Response:
-        """Lead from addresses that people try, such as that of TiKV's dashboard, to the console."""
-        return web.Response(status=302, headers={"Location": CONSOLE})
 
     async def overview(self, _request: web.Request) -> web.Response:
         """The verdict, stores with their rates, and moves: as ``flaredb top -o json``."""
@@ -136,6 +130,20 @@ class ConsolePages:
 
     def _pd(self) -> OwnPd:
         return OwnPd(self._api, self._tls, asyncio.get_running_loop())
+
+
+def file_routes() -> Iterator[web.RouteDef]:
+    """The routes of the page's files, which are read once."""
+    for path in ("/", CONSOLE.rstrip("/"), "/dashboard", "/dashboard/"):
+        yield web.get(path, _redirect)
+    for name, content in sorted(files_in(FILES).items()):
+        path = CONSOLE if name == "index.html" else f"{CONSOLE}{name}"
+        yield web.get(path, partial(_serve_file, content, _TYPES[Path(name).suffix]))
+
+
+async def _redirect(_request: web.Request) -> web.Response:
+    """Lead from addresses that people try, such as that of TiKV's dashboard, to the console."""
+    return web.Response(status=302, headers={"Location": CONSOLE})
 
 
 async def _serve_file(body: bytes, content_type: str, _request: web.Request) -> web.Response:

@@ -14,6 +14,7 @@ from flaredb.server.browser_guard import guard
 from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.http_rights import check_rights
 from flaredb.server.observe.prometheus import CONTENT_TYPE
+from flaredb.server.pd.console.browse.at_pd import PdBrowsing
 from flaredb.server.pd.console.pages import ConsolePages
 from flaredb.server.pd.loop import LeadershipLost
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, refusal, refused_by_core
@@ -51,8 +52,10 @@ def make_app(
 ) -> web.Application:
     """Make the HTTP application. It reads from ``api`` and passes calls to the core by ``ask``."""
     policies = policies or PolicyService(api.loop)
+    browsing = PdBrowsing(api, security)
     guards = [
         guard([api.host]),
+        browsing.check_access,
         check_rights(security, PdRights(api.loop).refusal_of_page),
         _explain_refusals,
         relay(api.loop, security.outgoing),
@@ -75,7 +78,8 @@ def make_app(
         app.add_routes(pages.routes())
     console = ConsolePages(api, security.outgoing)
     app.add_routes(console.routes())
-    app.on_shutdown.append(console.stop)
+    app.add_routes([browsing.route()])
+    app.on_shutdown.extend([console.stop, browsing.stop])
     return app
 
 

@@ -5,7 +5,7 @@ import { lead, move, split } from "./orders.js";
 import { byId, count, element, short, size } from "./show.js";
 
 const EXPLAIN_MS = 10_000;
-const MARKS = { led: "leads", held: "follows", lagging: "lags, or gets its data", down: "does not answer" };
+const MARKS = { led: "leader", held: "follower", lagging: "follower that is catching up", down: "not responding" };
 
 let last = []; // the arguments of the last call
 let shown = ""; // what the panel shows, so that it is only replaced if that changes
@@ -35,8 +35,8 @@ export function showChosen(rows, targets, zoom) {
 
 function introduce() {
   return [
-    element("p", {}, "Choose keys on the map to see their region, and to move or split it."),
-    element("p", {}, "The columns at the right are the stores:"),
+    element("p", {}, "Select a row of the map to see its region, and to move or split it."),
+    element("p", {}, "Each column on the right is a store. Its colour shows the store's role in the region:"),
     ...Object.entries(MARKS).map(([name, text]) => element("p", {}, element("i", { className: `key ${name}` }), text)),
   ];
 }
@@ -46,8 +46,8 @@ function describe(rows, region) {
   const facts = [
     ["From", rows[0].start || "the lowest key"],
     ["To", rows[rows.length - 1].end || "the highest key"],
-    ["Holds", `${size(sum("size_bytes"))}, ${count(sum("keys"), "row")}`],
-    ["Now", `${short(sum("reads_per_s"))} rows read/s, ${short(sum("writes_per_s"))} written/s`],
+    ["Size", `${size(sum("size_bytes"))}, ${count(sum("keys"), "row")}`],
+    ["Traffic", `${short(sum("reads_per_s"))} rows read/s, ${short(sum("writes_per_s"))} written/s`],
   ];
   return [
     element("h3", {}, region ? `Region ${region}` : count(sum("regions"), "region")),

@@ -1,4 +1,9 @@
-// Requests to PD. All addresses are relative to this page, so nothing is ever loaded from elsewhere.
+// Requests to PD, or to `flaredb console`. All addresses are relative to this page, so nothing is loaded from elsewhere.
+
+import { authorization } from "./login.js";
+
+/** True on the page of `flaredb console`, which has no admin actions. */
+export const isReadOnly = () => "Authorization" in authorization();
 
 /** Ask PD for JSON. Errors: Error with PD's sentence. */
 export async function ask(path) {
@@ -16,12 +21,18 @@ export async function order(method, path, body = {}) {
   return await exchange(`/pd/api/v1${path}`, { method, headers, body: JSON.stringify(body) });
 }
 
+/** Ask for keys or values. `request` is JSON. */
+export async function browse(request) {
+  return await exchange("browse", { method: "POST", headers: { "Content-Type": "application/json" }, body: request });
+}
+
 async function exchange(path, options) {
   let answer;
   try {
-    answer = await fetch(path, { ...options, cache: "no-store", signal: AbortSignal.timeout(60_000) });
+    const headers = { ...options.headers, ...authorization() };
+    answer = await fetch(path, { ...options, headers, cache: "no-store", signal: AbortSignal.timeout(60_000) });
   } catch {
-    throw new Error("PD does not answer");
+    throw new Error(isReadOnly() ? "flaredb console does not answer: start it again, and open its new link" : "PD does not answer");
   }
   const text = await answer.text();
   if (!answer.ok) {

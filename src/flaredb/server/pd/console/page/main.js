@@ -44,7 +44,7 @@ function showVerdict(view) {
 }
 
 function showTrouble(error) {
-  const since = heardAt ? ` This is how it was at ${clock(heardAt / 1000)}.` : "";
+  const since = heardAt ? ` The page shows the state at ${clock(heardAt / 1000)}.` : "";
   byId("trouble").textContent = `${error.message}.${since}`;
   byId("trouble").hidden = false;
   byId("verdict").className = "unknown";

@@ -11,7 +11,7 @@ const ENDED_MAX = 8;
 export function showMoves(moving) {
   const list = byId("moves");
   showList(list, moving.operators, (move) => `${move.region_id} ${move.name}`, makeMove);
-  list.dataset.empty = "Nothing moves.";
+  list.dataset.empty = "No region is being moved or split.";
 }
 
 export async function startEnded() {
@@ -53,7 +53,7 @@ function makeMove(move) {
 function cancel(move) {
   return confirm({
     title: `Cancel the move of region ${move.region_id}`,
-    text: [`PD gives up "${move.brief}". If the region still needs it, PD plans it again.`],
+    text: [`PD cancels "${move.brief}". If the region still needs it, PD plans it again.`],
     verb: "Cancel it",
     command: `flaredb ctl operator remove ${move.region_id}`,
     act: () => order("DELETE", `/operators/${move.region_id}`),

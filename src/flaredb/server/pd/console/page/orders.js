@@ -1,6 +1,6 @@
 // Orders to PD, each behind a question that says what will happen and the same order as a command.
 
-import { order } from "./data.js";
+import { isReadOnly, order } from "./data.js";
 import { byId, element, say } from "./show.js";
 
 /**
@@ -16,6 +16,8 @@ export async function confirm({ title, text, verb, command, act }) {
   show();
   dialog.oninput = show;
   dialog.querySelector(".strong").textContent = verb;
+  dialog.querySelector(".strong").hidden = isReadOnly();
+  byId("read-only").hidden = !isReadOnly();
   dialog.returnValue = "no";
   dialog.showModal();
   await new Promise((resolve) => dialog.addEventListener("close", resolve, { once: true }));
@@ -24,7 +26,7 @@ export async function confirm({ title, text, verb, command, act }) {
   }
   try {
     await act();
-    say(`${title}: PD has the order.`);
+    say(`${title}: PD has accepted the request.`);
   } catch (error) {
     say(error.message, true);
   }

@@ -1,0 +1,1 @@
+"""The console's data browser (ADR 78)."""

@@ -1,0 +1,259 @@
+// The data browser. The address after "#" holds all of its state; browsers send that part to no server.
+// Keys and values arrive as finished text, so nothing here decodes or parses them.
+
+import { browse } from "./data.js";
+import { byId, element, size } from "./show.js";
+
+const part = (id, selector) => byId(id).querySelector(selector);
+const state = () => Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
+const number = (amount) => amount.toLocaleString("en");
+const keys = (amount) => `${number(amount)} key${amount === 1 ? "" : "s"}`;
+
+/** The address of the present view with some changes. Empty fields are left out. */
+function address(changes, from = state()) {
+  return `#${new URLSearchParams(Object.entries({ ...from, ...changes }).filter(([, value]) => value))}`;
+}
+
+const addressOfPrefix = (prefix, raw = state().raw) => address({ raw, prefix }, {});
+
+/** Let a link change some fields of the view as it is when the link is used. Without `changes` it is disabled. */
+function lead(link, changes) {
+  link.changes = changes;
+  if (changes) {
+    link.href = address(changes);
+  } else {
+    link.removeAttribute("href");
+  }
+  return link;
+}
+
+function showPager(id, targets) {
+  const links = [...part(id, ".pager").children];
+  const focused = links.indexOf(document.activeElement);
+  links.forEach((link, at) => lead(link, targets[at] || null));
+  part(id, ".pager").hidden = !targets.some(Boolean);
+  if (focused >= 0 && !targets[focused]) {
+    (links.find((link) => link.changes) ?? part(id, "h2")).focus();
+  }
+}
+
+function showRows(id, rows) {
+  const hadFocus = part(id, "tbody").contains(document.activeElement);
+  part(id, "tbody").replaceChildren(...rows);
+  part(id, "table").hidden = !rows.length;
+  if (hadFocus) {
+    part(id, "h2").focus();
+  }
+}
+
+function press(id, value) {
+  for (const button of byId(id).children) {
+    button.setAttribute("aria-pressed", button.value === value);
+  }
+}
+
+function timeLeft(seconds) {
+  const [length, unit] = [[86_400, "days"], [3_600, "h"], [60, "min"]].find(([each]) => seconds >= 2 * each) ?? [1, "s"];
+  return `${number(Math.max(0, Math.round(seconds / length)))} ${unit}`;
+}
+
+/** Make a function that fills a part of the page. It has one request under way at most, and shows only the newest. */
+function loader(id, show, clear) {
+  let wanted = "null";
+  let isLoading = false;
+  return async (request, again = false) => {
+    if (JSON.stringify(request) === wanted && !again) {
+      return;
+    }
+    wanted = JSON.stringify(request);
+    if (isLoading) {
+      return;
+    }
+    isLoading = true;
+    byId(id).setAttribute("aria-busy", true);
+    let asked, answer;
+    do {
+      asked = wanted;
+      answer = asked === "null" ? null : await browse(asked).catch((error) => error);
+    } while (asked !== wanted);
+    isLoading = false;
+    byId(id).setAttribute("aria-busy", false);
+    byId(id).problem = answer instanceof Error ? answer.message : "";
+    part(id, ".note").replaceChildren();
+    if (answer === null || answer instanceof Error) {
+      clear(byId(id).problem);
+    } else {
+      show(answer);
+    }
+    const problem = byId("keys").problem || byId("sizes").problem;
+    Object.assign(byId("problem"), { textContent: problem, hidden: !problem });
+    document.querySelector(".panes").hidden = Boolean(byId("keys").problem);
+  };
+}
+
+function showKeys({ rows, earlier, later, other_kind_has_keys }) {
+  const { prefix, raw } = state();
+  showRows("keys", rows.map(keyRow));
+  const page = (after, backward) => ({ after, backward });
+  showPager("keys", [
+    (earlier || (later && !rows.length)) && page(),
+    earlier && rows.length && page(rows[0].name, "1"),
+    later && rows.length && page(rows.at(-1).name),
+    later && page("", "1"),
+  ]);
+  const note = part("keys", ".note");
+  if (!rows.length) {
+    const none = prefix ? "No key starts with this prefix." : raw ? "There is no raw data." : "The database is empty.";
+    note.append(earlier || later ? "There are no more keys." : none);
+  }
+  if (other_kind_has_keys) {
+    const text = raw ? "The database has keys here." : "There is raw data here.";
+    note.append(" ", element("a", { href: addressOfPrefix(prefix, raw ? "" : "1") }, text));
+  }
+}
+
+function keyRow(row) {
+  const isRead = "value" in row;
+  return element(
+    "tr",
+    {},
+    element("td", { className: "data" }, lead(element("a", {}, row.label), { key: row.name })),
+    element("td", { className: isRead ? "data" : "dim" }, isRead ? row.value : "open the key to see its value"),
+    element("td", { className: "number spare" }, isRead ? size(row.size) : ""),
+    element("td", { className: row.ttl_s === null ? "number dim" : "number" }, !isRead ? "" : row.ttl_s === null ? "never" : timeLeft(row.ttl_s)),
+  );
+}
+
+function showSizes({ total, rows, later }) {
+  const isEstimate = "size" in total;
+  const counted = total.has_more ? `More than ${keys(total.keys)}.` : `${keys(total.keys)}.`;
+  byId("total").textContent = isEstimate ? `About ${keys(total.keys)}, ${size(total.size)}.` : counted;
+  byId("count").hidden = !total.keys || !(isEstimate || total.has_more);
+  showRows("sizes", rows.map((row) => sizeRow(row, total)));
+  showPager("sizes", [state().sizes_after && { sizes_after: "" }, later && { sizes_after: rows.at(-1).name }]);
+  if (rows.length) {
+    part("sizes", ".note").textContent = isEstimate
+      ? "Estimated from a sample. Sizes are those of keys and values, before compression."
+      : "There is no size estimate for this data, so only keys are counted.";
+  }
+}
+
+function sizeRow(row, total) {
+  const share = element("i");
+  share.style.width = `${Math.min(100, (100 * row.size) / (total.size || 1))}%`;
+  const meter = element("span", { className: "meter" }, element("span", {}, size(row.size)), element("b", {}, share));
+  return element(
+    "tr",
+    {},
+    element("td", { className: "data" }, element("a", { href: addressOfPrefix(row.name) }, row.label)),
+    element("td", { className: "number" }, `${row.has_more ? "over " : ""}${number(row.keys)}`),
+    element("td", { className: "number" }, "size" in row ? meter : "–"),
+  );
+}
+
+async function count() {
+  const { raw, prefix } = state();
+  const asked = addressOfPrefix(prefix);
+  if (byId("count").isCounting) {
+    return;
+  }
+  byId("count").isCounting = true;
+  byId("total").textContent = "Counting …";
+  const said = await browse(JSON.stringify({ show: "count", raw: Boolean(raw), prefix })).then(
+    (answer) => `Exactly ${keys(answer.keys)}.`,
+    (error) => `Not counted: ${error.message}.`,
+  );
+  byId("count").isCounting = false;
+  if (asked === addressOfPrefix(state().prefix)) {
+    byId("total").textContent = said;
+  }
+}
+
+function showValue(value) {
+  if (!value.pieces) {
+    clearValue("This key has no value. It may have been deleted, or have expired.");
+    byId("value-key").textContent = value.key;
+    return;
+  }
+  byId("value-key").textContent = value.key;
+  const facts = [
+    value.size < 1000 ? size(value.size) : `${size(value.size)} (${number(value.size)} bytes)`,
+    value.ttl_s === null ? "never expires" : `expires in ${timeLeft(value.ttl_s)}`,
+    value.parts > 1 && `part ${value.part + 1} of ${value.parts}`,
+  ];
+  byId("value-facts").textContent = facts.filter(Boolean).join(" · ");
+  press("form", value.form);
+  const [hasEarlier, hasLater] = [value.part > 0, value.part + 1 < value.parts];
+  const targets = [hasEarlier && 0, hasEarlier && value.part - 1, hasLater && value.part + 1, hasLater && value.parts - 1];
+  showPager("value", targets.map((target) => target !== false && { part: target }));
+  const escapes = value.pieces.length > 1 ? "Highlighted escapes stand for invisible characters, or bytes that are not UTF-8." : "";
+  part("value", ".note").textContent = `${value.note} ${escapes}`.trim();
+  const text = part("value", "pre");
+  text.replaceChildren(...value.pieces.map((piece, at) => (at % 2 ? element("mark", {}, piece) : piece)));
+  text.classList.toggle("hex", value.form === "hex");
+  text.scrollTo(0, 0);
+}
+
+function clearValue(note) {
+  byId("value-key").textContent = "Value";
+  byId("value-facts").textContent = "";
+  part("value", ".note").textContent = note;
+  part("value", "pre").replaceChildren();
+  showPager("value", []);
+}
+
+const loadKeys = loader("keys", showKeys, () => showRows("keys", []));
+const loadValue = loader("value", showValue, clearValue);
+const loadSizes = loader("sizes", showSizes, () => {
+  showSizes({ total: { keys: 0 }, rows: [] });
+  byId("total").textContent = "";
+});
+
+function show(again = false) {
+  const view = state();
+  const [raw, prefix] = [Boolean(view.raw), view.prefix ?? ""];
+  press("kind", raw ? "1" : "");
+  byId("prefix").value = prefix;
+  Object.assign(byId("all"), { href: addressOfPrefix(""), hidden: !prefix });
+  for (const link of document.querySelectorAll("a[href]")) {
+    if (link.changes) {
+      lead(link, link.changes);
+    }
+  }
+  loadKeys({ show: "keys", raw, prefix, after: view.after, backward: Boolean(view.backward) }, again);
+  loadSizes({ show: "prefixes", raw, prefix, after: view.sizes_after }, again);
+  loadValue(view.key ? { show: "value", raw, key: view.key, form: view.form, part: Number(view.part) || 0 } : null);
+  if (!view.key) {
+    byId("value").close();
+  } else if (!byId("value").open) {
+    byId("value").showModal();
+  }
+}
+
+/** Go to an address, and load the data again even if it is the present one. */
+function go(hash) {
+  if (hash !== address({})) {
+    history.pushState(null, "", hash);
+  }
+  show(true);
+}
+
+byId("search").onsubmit = (event) => {
+  event.preventDefault();
+  go(addressOfPrefix(byId("prefix").value));
+};
+for (const button of byId("kind").children) {
+  button.onclick = () => go(addressOfPrefix(state().prefix, button.value));
+}
+for (const button of byId("form").children) {
+  button.onclick = () => (location.hash = address({ form: button.value, part: "" }));
+}
+byId("count").onclick = count;
+byId("close").onclick = () => byId("value").close();
+byId("value").onclose = () => {
+  if (state().key && !byId("value").open) {
+    location.hash = address({ key: "", form: "", part: "" }).replace(/^#$/, "#prefix="); // "#" would scroll to the top
+  }
+};
+addEventListener("hashchange", () => show());
+show();
