@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -84,7 +85,8 @@ async def serving(
         try:
             await web.TCPSite(runner, HOST, port).start()
         except OSError as error:
-            raise ConfigError(f"cannot listen on port {port}: {error.strerror}; choose another with --port") from error
+            reason = os.strerror(error.errno or 0)
+            raise ConfigError(f"cannot listen on port {port} ({reason}): choose another with --port") from error
         logins.renew()
         yield
     finally:

@@ -33,7 +33,7 @@ VALUES_AT_ONCE = 4
 PAGE_PREFIXES = 20
 PREFIXES_S = 3.0
 RAW_COUNT_MAX = 1_000
-LABEL_CHARACTERS = 300
+LABEL_CHARACTERS = 200
 
 
 class Request(msgspec.Struct, forbid_unknown_fields=True):
@@ -180,4 +180,6 @@ def _named(label: str, key: bytes) -> dict[str, Any]:
 
 
 def _cut(label: str) -> str:
-    return label if len(label) <= LABEL_CHARACTERS else f"{label[:LABEL_CHARACTERS]}…"
+    """Without its middle if it is long, because neighbouring keys differ at their ends."""
+    kept = LABEL_CHARACTERS // 4
+    return label if len(label) <= LABEL_CHARACTERS else f"{label[:kept]}…{label[-kept:]}"

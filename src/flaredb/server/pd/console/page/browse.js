@@ -9,6 +9,11 @@ const state = () => Object.fromEntries(new URLSearchParams(location.hash.slice(1
 const number = (amount) => amount.toLocaleString("en");
 const keys = (amount) => `${number(amount)} key${amount === 1 ? "" : "s"}`;
 
+const RIGHT_TO_LEFT = /((?:[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}] ?)+(?<! ))/u;
+
+/** Nodes for a text. Hebrew or Arabic words are isolated, or they would change places with the digits after them. */
+const inOrder = (text) => text.split(RIGHT_TO_LEFT).map((run, at) => (at % 2 ? element("bdi", {}, run) : run));
+
 /** The address of the present view with some changes. Empty fields are left out. */
 function address(changes, from = state()) {
   return `#${new URLSearchParams(Object.entries({ ...from, ...changes }).filter(([, value]) => value))}`;
@@ -117,8 +122,8 @@ function keyRow(row) {
   return element(
     "tr",
     {},
-    element("td", { className: "data" }, lead(element("a", {}, row.label), { key: row.name })),
-    element("td", { className: isRead ? "data" : "dim" }, isRead ? row.value : "open the key to see its value"),
+    element("td", { className: "data" }, lead(element("a", {}, ...inOrder(row.label)), { key: row.name })),
+    element("td", { className: isRead ? "data" : "dim" }, ...inOrder(row.value ?? "open the key to see its value")),
     element("td", { className: "number spare" }, isRead ? size(row.size) : ""),
     element("td", { className: row.ttl_s === null ? "number dim" : "number" }, !isRead ? "" : row.ttl_s === null ? "never" : timeLeft(row.ttl_s)),
   );
@@ -145,7 +150,7 @@ function sizeRow(row, total) {
   return element(
     "tr",
     {},
-    element("td", { className: "data" }, element("a", { href: addressOfPrefix(row.name) }, row.label)),
+    element("td", { className: "data" }, element("a", { href: addressOfPrefix(row.name) }, ...inOrder(row.label))),
     element("td", { className: "number" }, `${row.has_more ? "over " : ""}${number(row.keys)}`),
     element("td", { className: "number" }, "size" in row ? meter : "–"),
   );
@@ -172,10 +177,10 @@ async function count() {
 function showValue(value) {
   if (!value.pieces) {
     clearValue("This key has no value. It may have been deleted, or have expired.");
-    byId("value-key").textContent = value.key;
+    byId("value-key").replaceChildren(...inOrder(value.key));
     return;
   }
-  byId("value-key").textContent = value.key;
+  byId("value-key").replaceChildren(...inOrder(value.key));
   const facts = [
     value.size < 1000 ? size(value.size) : `${size(value.size)} (${number(value.size)} bytes)`,
     value.ttl_s === null ? "never expires" : `expires in ${timeLeft(value.ttl_s)}`,
@@ -189,7 +194,7 @@ function showValue(value) {
   const escapes = value.pieces.length > 1 ? "Highlighted escapes stand for invisible characters, or bytes that are not UTF-8." : "";
   part("value", ".note").textContent = `${value.note} ${escapes}`.trim();
   const text = part("value", "pre");
-  text.replaceChildren(...value.pieces.map((piece, at) => (at % 2 ? element("mark", {}, piece) : piece)));
+  text.replaceChildren(...value.pieces.flatMap((piece, at) => (at % 2 ? element("mark", {}, piece) : inOrder(piece))));
   text.classList.toggle("hex", value.form === "hex");
   text.scrollTo(0, 0);
 }
