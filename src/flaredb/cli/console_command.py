@@ -52,6 +52,8 @@ async def _serve(session: Session, directory: Directory | None, port: int) -> No
     from flaredb.server.pd.console.standalone import serving
     from flaredb.status.pd_http import Pd
 
+    intro = "Open this link in a browser. It works once. Ctrl-C stops the console."
+
     async def find_pd() -> Pd:
         if directory is None:
             return session.pd
@@ -63,7 +65,6 @@ async def _serve(session: Session, directory: Directory | None, port: int) -> No
         echo(f"{intro}\n  {link}")
         intro = "A browser has logged in. For another one, use this link:"
 
-    intro = "Open this link in a browser. It works once. Ctrl-C stops the console."
     client = Client(options=directory.client_options(ClientOptions())) if directory else Client(session.location)
     async with client, serving(client, find_pd, port, announce):
         await asyncio.Event().wait()

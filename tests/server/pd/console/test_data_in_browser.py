@@ -47,10 +47,12 @@ async def test_a_directory_is_browsed_with_the_keyboard(browser: Browser, tmp_pa
         await db.put_many({b"stock/%03d" % number: b"5" for number in range(120)})
         await db.put(MARKUP.encode(), f'{{"id":12345678901234567890123,"a":"{MARKUP}\u202e"}}'.encode())
         await db.put("a\u202e".encode() + b"\xff" * 8000, b"x" * (8 * 1024 * 1024))
+        await db.put("b/שלום/1".encode(), b"")
         await browser.open(console.link)
         await browser.until(f"{KEYS}.length == 50")
         assert await browser.run("location.hash + document.cookie") == ""
         assert (await browser.run(KEYS))[0] == MARKUP
+        assert await browser.run("document.querySelector('#keys bdi').textContent") == "שלום"
 
         await tab_to(browser, MARKUP)
         await browser.until(VALUE)
