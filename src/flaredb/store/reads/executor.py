@@ -199,7 +199,7 @@ class ReadExecutor:
         answer = get_few(command, self._engine) if type(command) is KvBatchGet and peer.spans is None else None
         if answer is None:
             return False
-        size_bytes = sum([len(key) + len(value) for key, value in answer.pairs])  # type: ignore[arg-type]
+        size_bytes = sum([len(key) + len(value) for key, value in answer.pairs if type(value) is bytes])
         peer.stats.traffic.keys_read += len(answer.pairs)
         peer.stats.traffic.bytes_read += size_bytes
         self._left_bytes -= size_bytes + FEW_KEYS * GET_BYTES

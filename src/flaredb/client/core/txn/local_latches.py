@@ -43,7 +43,7 @@ class LocalLatches:
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self._now_ms = now_ms
-        self._queues: dict[bytes, deque[Place]] = {}
+        self._queues: dict[bytes, list[Place]] = {}
         self._woken: deque[Group] = deque()
         self._is_waking = False
         self._commits: dict[bytes, int] = {}
@@ -59,7 +59,7 @@ class LocalLatches:
         for key in wanted:
             queue = self._queues.get(key)
             if queue is None:
-                self._queues[key] = deque((place,))
+                self._queues[key] = [place]
             else:
                 queue.append(place)
                 place.blocked_at += 1
@@ -90,7 +90,7 @@ class LocalLatches:
             elif queue[0] is not place:
                 queue.remove(place)
             else:
-                queue.popleft()
+                del queue[0]
                 self._advance(queue[0])
         if self._woken and not self._is_waking:
             self._wake()
