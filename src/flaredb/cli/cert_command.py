@@ -93,7 +93,7 @@ def create_client(name: str, certs_dir: Path, out: Path | None, days: int | None
     certificates.create_client(
         directory, name, days=days or certificates.CLIENT_DAYS, ca_directory=certs_dir, overwrite=overwrite
     )
-    echo(f"{directory / f'client.{name}.crt'} and {directory / f'client.{name}.key'} are made")
+    echo(f"{directory / f'client.{name}.crt'} and {directory / f'client.{name}.key'} were created")
 
 
 @cert.command("list", cls=PrintingCommand, short_help="what the certificates in a directory say")
