@@ -36,7 +36,7 @@ COMMANDS: Places = {
     "console": ("flaredb.cli.console_command:console", "browse data and see the cluster's health in a web browser"),
     "bench": ("flaredb.cli.bench.command:bench", "measure the speed of a cluster"),
     "doctor": ("flaredb.cli.doctor.command:doctor", "find what is wrong, and how to fix it"),
-    "ctl": ("flaredb.cli.ctl.command:ctl", "show a cluster in detail, and give it orders"),
+    "ctl": ("flaredb.cli.ctl.command:ctl", "inspect and manage a cluster in detail"),
     "backup": ("flaredb.cli.backup.command:backup", "back a cluster up while it serves, and restore it"),
     "disk": ("flaredb.cli.disk.command:disk", "read and repair the directory of a stopped store"),
     "cert": ("flaredb.cli.cert_command:cert", "make certificates for TLS"),
@@ -99,9 +99,9 @@ def cli(context: click.Context) -> None:
     """FlareDB: a transactional key-value database that starts as a directory and grows into a cluster.
 
     \b
-      flaredb kv put hello world --db ./shop    write to the database in ./shop, and create it if necessary
+      flaredb kv put hello world --db ./shop    create a database and write a key
       flaredb shell --db ./shop                 read and write it interactively
-      flaredb grow ./shop                       turn it into a cluster of three nodes
+      flaredb grow ./shop                       turn it into three nodes
       flaredb status --db ./shop                check its health
 
     Programs open the same database with flaredb.open("./shop"). In place of the directory, both take the URL of a

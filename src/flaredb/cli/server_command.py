@@ -54,7 +54,7 @@ PLACES = {
 def server(context: click.Context, /, config: Path | None, processes: int | None, **flags: Any) -> int:
     """Run one store until SIGTERM.
 
-    With --processes several, each one port further on than the last, in DIR/store-1, DIR/store-2 ... They have the
+    With --processes, run several stores on consecutive ports, in DIR/store-1, DIR/store-2 and so on. They have the
     label host, so that the replicas of a region are on different machines if there are any. A store that ends is
     started again.
     """

@@ -114,7 +114,7 @@ def test_the_result_says_whether_there_are_doubts(stored, export, tmp_path):
 def test_what_is_left_out_is_named(export):
     assert "use --cf lock" in export([version(b"k"), ("default", b"a", b"1"), ("lock", b"l", b"1")])[1]
     pairs, said = export([], "--cf", "default")
-    assert (pairs, "not exported: transactional keys" in said) == ({"a": "1"}, True)
+    assert (pairs, "not exported: database keys" in said) == ({"a": "1"}, True)
     assert export([], "--txn")[0] == {"k": "old"}
 
 

@@ -17,7 +17,7 @@ _HERE = "flaredb.cli.backup"
         "create": (f"{_HERE}.create:create", "back up all data, as of one moment"),
         "list": (f"{_HERE}.look:list_backups", "the backups of a place"),
         "show": (f"{_HERE}.look:show", "one backup: when, what, how much"),
-        "verify": (f"{_HERE}.look:verify", "read a backup and check every sum"),
+        "verify": (f"{_HERE}.look:verify", "read a backup and verify its checksums"),
         "restore": (f"{_HERE}.restore:restore", "write a backup into a cluster"),
     },
 )

@@ -27,7 +27,7 @@ from flaredb.status.pd_http import PdRefused, PdUnreachable
 @click.option(
     "--rate",
     metavar="SIZE",
-    help="read at most so much a second, such as 50MiB; by default a quarter of the full speed",
+    help="read at most this much per second, such as 50MiB; by default a quarter of the full speed",
 )
 @click.option(
     "--keep",

@@ -130,7 +130,7 @@ def _summary(manifest: Manifest) -> dict[str, Any]:
 @click.argument("backup_id", metavar="[ID]", default="")
 @pass_session
 def verify(session: Session, place: str, backup_id: str) -> None:
-    """Read a backup, by default the newest, and check every sum. Needs no cluster. Exit status 65 if it is damaged.
+    """Verify the checksums of a backup, by default the newest. Needs no cluster. Exit status 65 if it is damaged.
 
     The continuous backup is read, too: all of it, or with ID what follows that backup.
     """

@@ -61,7 +61,7 @@ class _Moment(click.ParamType[Moment]):
     "--as-of",
     metavar="TIME",
     type=_Moment(),
-    help="transactional data only, as it was then, such as 2026-12-24T18:30:00Z or a snapshot's timestamp; "
+    help="the database only, as it was then, such as 2026-12-24T18:30:00Z or a snapshot's timestamp; "
     "latest: the newest that PLACE has of all data",
 )
 @click.option("--into-prefix", type=PREFIX, metavar="KEY", help="write the keys with this in place of their --prefix")
@@ -91,9 +91,9 @@ def restore(
     The range must be empty, or be replaced. Other ranges may be in use meanwhile. Clients should not use the range
     before the command ends: rows appear one after the other.
 
-    --as-of restores transactional data as of any moment in a window of the continuous backup; "backup list" shows them.
+    --as-of restores the database as of any moment in a window of the continuous backup; "backup list" shows them.
     A backup also has the moments of its last gc-life-time, by default 10 minutes; "backup show" says since when. Raw
-    data is only in periodic backups, so it is left alone then. "--as-of latest" restores both: transactional data as of
+    data is only in periodic backups, so it is left alone then. "--as-of latest" restores both: the database as of
     the end of the last window, and raw data from that window's newest backup.
     """
     low, high = bounds_of(bounds)

@@ -13,7 +13,10 @@ from flaredb.cli.terminal import echo
 @click.command("check")
 @click.argument("files", metavar="FILE...", type=click.Path(path_type=Path), nargs=-1, required=True)
 @click.option(
-    "--for", "kind", type=click.Choice(("store", "pd")), help="whose files they are  [default: by their keys]"
+    "--for",
+    "kind",
+    type=click.Choice(("store", "pd")),
+    help="the process that the files are for  [default: by their keys]",
 )
 def check(files: tuple[Path, ...], kind: str | None) -> int:
     """Check files: every key must be known, every value allowed, and no two may contradict each other.

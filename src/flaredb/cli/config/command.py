@@ -20,5 +20,5 @@ _HERE = "flaredb.cli.config"
 def config() -> None:
     """Look at configuration files of stores and PD, without starting anything.
 
-    What a running PD has in force, and may be changed: flaredb ctl config.
+    To see and change the settings of a running PD, use `flaredb ctl config`.
     """

@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 @click.command("show", cls=PrintingCommand)
 @click.argument("path", metavar="[FILE]", type=click.Path(path_type=Path), required=False)
 @click.option(
-    "--for", "kind", type=click.Choice(("store", "pd")), help="whose  [default: by FILE's keys, else a store's]"
+    "--for", "kind", type=click.Choice(("store", "pd")), help="the process  [default: by FILE's keys, else a store's]"
 )
 @click.option("--profile", metavar="NAME", help="as `flaredb server --profile NAME`")
-@click.option("--diff", is_flag=True, help="only what is not as by default")
+@click.option("--diff", is_flag=True, help="only settings that differ from their defaults")
 @pass_session
 def show(session: Session, path: Path | None, kind: str | None, profile: str | None, diff: bool) -> None:
     """Every setting that a server would run with, given this file, and where its value comes from."""

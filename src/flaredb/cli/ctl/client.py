@@ -28,7 +28,7 @@ def client() -> None:
 @client.command("show")
 @pass_session
 def show_clients(session: Session) -> None:
-    """The busiest clients of the last seconds, summed over all stores, and all limits, which hold at each store."""
+    """Show the busiest clients and all limits. Rates are sums over all stores; limits apply to each store."""
     pd = session.pd
     limits = {each.pop("client"): each for each in pd.get("/client-limits")}
     pages = ask_stores(status_addresses(list_stores(pd), pd.hosts), "/clients", pd.tls)
@@ -75,7 +75,7 @@ def limit_client(session: Session, name: str, requests: int | None, size_bytes: 
 @click.argument("name")
 @pass_session
 def unlimit_client(session: Session, name: str) -> int:
-    """End the limit of NAME."""
+    """Remove the limit of NAME."""
     return _change(session, "lift", {"client": name}, f"{name} is no longer limited")
 
 

@@ -39,10 +39,10 @@ def cluster_status(session: Session) -> None:
     session.show(answer.raw, Facts(pairs))
 
 
-@click.command(cls=CommonCommand, short_help="whether PD's members are well")
+@click.command(cls=CommonCommand, short_help="whether PD's members are healthy")
 @pass_session
 def health(session: Session) -> int:
-    """Whether PD's members are well; exit status 1 if one is not."""
+    """Whether PD's members are healthy; exit status 1 if one is not."""
     answer = session.pd.health()
     table = Table([Column("id", True), Column("name"), Column("address"), Column("health")])
     for item in answer:

@@ -11,13 +11,13 @@ _HERE = "flaredb.cli.ctl"
 
 @click.group(
     cls=LazyGroup,
-    short_help="show a cluster in detail, and give it orders",
+    short_help="inspect and manage a cluster in detail",
     context_settings={"help_option_names": ["-h", "--help"]},
     places={
         "store": (f"{_HERE}.store:store", "stores: show, drain, label, limit"),
         "region": (f"{_HERE}.region:region", "regions: show, find by key, split, check"),
         "operator": (f"{_HERE}.operator:operator", "moves under way: show, add, remove"),
-        "scheduler": (f"{_HERE}.scheduler:scheduler", "who orders moves: show, add, remove, pause"),
+        "scheduler": (f"{_HERE}.scheduler:scheduler", "schedulers that balance the cluster: show, add, remove, pause"),
         "config": (f"{_HERE}.config:config", "settings: show, set"),
         "rights": (f"{_HERE}.rights:rights", "rights by prefix: show, grant, revoke, enable"),
         "client": (f"{_HERE}.client:client", "clients: show the busiest, limit, unlimit"),
@@ -27,15 +27,15 @@ _HERE = "flaredb.cli.ctl"
         "cluster": (f"{_HERE}.cluster:cluster", "the cluster's id and size"),
         "member": (f"{_HERE}.member:member", "the members of PD: show, add, delete, leader"),
         "pd": (f"{_HERE}.pd_backup:pd", "back up what only PD knows"),
-        "health": (f"{_HERE}.cluster:health", "whether PD's members are well"),
+        "health": (f"{_HERE}.cluster:health", "whether PD's members are healthy"),
         "ping": (f"{_HERE}.cluster:ping", "how long PD takes to answer"),
         "ready": (f"{_HERE}.cluster:ready", "whether a process serves"),
     },
 )
 def ctl() -> None:
-    """Look at a cluster and give it orders, as pd-ctl does.
+    """Inspect and manage a cluster, as pd-ctl does.
 
-    Tables on a terminal, tab-separated values with a line of headings in a pipe, JSON with -o json. Keys are written as
-    text, b'...', hex:00ff or b64:AP8=. The exit status is 0 only if what was asked for was done. There is no
-    interactive mode: call it once for each order.
+    It prints tables on a terminal, tab-separated values with a header row into a pipe, and JSON with -o json. Keys are
+    written as text, b'...', hex:00ff or b64:AP8=. The exit status is 0 only if what was asked for was done. There is no
+    interactive mode: run it once for each command.
     """

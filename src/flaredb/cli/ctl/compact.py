@@ -25,7 +25,7 @@ def compact(session: Session, store_ids: tuple[int, ...]) -> int:
     """Rewrite all files of these stores, or of all, one store after the other; exit status 1 if one fails.
 
     Stores do this by themselves for files of which a third is deleted. They serve meanwhile, and leave out files for
-    which the disk has no room. Old versions of transactional data stay until gc-life-time has passed. Ctrl-C does not
+    which the disk has no room. Old versions in the database stay until gc-life-time has passed. Ctrl-C does not
     stop the store that has begun.
     """
     named = [session.pd.store(store_id) for store_id in dict.fromkeys(store_ids)]

@@ -1,4 +1,4 @@
-"""``flaredb ctl config``: PD's settings that may change while it runs."""
+"""``flaredb ctl config``: Show and change the settings of a running PD."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NAME_LISTS = ("leader-zones", "location-labels")
 
 @click.group(cls=CommonGroup, short_help="settings: show, set")
 def config() -> None:
-    """PD's settings that may change while it runs."""
+    """Show and change the settings of a running PD."""
 
 
 @config.command("show")
@@ -44,7 +44,7 @@ def show_config(session: Session, section: str) -> None:
 @click.argument("value")
 @pass_session
 def set_config(session: Session, name: str, value: str) -> None:
-    """Change a setting, such as region-schedule-limit 8. It is kept over a restart."""
+    """Change a setting, such as region-schedule-limit 8. The change survives a restart."""
     session.say(session.pd.post("/config", {name: value if name.endswith(NAME_LISTS) else _number_or_text(value)}))
     if name.replace("_", "-").endswith("backup-window") and set(value) & set("123456789"):
         if not session.pd.get(SECTIONS["schedule"]).get("backup-place"):

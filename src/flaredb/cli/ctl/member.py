@@ -21,7 +21,7 @@ def member() -> None:
 @member.command("show")
 @pass_session
 def show(session: Session) -> None:
-    """All members, whether they are well, and which of them leads."""
+    """All members, whether they are healthy, and which of them leads."""
     answer = session.pd.members()
     well = {item.id for item in session.pd.health() if item.is_well}
     table = Table(
@@ -79,13 +79,13 @@ def delete(session: Session, kind: str, value: str, yes: bool) -> None:
 @click.argument("priority", type=int)
 @pass_session
 def leader_priority(session: Session, name: str, priority: int) -> None:
-    """Prefer a member as leader: the one that runs and has the highest number leads; 0 by default."""
+    """Prefer a member as leader. The running member with the highest priority leads; the default is 0."""
     session.say(session.pd.post(f"/members/name/{quote(name, safe='')}", {"leader-priority": priority}))
 
 
 @member.group("leader", cls=CommonGroup, short_help="which member leads: show, resign, transfer")
 def leader() -> None:
-    """Which member leads, and orders to let another one lead."""
+    """Show or change the leader of PD."""
 
 
 @leader.command("show")

@@ -29,7 +29,7 @@ def operator() -> None:
 @click.argument("kinds", metavar="[KIND]...", nargs=-1, type=click.Choice(KINDS))
 @pass_session
 def show_operators(session: Session, kinds: tuple[str, ...]) -> None:
-    """The operators that run: all, or those that are admin, leader, region or waiting."""
+    """List the running operators. KIND is admin, leader, region or waiting."""
     answer = session.pd.operators(*kinds)
     session.show(answer, operator_table(answer))
 
@@ -38,7 +38,7 @@ def show_operators(session: Session, kinds: tuple[str, ...]) -> None:
 @click.argument("region_id", metavar="REGION", type=ID)
 @pass_session
 def check_operator(session: Session, region_id: int) -> None:
-    """How the newest operator of a region stands, or how it ended."""
+    """Show the progress or result of a region's newest operator."""
     answer = session.pd.get(f"/operators/{region_id}")
     session.show(answer, operator_facts(answer))
 
@@ -97,22 +97,20 @@ _order(
     source_region_id="REGION",
     target_region_id="NEIGHBOUR",
 )
-_order(
-    "scatter-region", "Spread a region anew. Its replicas go to whichever stores have the fewest.", region_id="REGION"
-)
+_order("scatter-region", "Scatter a region. Its replicas go to whichever stores have the fewest.", region_id="REGION")
 
 
 @add.command("split-region")
 @click.argument("region_id", metavar="REGION", type=ID)
-@click.option("--policy", type=click.Choice(POLICIES), help="how to find where to cut  [default: scan]")
-@click.option("--keys", type=KEYS, metavar="K1,K2", help="cut at these keys (policy usekey)")
+@click.option("--policy", type=click.Choice(POLICIES), help="how to choose the split key  [default: scan]")
+@click.option("--keys", type=KEYS, metavar="K1,K2", help="split at these keys (policy usekey)")
 @data_option
 @wait_options
 @pass_session
 def split_region(
     session: Session, region_id: int, policy: str | None, keys: tuple[bytes, ...] | None, wait: bool, timeout_s: float
 ) -> None:
-    """Cut a region in halves, or at keys."""
+    """Split a region in half, or at given keys."""
     if (policy or "usekey") != "usekey" and keys:
         raise click.UsageError(f"--policy={policy} finds the keys itself: leave out --keys, or write --policy=usekey")
     if policy == "usekey" and not keys:

@@ -31,7 +31,7 @@ _ROLE_MARKS = {"Learner": "L", "IncomingVoter": "+", "DemotingVoter": "-"}
 
 @click.group(cls=CommonGroup, short_help="regions: show, find by key, split, check")
 def region() -> None:
-    """Regions: all; one by its id; or those that a word picks.
+    """Show, find and split regions. Without a command, list all regions; with an id, show that one.
 
     In a list, "1 2 4L" are the stores of the replicas; L marks a learner, + and - a voter that comes or goes.
     """
@@ -70,14 +70,14 @@ def region_of_key(session: Session, form: str | None, key: str) -> None:
 @data_option
 @pass_session
 def region_keys(session: Session, start: bytes, end: bytes | None, limit: int) -> None:
-    """Regions from the one with a key on, in order."""
+    """List the regions that hold the keys from START to END."""
     _show_list(session, session.pd.regions_between(session.stored_key(start), session.stored_key(end or b""), limit))
 
 
 @region.command("scan")
 @pass_session
 def scan(session: Session) -> None:
-    """All regions in the order of their keys, asked for in parts."""
+    """List all regions in key order, page by page."""
     found: list[Region] = []
     start = b""
     while True:
@@ -110,7 +110,7 @@ def sibling(session: Session, region_id: int) -> None:
 @click.argument("state", type=click.Choice(CHECKS))
 @pass_session
 def check(session: Session, state: str) -> None:
-    """Regions that need care."""
+    """List the regions that have a given problem."""
     _show_list(session, session.pd.regions_by(f"check/{state}"))
 
 

@@ -61,7 +61,7 @@ def grant_rights(session: Session, name: str, prefixes: tuple[bytes, ...], write
 @_GC
 @pass_session
 def revoke_rights(session: Session, name: str, prefixes: tuple[bytes, ...], gc: bool) -> int:
-    """Take back grants of NAME; without options, all of them."""
+    """Revoke grants of NAME; without options, all of them."""
     body = {"name": name, "prefixes": [prefix.hex() for prefix in prefixes], "gc": gc}
     return _change(session, "revoke", body, "revoked")
 
@@ -69,7 +69,7 @@ def revoke_rights(session: Session, name: str, prefixes: tuple[bytes, ...], gc: 
 @rights.command("enable")
 @pass_session
 def enable_rights(session: Session) -> int:
-    """Refuse clients whatever is not granted to them. It needs TLS; afterwards FlareDB 0.3 can run here no more."""
+    """Allow clients only what is granted to them. It needs TLS; FlareDB 0.3 cannot run in the cluster afterwards."""
     return _change(session, "enable", {}, f"rights are {_state(True)}")
 
 

@@ -13,9 +13,9 @@ FOR_STORES = ("evict-leader-scheduler", "grant-leader-scheduler")
 """Schedulers that are added for a store."""
 
 
-@click.group(cls=CommonGroup, short_help="who orders moves: show, add, remove, pause")
+@click.group(cls=CommonGroup, short_help="schedulers that balance the cluster: show, add, remove, pause")
 def scheduler() -> None:
-    """Schedulers look at the whole cluster and order moves that make it better."""
+    """Manage PD's schedulers, which move replicas and leaders to balance the cluster."""
 
 
 @scheduler.command("show")
@@ -55,7 +55,7 @@ def add_scheduler(session: Session, name: str, store_id: int | None) -> None:
 @click.argument("name", shell_complete=completion.schedulers)
 @pass_session
 def remove_scheduler(session: Session, name: str) -> None:
-    """Take a scheduler away; evict-leader-scheduler-4 is that of store 4 only."""
+    """Remove a scheduler. The name evict-leader-scheduler-4 means only that of store 4."""
     for one in FOR_STORES:
         if name.startswith(f"{one}-"):
             session.say(session.pd.delete(f"/scheduler-config/{one}/delete/{_path(name[len(one) + 1 :])}"))
@@ -68,7 +68,7 @@ def remove_scheduler(session: Session, name: str) -> None:
 @click.argument("seconds", type=click.IntRange(min=1))
 @pass_session
 def pause_scheduler(session: Session, name: str, seconds: int) -> None:
-    """Let a scheduler rest for a number of seconds; "all" pauses every one."""
+    """Pause a scheduler for a number of seconds; "all" pauses every one."""
     session.pd.post(f"/schedulers/{_path(name)}", {"delay": seconds})
     session.say(f"{_named(name)} for {seconds} s.")
 
@@ -77,7 +77,7 @@ def pause_scheduler(session: Session, name: str, seconds: int) -> None:
 @click.argument("name", shell_complete=completion.schedulers)
 @pass_session
 def resume_scheduler(session: Session, name: str) -> None:
-    """Let a paused scheduler go on."""
+    """Resume a paused scheduler."""
     session.pd.post(f"/schedulers/{_path(name)}", {"delay": 0})
     session.say("All schedulers are resumed." if name == "all" else f"{name} is resumed.")
 

@@ -26,7 +26,7 @@ DRAIN_TIMEOUT_S = 86_400.0
 
 @click.group(cls=CommonGroup, short_help="stores: show, drain, label, limit")
 def store() -> None:
-    """Stores: all of them, one by its id, or orders to one."""
+    """Show and manage stores. Without a command, list all stores; with an id, show that one."""
 
 
 @store.command("show")
@@ -120,7 +120,7 @@ def label(session: Session, store_id: int, labels: tuple[str, ...], rewrite: boo
 @click.argument("region", metavar="REGION", type=click.FloatRange(min=0))
 @pass_session
 def weight(session: Session, store_id: int, leader: float, region: float) -> None:
-    """Set how much a store should have. LEADER is for leaderships, REGION for data; other stores have 1."""
+    """Set a store's share of the load. LEADER weights its leaders, and REGION its data; the default is 1."""
     session.say(session.pd.post(f"/store/{store_id}/weight", {"leader": leader, "region": region}))
 
 
@@ -128,7 +128,7 @@ def weight(session: Session, store_id: int, leader: float, region: float) -> Non
 @click.argument("words", metavar="[ID|all RATE] [add-peer|remove-peer]", nargs=-1, shell_complete=completion.stores)
 @pass_session
 def limit(session: Session, words: tuple[str, ...]) -> None:
-    """Limit how fast replicas come and go. Peers per minute of a store: show all, or set one or all."""
+    """Limit how fast replicas are added and removed. RATE is replicas per minute; without it, show the limits."""
     rest = list(words)
     kind = rest.pop() if rest and rest[-1] in LIMIT_KINDS else ""
     if not rest:

@@ -45,10 +45,10 @@ def unsafe() -> None:
 @unsafe.command("remove-failed-stores")
 @click.argument("store_ids", metavar="ID...", type=ID, nargs=-1, required=True)
 @click.option("--dry-run", is_flag=True, help="only show the plan")
-@click.option("--yes", is_flag=True, help="do it without a question")
+@click.option("--yes", is_flag=True, help="do not ask for confirmation")
 @pass_session
 def remove_failed_stores(session: Session, store_ids: tuple[int, ...], dry_run: bool, yes: bool) -> None:
-    """Give up stores whose disks are lost. Regions without a majority go on with the best replica that is left.
+    """Give up stores whose disks are lost. Regions without a majority continue from the best remaining replica.
 
     Shows first what is kept and what may be lost. If the disk of a store is intact, start that store instead: then
     nothing is lost. The stores named here can never come back.

@@ -20,7 +20,7 @@ def why() -> None:
 @click.argument("region_id", metavar="ID", type=ID)
 @pass_session
 def why_region(session: Session, region_id: int) -> None:
-    """What a region waits for, or that it is well."""
+    """Explain the state of a region, and what it is waiting for."""
     _show(session, f"/why/region/{region_id}")
 
 
@@ -28,7 +28,7 @@ def why_region(session: Session, region_id: int) -> None:
 @click.argument("store_id", metavar="ID", type=ID)
 @pass_session
 def why_store(session: Session, store_id: int) -> None:
-    """What a store waits for, or that it is well."""
+    """Explain the state of a store, and what it is waiting for."""
     _show(session, f"/why/store/{store_id}")
 
 
@@ -37,7 +37,7 @@ def why_store(session: Session, store_id: int) -> None:
 @data_option
 @pass_session
 def why_key(session: Session, key: bytes) -> None:
-    """As region, for the region that holds a key."""
+    """Explain the state of the region that holds a key."""
     _show(session, f"/why/key/{key_path(session.stored_key(key))}")
 
 

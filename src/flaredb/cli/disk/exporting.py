@@ -38,10 +38,10 @@ NAMED_MAX = 10
 @directory_argument
 @click.argument("name", metavar="FILE")
 @range_options
-@click.option("--format", "form", type=click.Choice(FORMATS), help="of the file  [default: as its name ends]")
+@click.option("--format", "form", type=click.Choice(FORMATS), help="file format  [default: by the file's extension]")
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
 @click.option("--cf", type=click.Choice(DATA_CFS), help="only the keys and values of this column family")
-@click.option("--txn", "is_txn", is_flag=True, help="only transactional data")
+@click.option("--txn", "is_txn", is_flag=True, help="only the database")
 @click.option("--certain-only", is_flag=True, help="without the last writes in the log, if they may not be committed")
 @click.option("--undecided", metavar="FILE", help="write the values of undecided transactions to this second file")
 @click.option("--strict", is_flag=True, help="exit with status 1 if there are doubts; FILE is still written")
@@ -61,7 +61,7 @@ def export(
 ) -> int:
     """Write the pairs of a range in DIR to a csv or jsonl file, which flaredb kv import reads.
 
-    It has plain data and what transactions have committed, with their expiry times. Standard error names what this
+    The file has the database's committed keys and the raw data, with their expiry times. Standard error names what this
     directory lacks or cannot decide.
     """
     if is_txn:
@@ -85,7 +85,7 @@ def export(
         if not cf:
             pairs += data.write_transactional(writer, second)
         elif cf == CF_DEFAULT:
-            for what, is_there in (("transactional keys", has_txn), ("expiry times", has_expiry)):
+            for what, is_there in (("database keys", has_txn), ("expiry times", has_expiry)):
                 if is_there:
                     _tell(f"not exported: {what}; leave --cf out")
         for other in CLIENT_CFS:
@@ -169,7 +169,7 @@ class _Data:
         self.doubts += doubts
         if doubts:
             advice = "" if second else "; --undecided FILE names all, and saves the new values"
-            _tell(f"{count(doubts, 'transactional key')} undecided: the export has the state before{advice}")
+            _tell(f"{count(doubts, 'database key')} undecided: the export has the state before{advice}")
         return pairs
 
     def _doubt(self, sentence: str) -> None:

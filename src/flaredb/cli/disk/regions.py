@@ -77,7 +77,7 @@ def _raw(replica: DiskReplica) -> dict[str, object]:
 @directory_argument
 @click.argument("region_id", metavar="REGION", type=ID)
 @click.option("--peer", "peer_id", type=ID, help="id of the replica, if its record is damaged; ctl region shows it")
-@click.option("--yes", is_flag=True, help="do it without a question")
+@click.option("--yes", is_flag=True, help="do not ask for confirmation")
 @pass_session
 def tombstone(session: Session, directory: Path, region_id: int, peer_id: int | None, yes: bool) -> None:
     """Delete the replica of REGION from DIR for good, with its rows and its log.

@@ -29,7 +29,7 @@ _FAMILY = click.option("--cf", type=click.Choice(DATA_CFS), default=CF_DEFAULT, 
 @_FAMILY
 @pass_session
 def get(session: Session, directory: Path, key: bytes, cf: str) -> int:
-    """Print the value of KEY in DIR. Exit status 3 if there is none."""
+    """Print the value of a raw key in DIR. Exit status 3 if there is none. For the database, use export."""
     with open_store(directory) as engine:
         value = engine.get(cf, key)
     if value is None:
@@ -46,7 +46,7 @@ def get(session: Session, directory: Path, key: bytes, cf: str) -> int:
 @_FAMILY
 @pass_session
 def scan(session: Session, directory: Path, bounds: Bounds, limit: int | None, cf: str) -> None:
-    """Print the pairs of a range in DIR in key order; without options, all of them."""
+    """Print the raw keys and values of a range in DIR, in key order. For the database, use export."""
     with open_store(directory) as engine, Rows(session.form, _PAIR) as rows:
         for key, value in engine.scan(cf, *key_range(bounds), limit=limit):
             rows.add([shown_key(key), shown(value)], json_row(key, value))

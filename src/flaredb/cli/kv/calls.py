@@ -235,9 +235,9 @@ def range_options(function: Callable[..., Any]) -> Callable[..., Any]:
         return function(*args, bounds={"prefix": prefix, "start": start, "end": end}, **options)
 
     for option in (
-        click.option("--end", type=KEY, metavar="KEY", help="up to this key, exclusive"),
-        click.option("--start", type=KEY, metavar="KEY", help="from this key on, inclusive"),
-        click.option("--prefix", type=PREFIX, metavar="KEY", help="the keys that start with this"),
+        click.option("--end", type=KEY, metavar="KEY", help="end of the range, which is not included"),
+        click.option("--start", type=KEY, metavar="KEY", help="first key of the range"),
+        click.option("--prefix", type=PREFIX, metavar="KEY", help="only keys with this prefix"),
     ):
         checked = option(checked)
     return checked

@@ -39,7 +39,7 @@ def top(session: Session, once: bool, sort: str, interval: float) -> int:
     interval), what moves, the busiest clients, and the busiest regions (keys read and written as of their last report
     to PD).
 
-    Press q to end, s or S to sort the stores differently, and space to hold the picture. The exit status of --once is
+    Press q to end, s or S to sort the stores differently, and space to pause the display. The exit status of --once is
     that of flaredb status; otherwise 0.
     """
     from flaredb.status.poller import Poller
