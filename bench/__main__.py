@@ -18,6 +18,7 @@ MEASUREMENTS = {
     "ranges": "range deletes, contention, counters, ids and large transactions",
     "tables": "a page of a table with a million rows, against one with a thousand",
     "split": "splits and many regions",
+    "spread": "a leader whose core is full: time until its region is split, moved and merged again",
     "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
     "moves": "moves between stores",
     "snapshot_stream": "sending a snapshot, against a plain copy",

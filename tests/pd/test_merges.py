@@ -127,15 +127,13 @@ def test_a_bound_at_which_a_person_asks_for_a_split_is_spared_until_a_person_mer
 
 
 @pytest.mark.parametrize(("priority", "for_good"), [(None, True), (Priority.ADMIN, True), (Priority.BALANCE, False)])
-def test_the_bound_of_a_split_that_is_not_by_size_is_spared(priority, for_good):
+def test_the_bound_of_a_split_that_is_not_by_size_or_load_is_spared(priority, for_good):
     made = two_small()
     if priority is not None:
         record = made.regions.by_id(RegionId(2))
         assert made.controller.add(split_operator(record, SplitPolicy.APPROXIMATE, priority=priority)) == ""
     made.scheduling.splitter.on_split_begun(RegionId(2), (bound_hash(b"000002"),))
     made.controller.cancel(RegionId(2), "it is done")
-    assert merges(made) == [False, False]
-    made.at(made.view.now_ms + HOUR_MS)
     assert merges(made) == [not for_good] * 2
 
 

@@ -6,6 +6,7 @@ from dataclasses import field
 from enum import IntEnum, StrEnum
 
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.cpu_load import CpuLoad
 from flaredb.model.features import Feature
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region
@@ -161,6 +162,9 @@ class StoreStats:
 
     disk_id: int = 0
     """Equal for stores on the same file system; 0 if it does not say."""
+
+    cpu: CpuLoad | None = None
+    """None: it does not say, as before FlareDB 0.4."""
 
 
 @dataclass(frozen=True, slots=True)

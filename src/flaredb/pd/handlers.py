@@ -412,6 +412,7 @@ class Handlers:
         self._check_claimed()
         record = self.stores.report(request.stats, self._now_ms, self._wall_ms, request.process)
         self.time.hear_heartbeat(request.stats)
+        self.scheduling.on_store(request.stats)
         if not Features(record.meta.version).has(Feature.POLICIES):
             self.policies.hear_store(self._now_ms, has_heard_all=self.ids.is_sure)
         return StoreOrders(str(self.stores.version), record.meta.node_state)

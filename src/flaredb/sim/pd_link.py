@@ -96,5 +96,6 @@ class SimLink:
             used_size_bytes=node.disk.engine.used_bytes,
             region_count=len(node.store.peers),
             health=health_of(node.store),
+            cpu=node.store.load.report(),
         )
         return with_split_sizes(stats, node.store)

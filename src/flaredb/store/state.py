@@ -28,6 +28,7 @@ from flaredb.store.hibernation.schedule import HibernationSchedule
 from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.messages import Effect, Note, Reply, ReportRegion, SnapshotFiles
 from flaredb.store.placement.heartbeat import make_report
+from flaredb.store.placement.load import LoadWindow
 from flaredb.store.placement.routes import RouteCache
 from flaredb.store.ranges.expected import ExpectedMerges
 from flaredb.store.ranges.split_check import SplitChecks
@@ -146,6 +147,7 @@ class StoreState:
         """Number of requests refused with ServerIsBusy, by the limit that was reached."""
         self.reported_traffic = Traffic()
         """Traffic of the regions led here that was reported to PD since the start."""
+        self.load = LoadWindow(self.awake)
         self.watches = Watches()
         self.followed = Followed(Moment(engine, DELETED_MAX), start_id)
         self.read_times = ReadTimes()

@@ -336,6 +336,7 @@ class Store(StoreState):
             for envelope in item.envelopes:
                 take_envelope(self, envelope)
         elif isinstance(item, RequestsReceived):
+            self.load.sampler.offer(item.requests, self.waiting_requests)
             for request in item.requests:
                 take_request(self, request)
         elif isinstance(item, SyncDone):

@@ -13,6 +13,7 @@ from flaredb.model.cluster import (
     StoreHealth,
     StoreStats,
 )
+from flaredb.model.cpu_load import CpuLoad, Cut, Obstacle, RegionLoad
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.wire.convert import peer_from_pb, peer_to_pb, region_from_pb, region_to_pb
 from flaredb.wire.pb import pdpb_pb2
@@ -39,6 +40,7 @@ def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
         region_split_size=stats.split_size_bytes,
         region_split_keys=stats.split_keys,
         disk_id=stats.disk_id,
+        cpu_load=_cpu_to_pb(stats.cpu) if stats.cpu is not None else None,
         bytes_written=stats.bytes_written,
         keys_written=stats.keys_written,
         bytes_read=stats.bytes_read,
@@ -71,12 +73,46 @@ def stats_from_pb(stats: pdpb_pb2.StoreStats) -> StoreStats:
         split_size_bytes=stats.region_split_size,
         split_keys=stats.region_split_keys,
         disk_id=stats.disk_id,
+        cpu=_cpu_from_pb(stats.cpu_load) if stats.HasField("cpu_load") else None,
         health=StoreHealth(
             stats.slow_score >= SLOW_SCORE_MIN,
             tuple(map(RegionId, stats.stuck_regions)),
             tuple(sorted(StoreId(other) for other, score in stats.network_slow_scores.items() if score >= SLOW_SCORE)),
         ),
     )
+
+
+def _cpu_to_pb(cpu: CpuLoad) -> pdpb_pb2.CpuLoad:
+    regions = [
+        pdpb_pb2.RegionLoad(
+            region_id=region.region_id,
+            version=region.version,
+            load=region.load,
+            write_share=region.write_share,
+            cuts=[pdpb_pb2.LoadCut(key=cut.key, left=cut.left, right=cut.right) for cut in region.cuts],
+            obstacle=region.obstacle,
+        )
+        for region in cpu.regions
+    ]
+    return pdpb_pb2.CpuLoad(
+        load=cpu.load, idle_cores=cpu.idle_cores, used_cores=cpu.used_cores, cores_id=cpu.cores_id, regions=regions
+    )
+
+
+def _cpu_from_pb(cpu: pdpb_pb2.CpuLoad) -> CpuLoad:
+    """An obstacle that a later version names is taken for none; such a region has no cuts either."""
+    regions = tuple(
+        RegionLoad(
+            RegionId(region.region_id),
+            region.version,
+            region.load,
+            region.write_share,
+            tuple(Cut(cut.key, cut.left, cut.right) for cut in region.cuts),
+            Obstacle(region.obstacle) if region.obstacle <= max(Obstacle) else Obstacle.NONE,
+        )
+        for region in cpu.regions
+    )
+    return CpuLoad(cpu.load, cpu.idle_cores, cpu.used_cores, cpu.cores_id, regions)
 
 
 def down_peer_to_pb(down: DownPeer) -> pdpb_pb2.PeerStats:

@@ -2,14 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
-from flaredb.model.bounds import bound_hash
 from flaredb.model.ids import RegionId
 from flaredb.pd.cluster.region_tree import RegionRecord
-
-HOT_BOUND_MS = 60 * 60_000
-"""How long the bound from the split of a hot region stays, so that load that comes in waves finds it there."""
 
 
 class RecentSplits:
@@ -18,17 +12,6 @@ class RecentSplits:
     def __init__(self) -> None:
         self._since: dict[RegionId, tuple[int, int]] = {}
         """Version and core time."""
-        self._held_until_ms: dict[int, int] = {}
-        """By the hash of a bound."""
-
-    def hold(self, bounds: Iterable[int], now_ms: int) -> None:
-        """Note the hashes of the keys at which a hot region is split."""
-        self._held_until_ms = {bound: until_ms for bound, until_ms in self._held_until_ms.items() if until_ms > now_ms}
-        self._held_until_ms.update(dict.fromkeys(bounds, now_ms + HOT_BOUND_MS))
-
-    def is_held(self, key: bytes, now_ms: int) -> bool:
-        """True if a hot region was split at this key lately."""
-        return bool(self._held_until_ms) and self._held_until_ms.get(bound_hash(key), 0) > now_ms
 
     def report(self, record: RegionRecord, now_ms: int, *, has_merged: bool) -> None:
         """Take a region as it was reported. ``has_merged``: it has just replaced others."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from random import Random
 
-from flaredb.model.cluster import StoreState
+from flaredb.model.cluster import StoreState, StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.live_settings import LiveSettings
@@ -89,6 +89,7 @@ class Scheduling:
         for gone in removed:
             self.controller.on_report(gone)
             self.view.hot.forget(gone)
+            self.view.loads.forget(gone)
             self.view.splits.forget(gone)
         self.controller.on_report(region_id)
         record = self.view.regions.by_id(region_id)
@@ -98,6 +99,10 @@ class Scheduling:
             self.view.hot.report(record)
             if self.view.config.max_merge_region_size:
                 self.view.splits.report(record, self.view.now_ms, has_merged=bool(removed))
+
+    def on_store(self, stats: StoreStats) -> None:
+        """Handle a store's heartbeat."""
+        self.view.loads.report(stats.store_id, stats.cpu, self.view.now_ms)
 
     def on_settings(self) -> None:
         """Handle a change of settings, stores or schedulers: run everything soon."""

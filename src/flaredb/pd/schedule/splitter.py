@@ -123,8 +123,7 @@ class Splitter:
         operator = view.controller.running(region_id)
         if operator is not None and isinstance(operator.step, SplitRegion):
             if operator.priority < Priority.ADMIN:
-                view.splits.hold(bounds, view.now_ms)
-                return
+                return  # a split by load, whose parts may merge again
             ordered = set(map(bound_hash, operator.step.keys))  # whoever named them has decided about them
             bounds = tuple(bound for bound in bounds if bound not in ordered)
         view.settings.kept_bounds.keep_hashes(bounds)

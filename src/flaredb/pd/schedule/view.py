@@ -21,6 +21,7 @@ from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.disks import Disks
 from flaredb.pd.schedule.hot_regions import HotRegions
 from flaredb.pd.schedule.labels import Locations
+from flaredb.pd.schedule.loads import Loads
 from flaredb.pd.schedule.operator import Influence
 from flaredb.pd.schedule.recent_splits import RecentSplits
 from flaredb.pd.schedule.store_limits import StoreLimits
@@ -43,6 +44,7 @@ class View:
     """Returns the stores from which leaders are evicted."""
 
     hot: HotRegions = field(default_factory=HotRegions)
+    loads: Loads = field(default_factory=Loads)
     splits: RecentSplits = field(default_factory=RecentSplits)
     disks: Disks = field(default_factory=Disks)
     now_ms: int = 0
@@ -122,6 +124,10 @@ class View:
         """True if the store is unknown or replaced, or sent no heartbeat for longer than max-store-down-time."""
         record = self.stores.find(store_id)
         return record is None or self.stores.is_down(record, self.now_ms)
+
+    def is_placed_by_load(self, record: RegionRecord) -> bool:
+        """True if the region has relieved a saturated store, and still has load. Balance must not undo that."""
+        return self.loads.is_placed(record.region, self.now_ms)
 
     def is_busy(self, region_id: RegionId) -> bool:
         """True if an operator runs for the region, or merges another one into it."""

@@ -15,6 +15,7 @@ from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_TARGET, REGION_TARGET, refusal
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
 from flaredb.pd.schedule.operator import Kind, Operator
+from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
 from flaredb.pd.schedule.schedulers.registry import Schedulers
@@ -22,6 +23,7 @@ from flaredb.pd.schedule.startup_wait import StartupWait
 from flaredb.pd.schedule.steps import AddLearner
 from flaredb.pd.schedule.store_keeper import StoreKeeper
 from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.why_load import load_sentences
 
 _SPACE = {
     SpaceState.MOVING: " Replicas are being moved to other stores.",
@@ -54,7 +56,7 @@ class Explainer:
             return self._running(name, operator, record)
         finding = check_region(self._view.dry(), record)
         if finding is None:
-            return f"{self._well(name, record)}{self._last(record)}"
+            return f"{self._well(name, record)}{self._last(record)}{self._load(record)}"
         if finding.operator is None:
             return f"Nothing happens to {name.lower()}: {finding.reason}.{self._last(record)}"
         return f"{name}: {finding.reason}. {self._held_back(finding.operator)}"
@@ -142,6 +144,10 @@ class Explainer:
                 f"silent for {patience_s} s."
             )
         return f"{name} waits: its replica on store {which} lags and is catching up."
+
+    def _load(self, record: RegionRecord) -> str:
+        is_scheduled = self._schedulers.runs(BalanceHotRegion.name) and not self._view.config.halt_scheduling
+        return load_sentences(self._view, record, is_scheduled=is_scheduled)
 
     def _last(self, record: RegionRecord) -> str:
         last = self._view.controller.last_ended(record.region.id)

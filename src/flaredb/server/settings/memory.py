@@ -5,11 +5,12 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Iterator
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from flaredb.model.errors import ConfigError
 from flaredb.model.limits import MIB
 from flaredb.model.units import format_size
+from flaredb.server.cgroups import cgroup_directories, read_text
 
 BUDGET_BYTES_MIN = 256 * MIB
 """A store cannot work with less."""
@@ -52,31 +53,12 @@ def default_budget_bytes(root: Path = Path("/")) -> int:
 
 
 def cgroup_limits_bytes(root: Path = Path("/")) -> Iterator[int]:
-    """The memory limits of this process's control group and of those above it, in version 1 or 2.
-
-    In a container the groups above its own are not visible, and its own may be mounted as the root.
-    """
-    mount = root / "sys/fs/cgroup"
-    for line in _read(root / "proc/self/cgroup").splitlines():
-        controllers, _, path = line.partition(":")[2].partition(":")
-        if "memory" in controllers.split(","):
-            top, names = mount / "memory", ["memory.limit_in_bytes"]
-        elif not controllers:
-            top, names = mount, ["memory.max", "memory.high"]
-        else:
-            continue
-        group = PurePosixPath(path.lstrip("/"))
-        for directory in (group, *group.parents):
-            texts = (_read(top / directory / name).strip() for name in names)
-            yield from (int(text) for text in texts if text.isdecimal())
+    """The memory limits of this process's control group and of those above it."""
+    for directory in cgroup_directories("memory", root):
+        names = ("memory.limit_in_bytes", "memory.max", "memory.high")
+        texts = (read_text(directory / name).strip() for name in names)
+        yield from (int(text) for text in texts if text.isdecimal())
 
 
 def _machine_bytes() -> int:
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-
-
-def _read(path: Path) -> str:
-    try:
-        return path.read_text(encoding="utf-8", errors="surrogateescape")
-    except OSError:
-        return ""

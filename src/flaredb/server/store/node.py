@@ -59,6 +59,7 @@ from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.memory import warn_of_excess
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store.blocked import on_blocked
+from flaredb.server.store.cpu_meter import CpuMeter
 from flaredb.server.store.damaged import LostWrites, mark_damaged, needed_by, set_aside
 from flaredb.server.store.identity import find_pd
 from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
@@ -234,6 +235,9 @@ class StoreNode:
         self.loop.start()
         self._checks.start()
         self._reclaimer.start()
+        meter = CpuMeter(lambda: self.loop.idle_poll.polled_s)
+        meter.start(store.load, self.pd_link.beat_soon)
+        self._closers.append(meter.stop)
         write_ready_file(
             settings.ready_file,
             address=self.address,
@@ -473,7 +477,7 @@ class StoreNode:
     def _report_stats(self) -> StoreStats:
         """Make the statistics for a store heartbeat, and advance the generation."""
         self._generation.advance(self.counters.append_log.count)
-        return with_split_sizes(self._stats(), self.loop.store)
+        return with_split_sizes(replace(self._stats(), cpu=self.loop.store.load.report()), self.loop.store)
 
     def _stats(self) -> StoreStats:
         space = self.loop.store.space

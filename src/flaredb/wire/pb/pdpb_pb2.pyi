@@ -551,7 +551,7 @@ class StoreHeartbeatRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[RequestHeader, _Mapping]] = ..., stats: _Optional[_Union[StoreStats, _Mapping]] = ..., store_report: _Optional[_Union[StoreReport, _Mapping]] = ..., dr_autosync_status: _Optional[_Union[_replication_modepb_pb2.StoreDRAutoSyncStatus, _Mapping]] = ..., clock: _Optional[bytes] = ...) -> None: ...
 
 class StoreStats(_message.Message):
-    __slots__ = ("store_id", "capacity", "available", "region_count", "sending_snap_count", "receiving_snap_count", "start_time", "applying_snap_count", "is_busy", "used_size", "bytes_written", "keys_written", "bytes_read", "keys_read", "interval", "cpu_usages", "read_io_rates", "write_io_rates", "op_latencies", "peer_stats", "query_stats", "slow_score", "damaged_regions_id", "is_apply_busy", "snapshot_stats", "slow_trend", "is_grpc_paused", "total_memory", "used_memory", "network_slow_scores", "dfs", "is_stopping", "stuck_regions", "region_split_size", "region_split_keys", "reserve", "is_full", "disk_id")
+    __slots__ = ("store_id", "capacity", "available", "region_count", "sending_snap_count", "receiving_snap_count", "start_time", "applying_snap_count", "is_busy", "used_size", "bytes_written", "keys_written", "bytes_read", "keys_read", "interval", "cpu_usages", "read_io_rates", "write_io_rates", "op_latencies", "peer_stats", "query_stats", "slow_score", "damaged_regions_id", "is_apply_busy", "snapshot_stats", "slow_trend", "is_grpc_paused", "total_memory", "used_memory", "network_slow_scores", "dfs", "is_stopping", "stuck_regions", "region_split_size", "region_split_keys", "reserve", "is_full", "disk_id", "cpu_load")
     class NetworkSlowScoresEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -597,6 +597,7 @@ class StoreStats(_message.Message):
     RESERVE_FIELD_NUMBER: _ClassVar[int]
     IS_FULL_FIELD_NUMBER: _ClassVar[int]
     DISK_ID_FIELD_NUMBER: _ClassVar[int]
+    CPU_LOAD_FIELD_NUMBER: _ClassVar[int]
     store_id: int
     capacity: int
     available: int
@@ -635,7 +636,48 @@ class StoreStats(_message.Message):
     reserve: int
     is_full: bool
     disk_id: int
-    def __init__(self, store_id: _Optional[int] = ..., capacity: _Optional[int] = ..., available: _Optional[int] = ..., region_count: _Optional[int] = ..., sending_snap_count: _Optional[int] = ..., receiving_snap_count: _Optional[int] = ..., start_time: _Optional[int] = ..., applying_snap_count: _Optional[int] = ..., is_busy: bool = ..., used_size: _Optional[int] = ..., bytes_written: _Optional[int] = ..., keys_written: _Optional[int] = ..., bytes_read: _Optional[int] = ..., keys_read: _Optional[int] = ..., interval: _Optional[_Union[TimeInterval, _Mapping]] = ..., cpu_usages: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., read_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., write_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., op_latencies: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., peer_stats: _Optional[_Iterable[_Union[PeerStat, _Mapping]]] = ..., query_stats: _Optional[_Union[QueryStats, _Mapping]] = ..., slow_score: _Optional[int] = ..., damaged_regions_id: _Optional[_Iterable[int]] = ..., is_apply_busy: bool = ..., snapshot_stats: _Optional[_Iterable[_Union[SnapshotStat, _Mapping]]] = ..., slow_trend: _Optional[_Union[SlowTrend, _Mapping]] = ..., is_grpc_paused: bool = ..., total_memory: _Optional[int] = ..., used_memory: _Optional[int] = ..., network_slow_scores: _Optional[_Mapping[int, int]] = ..., dfs: _Optional[_Iterable[_Union[DfsStatItem, _Mapping]]] = ..., is_stopping: bool = ..., stuck_regions: _Optional[_Iterable[int]] = ..., region_split_size: _Optional[int] = ..., region_split_keys: _Optional[int] = ..., reserve: _Optional[int] = ..., is_full: bool = ..., disk_id: _Optional[int] = ...) -> None: ...
+    cpu_load: CpuLoad
+    def __init__(self, store_id: _Optional[int] = ..., capacity: _Optional[int] = ..., available: _Optional[int] = ..., region_count: _Optional[int] = ..., sending_snap_count: _Optional[int] = ..., receiving_snap_count: _Optional[int] = ..., start_time: _Optional[int] = ..., applying_snap_count: _Optional[int] = ..., is_busy: bool = ..., used_size: _Optional[int] = ..., bytes_written: _Optional[int] = ..., keys_written: _Optional[int] = ..., bytes_read: _Optional[int] = ..., keys_read: _Optional[int] = ..., interval: _Optional[_Union[TimeInterval, _Mapping]] = ..., cpu_usages: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., read_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., write_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., op_latencies: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., peer_stats: _Optional[_Iterable[_Union[PeerStat, _Mapping]]] = ..., query_stats: _Optional[_Union[QueryStats, _Mapping]] = ..., slow_score: _Optional[int] = ..., damaged_regions_id: _Optional[_Iterable[int]] = ..., is_apply_busy: bool = ..., snapshot_stats: _Optional[_Iterable[_Union[SnapshotStat, _Mapping]]] = ..., slow_trend: _Optional[_Union[SlowTrend, _Mapping]] = ..., is_grpc_paused: bool = ..., total_memory: _Optional[int] = ..., used_memory: _Optional[int] = ..., network_slow_scores: _Optional[_Mapping[int, int]] = ..., dfs: _Optional[_Iterable[_Union[DfsStatItem, _Mapping]]] = ..., is_stopping: bool = ..., stuck_regions: _Optional[_Iterable[int]] = ..., region_split_size: _Optional[int] = ..., region_split_keys: _Optional[int] = ..., reserve: _Optional[int] = ..., is_full: bool = ..., disk_id: _Optional[int] = ..., cpu_load: _Optional[_Union[CpuLoad, _Mapping]] = ...) -> None: ...
+
+class CpuLoad(_message.Message):
+    __slots__ = ("load", "idle_cores", "used_cores", "cores_id", "regions")
+    LOAD_FIELD_NUMBER: _ClassVar[int]
+    IDLE_CORES_FIELD_NUMBER: _ClassVar[int]
+    USED_CORES_FIELD_NUMBER: _ClassVar[int]
+    CORES_ID_FIELD_NUMBER: _ClassVar[int]
+    REGIONS_FIELD_NUMBER: _ClassVar[int]
+    load: float
+    idle_cores: float
+    used_cores: float
+    cores_id: int
+    regions: _containers.RepeatedCompositeFieldContainer[RegionLoad]
+    def __init__(self, load: _Optional[float] = ..., idle_cores: _Optional[float] = ..., used_cores: _Optional[float] = ..., cores_id: _Optional[int] = ..., regions: _Optional[_Iterable[_Union[RegionLoad, _Mapping]]] = ...) -> None: ...
+
+class RegionLoad(_message.Message):
+    __slots__ = ("region_id", "version", "load", "write_share", "cuts", "obstacle")
+    REGION_ID_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
+    WRITE_SHARE_FIELD_NUMBER: _ClassVar[int]
+    CUTS_FIELD_NUMBER: _ClassVar[int]
+    OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    region_id: int
+    version: int
+    load: float
+    write_share: float
+    cuts: _containers.RepeatedCompositeFieldContainer[LoadCut]
+    obstacle: int
+    def __init__(self, region_id: _Optional[int] = ..., version: _Optional[int] = ..., load: _Optional[float] = ..., write_share: _Optional[float] = ..., cuts: _Optional[_Iterable[_Union[LoadCut, _Mapping]]] = ..., obstacle: _Optional[int] = ...) -> None: ...
+
+class LoadCut(_message.Message):
+    __slots__ = ("key", "left", "right")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    LEFT_FIELD_NUMBER: _ClassVar[int]
+    RIGHT_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    left: float
+    right: float
+    def __init__(self, key: _Optional[bytes] = ..., left: _Optional[float] = ..., right: _Optional[float] = ...) -> None: ...
 
 class TimeInterval(_message.Message):
     __slots__ = ("start_timestamp", "end_timestamp")

@@ -1,4 +1,4 @@
-"""Spreads the requests over the stores: moves leaders of hot regions apart."""
+"""Spreads the requests over the stores: relieves saturated stores, and moves leaders of hot regions apart."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_SOURCE, leader_ta
 from flaredb.pd.schedule.hot_regions import Load
 from flaredb.pd.schedule.operator import Operator, Priority
 from flaredb.pd.schedule.schedulers.base import Outcome, best_leader_target, transfer_operator
+from flaredb.pd.schedule.schedulers.relieve_stores import TRANSFER_DESC, relieve
 from flaredb.pd.schedule.view import View
 
-DESC = "transfer-hot-leader"
 GAIN_MIN = 1.8
 """How many times a region's load its store must be ahead of the new one. At 2, both have the same load afterwards; the
 difference allows for loads that change a little, so that a leader does not move back."""
@@ -24,7 +24,9 @@ class BalanceHotRegion:
     name = "balance-hot-region-scheduler"
 
     def schedule(self, view: View) -> Outcome:
-        """Return at most one operator: for the hottest region that can make stores more alike."""
+        """Return at most one operator: for a saturated store, or the hottest region that makes stores more alike."""
+        if operator := relieve(view):
+            return Outcome([operator])
         hot: list[Hot] = []
         loads: dict[StoreId, float] = {store.meta.id: 0.0 for store in view.stores}
         for region_id, load in view.hot:
@@ -34,7 +36,7 @@ class BalanceHotRegion:
             if view.is_busy(region_id):
                 return Outcome([], f"region {region_id}, which is hot, is being changed")
             loads[record.leader.store_id] += load.keys_per_s
-            if record.is_healthy():
+            if record.is_healthy() and not view.is_placed_by_load(record):
                 hot.append((load, record))
         hot.sort(key=lambda item: (-item[0].keys_per_s, item[1].region.id))
         for load, record in hot:
@@ -64,4 +66,4 @@ def _transfer(view: View, keys_per_s: float, record: RegionRecord, loads: dict[S
     left = (loads[source.meta.id] - (GAIN_MIN - 1) * keys_per_s) / weights(source.meta.id)[0]
     if target is None or left < load_after(target):
         return None
-    return transfer_operator(view, record, target, DESC, Priority.BALANCE)
+    return transfer_operator(view, record, target, TRANSFER_DESC, Priority.BALANCE)

@@ -76,6 +76,8 @@ class _Run:
                 return None
             if view.is_busy(record.region.id) or record.region.id in view.hot or not record.is_healthy():
                 continue
+            if view.is_placed_by_load(record):
+                continue
             target = wanted or best_leader_target(record, self._taking.get, self._taking.__contains__)
             if target is None or not self._is_better(record, target):
                 continue

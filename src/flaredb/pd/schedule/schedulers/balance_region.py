@@ -86,6 +86,8 @@ class _Run:
                 continue
             if view.is_busy(record.region.id) or (_is_empty(record) and merge_targets(view, record)):
                 continue
+            if view.is_placed_by_load(record):
+                continue
             operator = self._move(source, record, targets)
             if operator is not None:
                 return operator

@@ -92,6 +92,10 @@ class Schedulers:
         """The schedulers as tools show them, by name."""
         return tuple(self._view_of(name, wall_ms) for name in sorted(self._entries))
 
+    def runs(self, name: str) -> bool:
+        """True if the scheduler exists, and was not paused when its turn last came."""
+        return name in self._entries and not self._entries[name].resume_at_ms
+
     def summary(self, name: str) -> str:
         """Why the scheduler's last run started no operator; "" if it did, or if the scheduler does not exist."""
         entry = self._entries.get(name)

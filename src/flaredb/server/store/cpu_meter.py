@@ -1,0 +1,115 @@
+"""Measures the CPU time of the store's loop, and how much the cores on which it may run have left."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+from zlib import crc32
+
+from flaredb.model.cpu_load import CpuLoad
+from flaredb.server.cgroups import cgroup_directories, read_text
+from flaredb.server.machine import machine_id
+from flaredb.store.placement.load import PERIOD_MS, LoadWindow
+
+_UNREADABLE = (OSError, ValueError, LookupError)
+
+
+class _Pool(NamedTuple):
+    """Cores that processes share: those that this one may run on, or the quota of a control group."""
+
+    cores: float
+    used_s: float
+    """CPU time of all processes since some moment."""
+
+
+class CpuMeter:
+    """Each ``read`` covers the time since the last. Use it on the thread that is to be measured."""
+
+    def __init__(
+        self,
+        polled_s: Callable[[], float],
+        root: Path = Path("/"),
+        now_s: Callable[[], float] = time.monotonic,
+        thread_s: Callable[[], float] = time.thread_time,
+    ) -> None:
+        """``polled_s``: the time that the thread has spent in idle polling."""
+        self._worked_s: Callable[[], float] = lambda: thread_s() - polled_s()
+        self._now_s = now_s
+        self._root = root
+        self._machine = machine_id()
+        groups = cgroup_directories("cpu", root)
+        self._groups = [group for group in groups if (group / "cpu.stat").exists()]
+        self._last = now_s(), self._worked_s(), self._pools()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def start(self, window: LoadWindow, on_saturated: Callable[[], None]) -> None:
+        """End a period of the window at every PERIOD_MS."""
+
+        def end_period() -> None:
+            self.start(window, on_saturated)
+            if window.end_period(self.read()):
+                on_saturated()
+
+        self._timer = asyncio.get_running_loop().call_later(PERIOD_MS / 1000, end_period)
+
+    def stop(self) -> None:
+        """End what ``start`` began."""
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def read(self) -> CpuLoad:
+        """The thread's load, and that of the pool with the fewest idle cores."""
+        (since_s, before_s, before), self._last = self._last, (self._now_s(), self._worked_s(), self._pools())
+        now_s, worked_s, pools = self._last
+        seconds = max(now_s - since_s, 0.001)
+        found = []
+        for name, pool in pools.items():
+            if name in before:
+                used = min(max((pool.used_s - before[name].used_s) / seconds, 0.0), pool.cores)
+                found.append((pool.cores - used, used, name))
+        if not any(name.startswith("cpu") for _, _, name in found):  # the system is not Linux
+            cores = os.cpu_count() or 1
+            used = min(os.getloadavg()[0], cores)
+            found.append((cores - used, used, ""))
+        idle, used, name = min(found)
+        load = min(max((worked_s - before_s) / seconds, 0.0), 1.0)
+        return CpuLoad(load, idle, used, self._machine ^ crc32(name.encode()))
+
+    def _pools(self) -> dict[str, _Pool]:
+        pools = {}
+        with suppress(*_UNREADABLE):
+            pools.update(self._allowed_cores())
+        for group in self._groups:
+            with suppress(*_UNREADABLE):
+                pools.update(_quota(group))
+        return pools
+
+    def _allowed_cores(self) -> dict[str, _Pool]:
+        """Time in which the hypervisor ran something else is not idle either."""
+        allowed = {f"cpu{core}" for core in os.sched_getaffinity(0)} if hasattr(os, "sched_getaffinity") else set()
+        lines = [line.split() for line in read_text(self._root / "proc/stat").splitlines() if line.startswith("cpu")]
+        lines = [fields for fields in lines if fields[0] in allowed]
+        if not lines:
+            return {}
+        idle_s = sum(int(fields[4]) + int(fields[5]) for fields in lines) / os.sysconf("SC_CLK_TCK")
+        return {" ".join(fields[0] for fields in lines): _Pool(len(lines), len(lines) * self._now_s() - idle_s)}
+
+
+def _quota(group: Path) -> dict[str, _Pool]:
+    """The quota of a control group, if it has one. Its inode is the same in every container."""
+    if limit := read_text(group / "cpu.max"):
+        quota, period = limit.split()
+        if quota == "max":
+            return {}
+        used_s = int(dict(map(str.split, read_text(group / "cpu.stat").splitlines()))["usage_usec"]) / 1e6
+    else:
+        quota = read_text(group / "cpu.cfs_quota_us") or "-1"
+        if int(quota) < 0:
+            return {}
+        period, used_s = read_text(group / "cpu.cfs_period_us"), int(read_text(group / "cpuacct.usage")) / 1e9
+    return {f"group {group.stat().st_ino}": _Pool(int(quota) / int(period), used_s)}

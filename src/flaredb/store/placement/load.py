@@ -1,0 +1,116 @@
+"""Divides the CPU time of a store's loop among its regions, by samples of the requests, for the heartbeat to PD."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from flaredb.model.cpu_load import WINDOW_MS, CpuLoad, Obstacle, RegionLoad
+from flaredb.model.ids import RegionId
+from flaredb.model.region import Region
+from flaredb.store.placement.cuts import find_cuts
+from flaredb.store.placement.samples import BYTES_PER_WORK, ROW_WRITE_WORK, Sample, Sampler
+from flaredb.store.replicas.peer import Peer
+
+PERIODS = 4
+PERIOD_MS = WINDOW_MS // PERIODS
+REPORTED_LOAD_MIN = 0.05
+"""A region with less is not reported, and a store with less takes no samples."""
+
+CUT_SHARE_MIN = 0.25
+"""Cuts are sought in regions with this share of the store's load. Smaller ones can move as they are."""
+
+ALONE_SHARE_MAX = 0.9
+"""If more of a region's requests come alone, its caller waits for each answer, and two cores are no faster than one."""
+
+WORK_SECONDS_MAX = 0.0005
+"""One get takes no more, on any machine. CPU time beyond that went to upkeep, which no split divides."""
+
+
+class _Period(NamedTuple):
+    cpu: CpuLoad
+    samples: list[Sample]
+    stride: int
+    read_bytes: dict[RegionId, int]
+    """By leaders. A request does not say how large its answer will be."""
+
+    followed_rows: int
+    """Written by followers."""
+
+
+class LoadWindow:
+    """The last PERIODS periods. The process measures them; a store whose process does not reports nothing."""
+
+    def __init__(self, awake: Mapping[RegionId, Peer]) -> None:
+        self.sampler = Sampler()
+        self._awake = awake
+        self._periods: deque[_Period] = deque(maxlen=PERIODS)
+        self._read: dict[RegionId, int] = {}
+        self._written: dict[RegionId, int] = {}
+        """Leaders' counts of bytes read and followers' of rows written, when the period began."""
+        self._was_saturated = False
+
+    def end_period(self, cpu: CpuLoad) -> bool:
+        """Take what was measured in the last PERIOD_MS. True if the store has just become saturated."""
+        is_on = cpu.load >= REPORTED_LOAD_MIN
+        peers = self._awake.items() if is_on else ()
+        read = {at: peer.stats.traffic.bytes_read for at, peer in peers if peer.is_leader}
+        written = {at: peer.stats.traffic.keys_written for at, peer in peers if not peer.is_leader}
+        followed_rows = sum(_growth(self._written, written).values())
+        self._periods.append(_Period(cpu, *self.sampler.begin(is_on=is_on), _growth(self._read, read), followed_rows))
+        self._read, self._written = read, written
+        was_saturated, self._was_saturated = self._was_saturated, self._mean().is_saturated
+        return self._was_saturated and not was_saturated
+
+    def report(self) -> CpuLoad | None:
+        """The load in the window; None before the first period has ended."""
+        if not self._periods:
+            return None
+        cpu = self._mean()
+        samples: dict[RegionId, list[Sample]] = defaultdict(list)
+        work: dict[RegionId, float] = defaultdict(float)
+        writes: dict[RegionId, float] = defaultdict(float)
+        for period in self._periods:
+            for region_id, size_bytes in period.read_bytes.items():
+                work[region_id] += size_bytes / BYTES_PER_WORK
+            for sample in period.samples:
+                samples[sample.region_id].append(sample)
+                work[sample.region_id] += sample.work * period.stride
+                writes[sample.region_id] += sample.is_write * sample.work * period.stride
+        total = sum(work.values()) + ROW_WRITE_WORK * sum(period.followed_rows for period in self._periods)
+        explained = min(cpu.load, total * WORK_SECONDS_MAX * 1000 / (PERIOD_MS * len(self._periods)))
+        regions = []
+        for region_id in sorted(work, key=work.__getitem__, reverse=True):
+            peer, load = self._awake.get(region_id), explained * work[region_id] / total
+            if load >= REPORTED_LOAD_MIN and peer is not None and peer.is_leader:
+                is_cut = cpu.is_saturated and load >= CUT_SHARE_MIN * cpu.load
+                found = RegionLoad(region_id, peer.region.epoch.version, load, writes[region_id] / work[region_id])
+                if explained < cpu.load:
+                    regions.append(replace(found, obstacle=Obstacle.UPKEEP))
+                else:
+                    regions.append(_with_cuts(found, peer.region, samples[region_id], is_cut=is_cut))
+        return replace(cpu, regions=tuple(regions))
+
+    def _mean(self) -> CpuLoad:
+        measured = [period.cpu for period in self._periods]
+        return CpuLoad(
+            sum(cpu.load for cpu in measured) / len(measured),
+            sum(cpu.idle_cores for cpu in measured) / len(measured),
+            sum(cpu.used_cores for cpu in measured) / len(measured),
+            measured[-1].cores_id,
+        )
+
+
+def _growth(before: dict[RegionId, int], now: dict[RegionId, int]) -> dict[RegionId, int]:
+    """A count that has fallen was reset by a heartbeat."""
+    grown = ((at, count - before[at] if count >= before[at] else count) for at, count in now.items() if at in before)
+    return {at: count for at, count in grown if count}
+
+
+def _with_cuts(found: RegionLoad, region: Region, samples: list[Sample], *, is_cut: bool) -> RegionLoad:
+    if sum(sample.is_alone for sample in samples) > ALONE_SHARE_MAX * len(samples):
+        return replace(found, obstacle=Obstacle.SERIAL)
+    cuts, obstacle = find_cuts(region, samples) if is_cut else ((), Obstacle.NONE)
+    return replace(found, cuts=cuts, obstacle=obstacle)

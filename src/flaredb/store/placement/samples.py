@@ -1,0 +1,130 @@
+"""Samples the requests that a store takes: their region, their keys and an estimate of their work.
+
+Work is counted in gets of one small row. The estimates only have to compare requests with each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from random import Random
+from typing import NamedTuple
+
+from flaredb.model.commands import (
+    BatchGet,
+    BatchScan,
+    Command,
+    Get,
+    GetTtl,
+    LongWrite,
+    Request,
+    Scan,
+    TxnRead,
+    TxnWrite,
+    Write,
+)
+from flaredb.model.ids import RegionId
+from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, Prewrite
+from flaredb.txn.decide import keys_of
+
+SAMPLES_MAX = 256
+"""In one period. Beyond that, half of them are dropped and requests are sampled half as often."""
+
+READ_WORK, WRITE_WORK = 1.0, 2.0
+"""Of a request, without its rows."""
+
+ROW_READ_WORK, ROW_WRITE_WORK = 0.25, 0.5
+BYTES_PER_WORK = 4_096
+SCANNED_ROWS_MAX = 256
+"""A scan's limit is often far above the rows that it finds."""
+
+_NEVER = 1 << 62
+
+
+class Sample(NamedTuple):
+    """One request. Keys of transactions are not encoded yet."""
+
+    region_id: RegionId
+    low: bytes
+    key: bytes
+    """One of its keys, at random."""
+
+    high: bytes
+    work: float
+    spanning_work: float
+    """The work that is added if a region's bound lies between ``low`` and ``high``."""
+
+    is_write: bool
+    is_txn: bool
+    is_alone: bool
+    """No other request came with it or waited."""
+
+
+class Sampler:
+    """Takes one of ``stride`` requests, on average. It takes none before the first call of ``begin``."""
+
+    __slots__ = ("_rng", "_samples", "_skip", "_stride")
+
+    def __init__(self) -> None:
+        self._rng = Random(0)
+        self._samples: list[Sample] = []
+        self._stride = 1
+        self._skip = _NEVER
+
+    def offer(self, requests: Sequence[Request], waiting: int) -> None:
+        """See requests that have arrived together while ``waiting`` others wait."""
+        self._skip -= len(requests)
+        while self._skip < 0:
+            sample = _sample_of(requests[self._skip], self._rng, is_alone=len(requests) + waiting == 1)
+            if sample is not None:
+                self._samples.append(sample)
+            if len(self._samples) >= SAMPLES_MAX:
+                self._samples = [self._samples[at + self._rng.getrandbits(1)] for at in range(0, SAMPLES_MAX, 2)]
+                self._stride *= 2
+            self._skip += self._rng.randrange(1, 2 * self._stride)
+
+    def begin(self, *, is_on: bool) -> tuple[list[Sample], int]:
+        """Begin a period. Returns the samples of the last one in their order, and how many requests each stands for."""
+        samples, stride = self._samples, self._stride
+        self._samples = []
+        self._stride = max(1, stride * len(samples) // SAMPLES_MAX)
+        self._skip = 0 if is_on else _NEVER
+        return samples, stride
+
+
+def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | None:
+    command = request.command
+    keys, rows = _keys_and_rows(command)
+    if not keys:
+        return None
+    is_write = isinstance(command, Write | LongWrite | TxnWrite)
+    work, spanning_work = READ_WORK + ROW_READ_WORK * rows, READ_WORK
+    if isinstance(command, Write | LongWrite | TxnWrite):
+        work, spanning_work = WRITE_WORK + ROW_WRITE_WORK * rows + command.size_bytes / BYTES_PER_WORK, WRITE_WORK
+    if isinstance(command, TxnWrite) and isinstance(command.command, Prewrite) and command.command.try_one_pc:
+        spanning_work += work  # it would need a second phase
+    is_txn = isinstance(command, TxnRead | TxnWrite)
+    key = rng.choice(keys)
+    return Sample(request.region_id, min(keys), key, max(keys), work, spanning_work, is_write, is_txn, is_alone)
+
+
+def _keys_and_rows(command: Command) -> tuple[Sequence[bytes], int]:
+    """A scan counts at its first key. Commands that are not clients' ordinary work have no keys."""
+    asked = command.command if isinstance(command, TxnRead) else command
+    keys: Sequence[bytes] = ()
+    if isinstance(asked, Get | GetTtl | KvGet):
+        keys = (asked.key,)
+    elif isinstance(asked, BatchGet | KvBatchGet):
+        keys = asked.keys
+    elif isinstance(asked, Write):
+        keys = [operation[2] for operation in asked.operations]
+    elif isinstance(asked, TxnWrite):
+        keys = keys_of(asked.command)
+    elif isinstance(asked, LongWrite):
+        return (asked.lowest_key, asked.highest_key), asked.count
+    elif isinstance(asked, Scan | BatchScan):
+        scans = asked.scans if isinstance(asked, BatchScan) else [asked]
+        rows = sum(min(scan.limit, SCANNED_ROWS_MAX) for scan in scans)
+        return [scan.end if scan.reverse else scan.start for scan in scans], rows
+    elif isinstance(asked, KvScan):
+        return (asked.end_key if asked.reverse else asked.start_key,), min(asked.limit, SCANNED_ROWS_MAX)
+    return keys, len(keys)

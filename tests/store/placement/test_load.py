@@ -1,0 +1,163 @@
+"""What a store reports of its load: the regions' shares, and the keys that divide their requests."""
+
+from __future__ import annotations
+
+from itertools import count
+from random import Random
+
+import pytest
+
+from flaredb.model.commands import BatchGet, Get, Request, Scan, TxnRead, TxnWrite
+from flaredb.model.cpu_load import CpuLoad, Obstacle
+from flaredb.model.keys import decode_memcomparable
+from flaredb.model.orders import TransferLeader
+from flaredb.store.messages import RequestsReceived
+from flaredb.store.placement.load import PERIODS
+from flaredb.store.placement.samples import SAMPLES_MAX, Sampler
+from flaredb.txn.commands import KvGet, Mutation, Op, Prewrite
+from tests.store.harness import Cluster, put, region
+
+FULL = CpuLoad(0.95, 3, 1, 7)
+WHOLE = region(1)
+
+
+def key(number):
+    return b"key-%08d" % number
+
+
+def report(command_of, *, at_once=50, cpu=FULL, batches=80):
+    """Let the leader's sampler see the commands for a whole window."""
+    cluster, rng = Cluster([WHOLE]), Random(1)
+    load = cluster.await_leader(1).store.load
+    load.end_period(cpu)
+    for _ in range(PERIODS):
+        for _ in range(batches):
+            load.sampler.offer([Request(None, command_of(rng), 1, 1, 11, 1) for _ in range(at_once)], 0)
+        load.end_period(cpu)
+    return load.report()
+
+
+def best(found):
+    return min(found.regions[0].cuts, key=lambda cut: max(cut.left, cut.right))
+
+
+def transfer(one, other):
+    keys = (key(one), key(other))
+    return TxnWrite(Prewrite([Mutation(Op.PUT, each) for each in keys], keys[0], 1, 1, try_one_pc=True), 30)
+
+
+def test_the_cut_divides_the_requests_and_not_the_keys():
+    found = report(lambda rng: Get(0, key(rng.randrange(1_000) if rng.random() < 0.9 else rng.randrange(10**6))))
+    (load,) = found.regions
+    assert (load.load, load.write_share) == (pytest.approx(0.95), 0)
+    assert key(450) < best(found).key < key(660)
+    assert max(best(found).left, best(found).right) < 0.58
+    assert min(cut.left for cut in load.cuts) < 0.2
+
+
+def test_keys_of_transactions_are_cut_in_their_encoded_form():
+    found = report(lambda rng: TxnRead(KvGet(key(rng.randrange(1_000)), 1)))
+    assert key(400) < decode_memcomparable(best(found).key) < key(600)
+
+
+def test_the_cut_avoids_the_keys_between_which_transactions_go():
+    def within_a_tenant(rng):
+        tenant = rng.choice((range(550), range(550, 1_000)))
+        return transfer(rng.choice(tenant), rng.choice(tenant))
+
+    found = report(within_a_tenant)
+    assert key(550) <= decode_memcomparable(best(found).key) < key(560)
+    assert best(found).left + best(found).right < 1.15
+    assert found.regions[0].write_share == 1
+
+
+def test_transfers_between_any_keys_make_a_split_useless():
+    (load,) = report(lambda rng: transfer(rng.randrange(20_000), rng.randrange(20_000))).regions
+    assert (load.cuts, load.obstacle) == ((), Obstacle.SPANNING)
+
+
+def test_large_batches_over_all_keys_can_be_divided():
+    cut = best(report(lambda rng: BatchGet(0, [key(rng.randrange(1_000)) for _ in range(64)]), at_once=4))
+    assert max(cut.left, cut.right) < 0.62
+
+
+def test_no_cut_divides_one_key_or_appends():
+    numbers = count()
+    for command_of, obstacle in (
+        (lambda rng: Get(0, key(500 if rng.random() < 0.95 else rng.randrange(1_000))), Obstacle.ONE_KEY),
+        (lambda rng: put(key(next(numbers)), b"v"), Obstacle.APPENDS),
+        (lambda rng: put(key(10**7 - next(numbers)), b"v"), Obstacle.APPENDS),
+    ):
+        (load,) = report(command_of).regions
+        assert (load.cuts, load.obstacle) == ((), obstacle)
+
+
+def test_two_keys_or_two_ranges_with_appends_are_separated():
+    assert best(report(lambda rng: Get(0, rng.choice((b"a", b"b"))))).key == b"b"
+    numbers = count()
+    cut = best(report(lambda rng: put(rng.choice((b"a", b"b")) + key(next(numbers)), b"v")))
+    assert b"a" + key(15_000) < cut.key < b"b" + key(1_000)
+
+
+def test_a_caller_that_waits_for_each_answer_gains_nothing():
+    (load,) = report(lambda rng: Get(0, key(rng.randrange(1_000))), at_once=1, batches=4_000).regions
+    assert (load.cuts, load.obstacle) == ((), Obstacle.SERIAL)
+
+
+def test_a_store_with_time_left_seeks_no_cuts():
+    (load,) = report(lambda rng: Get(0, key(rng.randrange(1_000))), cpu=CpuLoad(0.5, 3, 1, 7)).regions
+    assert (load.load, load.cuts) == (pytest.approx(0.5), ())
+
+
+def test_a_few_requests_are_not_blamed_for_a_full_core():
+    (load,) = report(lambda rng: Get(0, key(rng.randrange(1_000))), at_once=10).regions
+    assert (load.load < 0.4, load.cuts, load.obstacle) == (True, (), Obstacle.UPKEEP)
+
+
+def test_large_answers_count_as_work():
+    cluster = Cluster([WHOLE])
+    cluster.put(WHOLE, b"k", bytes(500_000))
+    node = cluster.await_leader(1)
+    node.store.load.end_period(FULL)
+    for _ in range(60):
+        cluster.get(WHOLE, b"k")
+    node.store.load.end_period(FULL)
+    assert node.store.load.report().regions[0].load == pytest.approx(0.95)
+
+
+def test_work_as_a_follower_is_not_charged_to_the_regions_that_a_store_leads():
+    cluster = Cluster([region(1, b"", b"m", stores=(1,)), region(2, b"m", b"", stores=(2, 3, 1))])
+    node = cluster.await_leader(1)
+    if cluster.await_leader(2) is node:
+        cluster.order(2, TransferLeader((cluster.newest(2).peer_on(2),)))
+    peer = node.store.awake[2]
+    cluster.run_until(lambda: not peer.is_leader)
+    node.store.load.end_period(FULL)
+    node.store.load.sampler.offer([Request(None, Get(0, b"a"), 1, 1, 11, 1)] * 8_000, 0)
+    peer.stats.traffic.keys_written += 80_000
+    node.store.load.end_period(FULL)
+    assert node.store.load.report().regions[0].load == pytest.approx(0.95 / 5, rel=0.2)
+
+
+def test_a_store_samples_what_it_takes_and_says_once_that_it_is_saturated():
+    cluster = Cluster([WHOLE])
+    node = cluster.await_leader(1)
+    load = node.store.load
+    assert load.report() is None
+    assert [load.end_period(FULL) for _ in range(3)] == [True, False, False]
+    scans = [Scan(0, key(number * 7 % 100), b"", 256) for number in range(200)]
+    cluster.step_node(node, [RequestsReceived([cluster.request(node, WHOLE, scan) for scan in scans])])
+    load.end_period(FULL)
+    assert key(35) < best(load.report()).key < key(65)
+
+
+def test_samples_are_bounded_and_stand_for_all_requests():
+    sampler, batch = Sampler(), [Request(None, Get(0, b"k"), 1, 1, 11, 1)] * 1_000
+    sampler.offer(batch, 0)
+    assert sampler.begin(is_on=True) == ([], 1)
+    for _ in range(3):
+        for _ in range(1_000):
+            sampler.offer(batch, 0)
+        samples, stride = sampler.begin(is_on=True)
+        assert SAMPLES_MAX // 2 <= len(samples) < SAMPLES_MAX
+        assert len(samples) * stride == pytest.approx(10**6, rel=0.15)
