@@ -178,7 +178,7 @@ async def test_too_many_connections_are_refused_and_the_others_go_on() -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(PREFACE + settings({}))
     assert await asyncio.wait_for(reader.read(9), HANG_S), "its settings"
-    assert b"all that a test allows" in await exchange(port, PREFACE)
+    assert b"the most that a test allows" in await exchange(port, PREFACE)
     writer.write(frame(PING, 0, 0, b"12345678"))
     assert await asyncio.wait_for(reader.readuntil(b"12345678"), HANG_S)
     writer.close()
