@@ -38,7 +38,6 @@ from flaredb.local.processes import Processes
 KINDS = ("raw", "txn", "etcd")
 PHASES = ("rates", "kill", "join", "shrink")
 RESTING_CORES = 0.2
-FEW_REGIONS = 10
 ROUNDS = 3
 RATES = {
     "get x256": ("get", 256, False),
@@ -129,7 +128,7 @@ class Life:
         say(f"  all rows are deleted in {time.monotonic() - began:.1f} s")
         began = time.monotonic()
         conditions = {
-            f"fewer than {FEW_REGIONS} regions": lambda: len(cluster.pd.regions()) < FEW_REGIONS,
+            "one region": lambda: len(cluster.pd.regions()) == 1,
             "a tenth of the space": lambda: sum(cluster.disk_mib()) <= before_mib / 10,
         }
         await asyncio.gather(*(asyncio.to_thread(self._wait, *each, began) for each in conditions.items()))

@@ -124,15 +124,15 @@ class GrowingCluster(Servers):
         return [store.regions for store in self.pd.stores()]
 
     def is_even(self) -> bool:
-        """True if nothing moves, and the store with the least data lacks at most a tenth or one region of the mean,
-        and leads half of its share.
+        """True if nothing moves, and the store with the least data lacks at most a tenth of the mean, or what whole
+        regions cannot even out, and leads half of its share.
         """
         stores = self.pd.stores()
         sizes, leaders = [store.region_mib for store in stores], [store.leaders for store in stores]
         if min(leaders) < sum(leaders) // (2 * len(self.children)):
             return False
         mean, largest = sum(sizes) / len(self.children), max(region.size_mib for region in self.pd.regions())
-        is_shared = len(sizes) == len(self.children) and min(sizes) >= mean - max(mean / 10, largest)
+        is_shared = len(sizes) == len(self.children) and min(sizes) >= mean - max(mean / 10, 1.25 * largest)
         return is_shared and not self.pd.operators("region")
 
     def __str__(self) -> str:

@@ -170,6 +170,20 @@ def test_a_range_backup_has_the_outcomes_of_its_transactions(shop, tmp_path):
         assert [key for key, _ in shop.db.scan()] == [b"order/lasting", b"order/plain"]
 
 
+def test_a_range_without_locks_is_backed_up_without_keeping_the_rest_of_its_region(shop, tmp_path, monkeypatch):
+    kept = []
+    monkeypatch.setattr(create.Spool, "add", lambda _spool, _region, chunk: kept.append(DATA_CFS[chunk.cf]))
+    shop.die([b"order/0", b"zone/0"], committed=2)
+    shop.backup("create", tmp_path, *PREFIX)
+    assert not kept
+    shop.die([b"zone/1", b"order/1"], committed=1)
+    monkeypatch.undo()
+    shop.backup("create", tmp_path, *PREFIX)
+    shop.wipe()
+    shop.backup("restore", tmp_path)
+    assert shop.committed() == {b"order/0": LONG, b"order/1": LONG}
+
+
 def test_the_cluster_is_asked_for_what_an_old_range_backup_lacks(shop, tmp_path):
     asyncio.run(fill(shop.cluster))
     shop.backup("create", tmp_path, *PREFIX)

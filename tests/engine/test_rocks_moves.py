@@ -52,8 +52,12 @@ def test_depth_of_level_0(spans, depth):
 
 
 def test_very_many_files_on_level_0_are_a_backlog_even_side_by_side():
-    tables = [Table(CF_DEFAULT, "", 0, b"%03d" % at, b"%03d" % at, 1, 1) for at in range(300)]
+    tables = [
+        Table(CF_DEFAULT, "", 0, b"%03d" % at, b"%03d" % at, 1, 1)
+        for at in range(RocksOptions().level0_slowdown_files - 50)
+    ]
     assert level0_depth(tables) > 100
+    assert level0_depth(tables[: 3 * (3 << 30) // RocksOptions().sst_file_size_bytes]) == 1, "three large snapshots"
 
 
 def test_files_that_a_reader_has_pinned_are_deleted_in_the_background(engine, tmp_path):

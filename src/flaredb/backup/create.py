@@ -36,7 +36,7 @@ from flaredb.backup.selection import Selection
 from flaredb.backup.storage import Storage, StorageError
 from flaredb.backup.windows import end_of_log
 from flaredb.model.cluster import StoreMeta
-from flaredb.model.commands import DATA_CFS, TXN_CFS, TXN_LATEST
+from flaredb.model.commands import DATA_CFS, TXN_CFS, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import format_range, rows_range
 from flaredb.model.region import Region
@@ -413,11 +413,14 @@ class _Copy:
             async for chunk in self._paced(part.stream, part.wanted):
                 yield chunk
             return
+        may_have_locks = self._told.regions_total > 1
         async for chunk in part.stream.read(Read(region.start_key, region.end_key)):
             began_s = time.monotonic()
-            self._spool.add(region, chunk)
             start, end = rows_range(chunk.cf, options.start, options.end)
             rows = [row for row in decode_chunk(chunk.data)[1] if holds(start, end, row[0])]
+            may_have_locks |= chunk.cf == TXN_LOCK and bool(rows)
+            if may_have_locks or chunk.cf == TXN_LOCK:  # locks come before versions
+                self._spool.add(region, chunk)
             if rows:
                 size_bytes = sum(len(key) + len(value) for key, value in rows)
                 yield RowsChunk(chunk.cf, len(rows), size_bytes, encode_chunk(chunk.cf, rows))

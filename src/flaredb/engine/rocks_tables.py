@@ -19,8 +19,8 @@ ALIVE_SHARE_MIN = 2 / 3
 """A file of which less is alive is worth a compaction."""
 
 _LEVEL0_FILES_FEW = 8
-_SIDE_BY_SIDE_FILES_MAX = 160
-"""Further files on level 0 count in full, because RocksDB's own brake counts all."""
+_SIDE_BY_SIDE_FILES_MAX = 800
+"""Those of four of the largest snapshots. Further files count in full, because RocksDB's own brake counts all."""
 
 _SLICE_ROWS = 256
 _SLICE_BYTES = 256 * 1024
