@@ -82,3 +82,15 @@ def test_no_replica_moves_twice_when_a_store_joins(seed):
     cluster.run_until(lambda: cluster.quiet_for(6_000))
     assert cluster.core.scheduling.controller.events["balance-region", "create"] == len(cluster.peers_on(1000)) >= 26
     assert max(cluster.leaders().values()) - min(cluster.leaders().values()) <= 1
+
+
+@pytest.mark.parametrize(
+    ("sizes_mib", "least_mib"),
+    [([1_024, 520], 520), ([1_310, 1_290, 1_300, 1_200], 3_500), ([2_900, 2_050, 1_100, 2_500, 1_024, 2_700], 7_500)],
+)
+def test_a_new_store_gets_its_share_of_a_few_large_regions_and_then_nothing_moves(sizes_mib, least_mib):
+    cluster = cluster_with(3, sizes_mib)
+    cluster.run(2_000)
+    cluster.add_store(4)
+    assert any(cluster.quiet_for(25_000) for _ in range(8))
+    assert min(cluster.sizes().values()) >= least_mib

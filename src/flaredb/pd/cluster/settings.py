@@ -104,7 +104,7 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     well (85 % by default), PD moves replicas away."""
 
     tolerant_size_ratio: Number = 0.0
-    """Difference in size between stores that balance tolerates, in average regions; 0: two."""
+    """Difference in size between stores that balance tolerates, in average regions; 0: two, fewer if they are large."""
 
     patrol_region_interval_ms: Annotated[int, msgspec.Meta(ge=1, le=60_000)] = 10
     """Pause after each batch of regions that the checkers go through."""

@@ -27,9 +27,12 @@ TOLERATED_REGIONS = 2
 """By so many average regions stores may differ, unless tolerant-size-ratio is set. Stores that give away replicas of
 different sizes end up nearly that far apart, and would otherwise take small ones back from each other."""
 
+LARGE_MIB = 256
+"""What a region has beyond this size counts by two thirds, or a new store would lack two of a few large regions."""
+
 
 class BalanceRegion:
-    """Moves a replica only if the old store still holds at least as much as the new one afterwards, so moves end."""
+    """Moves a replica only if that brings the two stores closer by a good part of its size, so moves end."""
 
     name = "balance-region-scheduler"
 
@@ -63,7 +66,8 @@ class _Run:
         self._coming = coming
         total_mib = sum(view.tally(store_id).peer_mib for store_id in scores)
         peers = sum(view.tally(store_id).peer_count for store_id in scores)
-        tolerated_mib = (view.config.tolerant_size_ratio or TOLERATED_REGIONS) * total_mib / max(1, peers)
+        average_mib = total_mib / max(1, peers)
+        tolerated_mib = view.config.tolerant_size_ratio * average_mib or TOLERATED_REGIONS * _counted_mib(average_mib)
         self._margin_mib = max(1.0, TOLERANCE * total_mib / len(scores) / 2, tolerated_mib / 2)
         """The least by which a move must even out each of its two stores."""
         self._targets = sorted(scores, key=lambda store_id: (scores[store_id], store_id))
@@ -132,7 +136,7 @@ class _Run:
     def _is_better(self, source: StoreId, target: StoreId, record: RegionRecord) -> bool:
         if _is_empty(record) and self._count(source, -1) < self._count(target, 1):
             return False  # empty replicas cannot make up for large ones, whose sizes may be out of date, too
-        return self._evens_sizes(source, target, max(record.size_mib, self._margin_mib))
+        return self._evens_sizes(source, target, max(_counted_mib(record.size_mib), self._margin_mib))
 
     def _count(self, store_id: StoreId, change: int) -> float:
         peers = self._view.tally(store_id).peer_count + self._coming.get(store_id, NO_INFLUENCE).peers
@@ -151,6 +155,10 @@ class _Run:
         except BuildError as error:
             self.why_not = f"region {record.region.id} cannot move: {error}"
             return None
+
+
+def _counted_mib(size_mib: float) -> float:
+    return min(size_mib, (LARGE_MIB + 2 * size_mib) / 3)
 
 
 def _is_empty(record: RegionRecord) -> bool:
