@@ -207,7 +207,7 @@ class Haunted:
     def purge(self, cf: str, start: bytes, end: bytes | None) -> None:
         self.deleted = [key for key in self.deleted if not (start <= key and (end is None or key < end))]
 
-    def snapshot(self, deleted_max: int | None = None) -> Any:
+    def snapshot(self, deleted_max: int | None = None, **_options: Any) -> Any:
         return HauntedSnapshot(self, deleted_max)
 
     def __getattr__(self, name: str) -> Any:

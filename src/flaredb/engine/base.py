@@ -251,10 +251,11 @@ class Engine(Reader, Protocol):
         """
         ...
 
-    def snapshot(self, deleted_max: int | None = None) -> Snapshot:
+    def snapshot(self, deleted_max: int | None = None, *, fills_cache: bool = True) -> Snapshot:
         """A view of the current state of all column families. Close it soon: it pins memory and files.
 
-        `deleted_max` applies to all its scans, whose own `deleted_max` is ignored.
+        `deleted_max` applies to all its scans, whose own `deleted_max` is ignored. Without `fills_cache`, what they
+        read is not kept in memory.
         """
         ...
 

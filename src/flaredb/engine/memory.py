@@ -322,7 +322,7 @@ class MemoryEngine(_TableReader):
             self._undo_log.popleft()
             self._synced_sequence += 1
 
-    def snapshot(self, deleted_max: int | None = None) -> MemorySnapshot:  # noqa: ARG002
+    def snapshot(self, deleted_max: int | None = None, *, fills_cache: bool = True) -> MemorySnapshot:  # noqa: ARG002
         self._check_usable()
         for table in self._tables.values():
             table.freeze()

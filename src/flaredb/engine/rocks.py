@@ -190,9 +190,8 @@ class RocksSnapshot(Reader):
     _SHARED_ITERATORS = True
     __slots__ = ("__weakref__", "_engine", "_iterators")
 
-    def __init__(self, engine: RocksEngine, families: ByName, deleted_max: int | None) -> None:
+    def __init__(self, engine: RocksEngine, families: ByName, bounds: Any) -> None:
         super().__init__(engine.path, ByName((cf, family.snapshot()) for cf, family in families.items()))
-        bounds = _bounds(None, deleted_max)
         self._iterators = ByName((cf, family.iter(bounds)) for cf, family in families.items())
         self._engine: RocksEngine | None = engine
 
@@ -395,9 +394,10 @@ class RocksEngine(Reader):
             except Exception as error:
                 self._fail("sync", error)
 
-    def snapshot(self, deleted_max: int | None = None) -> RocksSnapshot:
+    def snapshot(self, deleted_max: int | None = None, *, fills_cache: bool = True) -> RocksSnapshot:
         self._check_usable()
-        snapshot = RocksSnapshot(self, self._sources, self._limit(deleted_max))
+        bounds = (_bounds if fills_cache else _once)(None, self._limit(deleted_max))
+        snapshot = RocksSnapshot(self, self._sources, bounds)
         self._snapshots.add(snapshot)
         return snapshot
 

@@ -11,10 +11,10 @@ start. All rows of a transactional key stay in one piece.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import field
-from heapq import merge
 
 from flaredb.engine.base import Engine, Snapshot, TooManyDeleted
 from flaredb.lazy_dataclasses import dataclass
@@ -202,10 +202,15 @@ class _Job:
     snapshot: Snapshot | None = None
     """Taken with the first slice, and again after a purge."""
 
-    cursor: bytes = b""
+    cursors: dict[str, bytes] = field(default_factory=dict)
+    """Where to go on in each column family that may have more rows."""
+
+    unread: dict[str, Rows] = field(default_factory=dict)
+    """Rows that wait until the other families have been read as far."""
+
     rows: int = field(default=FIRST_SLICE_ROWS)
     waits: bool = False
-    """The region is being purged of deleted rows, in front of the cursor."""
+    """The region is being purged of deleted rows, in front of a cursor."""
 
 
 class SplitChecks:
@@ -247,7 +252,7 @@ class SplitChecks:
     def _job(self, region: Region, halve: bool) -> _Job:
         behind_encoded = self._features.has(Feature.RAW_BOUNDS)
         cutter = HalfCutter(behind_encoded) if halve else Cutter(self.limits, behind_encoded)
-        return _Job(region, cutter, "order" if halve else "size", cursor=region.start_key)
+        return _Job(region, cutter, "order" if halve else "size", cursors=dict.fromkeys(DATA_CFS, region.start_key))
 
     def purged(self, region_id: RegionId) -> None:
         """Continue the check that waited for the purge of deleted rows."""
@@ -260,7 +265,7 @@ class SplitChecks:
             return None
         job = self._jobs[0]
         if job.snapshot is None:
-            job.snapshot = self._engine.snapshot(DELETED_MAX)
+            job.snapshot = self._engine.snapshot(DELETED_MAX, fills_cache=False)
         try:
             state = self._read(job, job.snapshot)
         except TooManyDeleted as error:
@@ -288,31 +293,34 @@ class SplitChecks:
     def _read(self, job: _Job, snapshot: Snapshot) -> bool | None:
         """Read one slice. True: it was the last. False: there are enough split keys. None: there is more to read.
 
-        Each column family gives its next rows; only those up to the horizon, the least last key of a family that may
-        have more, are known to be complete.
+        Each column family whose rows are used up gives its next ones. Only those below the horizon, the least cursor,
+        are known to be complete.
         """
         end = job.region.end_key or None
-        parts: list[Rows] = []
-        unfinished = []
-        for job.cf in DATA_CFS:
-            rows, is_over = _take(snapshot.scan(job.cf, job.cursor, end), job.rows)
-            parts.append(rows)
-            if not is_over:
-                unfinished.append(rows[-1][0])
-        horizon = min(unfinished) if unfinished else None
-        taken_bytes = taken_rows = 0
-        for key, value in merge(*parts):
-            if horizon is not None and key > horizon:
-                break
+        used_up = [cf for cf in job.cursors if not job.unread.get(cf)]
+        for job.cf in used_up:
+            rows, is_over = _take(snapshot.scan(job.cf, job.cursors[job.cf], end, limit=job.rows), job.rows)
+            job.unread[job.cf] = rows
+            if is_over:
+                del job.cursors[job.cf]
+            else:
+                job.cursors[job.cf] = rows[-1][0] + b"\x00"
+        horizon = min(job.cursors.values(), default=None)
+        taken: Rows = []
+        for rows in job.unread.values():
+            count = len(rows) if horizon is None else bisect_left(rows, (horizon,))
+            taken += rows[:count]
+            del rows[:count]
+        taken.sort()
+        taken_bytes = 0
+        for key, value in taken:
             size_bytes = len(key) + len(value)
             if not job.cutter.take(key, size_bytes):
                 return False
             taken_bytes += size_bytes
-            taken_rows += 1
         if horizon is None:
             return True
-        job.cursor = horizon + b"\x00"
-        job.rows = max(1, min(SLICE_ROWS_MAX, SLICE_BYTES * taken_rows // max(taken_bytes, 1)))
+        job.rows = max(1, min(SLICE_ROWS_MAX, SLICE_BYTES * len(taken) // max(taken_bytes, 1)))
         return None
 
 
