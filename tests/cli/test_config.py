@@ -120,7 +120,7 @@ def completed(words: str, place: int) -> list[str]:
 
 
 def test_what_is_completed() -> None:
-    assert completed("flaredb co", 1) == ["config", "completion"]
+    assert completed("flaredb co", 1) == ["console", "config", "completion"]
     assert completed("flaredb kv ", 2)[:3] == ["get", "put", "delete"]
     assert completed("flaredb kv scan --k", 3) == ["--keys-only"]
     assert completed("flaredb ctl st", 2) == ["store"]
