@@ -214,27 +214,27 @@ class CoprocessorConfig(Section, frozen=True, kw_only=True):
     """[coprocessor]: when regions split. TiKV keeps these keys here; its own sizes are 256MiB and 384MiB."""
 
     region_split_size_bytes: Count = GIB
-    """What a piece of a split should hold, on a store with few regions; 0: no region splits by itself. If it is not
+    """Target size of the parts of a split, on a store with few regions; 0: no region splits by itself. If it is not
     set, it is two thirds of region-max-size if that is set. Otherwise it is at most region-split-size-limit, and on a
     small disk a 32nd of its size, but at least 32MiB."""
 
     region_split_size_limit_bytes: Count = 0
     """The split size doubles with every four regions of the store, up to this size, and the three limits below grow
-    with it. 0: 2GiB, or less on a small disk, but no growth if region-split-size or one of those three is set. No
-    setting of TiKV's."""
+    with it. 0: 2GiB, or less on a small disk, but no growth if region-split-size or one of those three is set. Not in
+    TiKV."""
 
     region_max_size_bytes: Count = 0
     """A region larger than this is split; 0: one and a half times region-split-size."""
 
     region_split_keys: Count = 0
-    """Keys that a piece should hold at most; 0: 10,000 for each MiB of region-split-size, or two thirds of
+    """Most keys in each part of a split; 0: 10,000 for each MiB of region-split-size, or two thirds of
     region-max-keys if that is less than those."""
 
     region_max_keys: Count = 0
     """A region of more keys is split; 0: one and a half times region-split-keys."""
 
     batch_split_limit: Positive = 10
-    """Keys at which a region that has outgrown its size is cut at once, at most."""
+    """Most split keys that one split of an oversized region uses."""
 
     @property
     def max_size_bytes(self) -> int:

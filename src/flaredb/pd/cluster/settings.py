@@ -86,18 +86,17 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
 
     max_merge_region_size: Count = 512
     """Regions of at most this many MiB, and at most a quarter of the size at which stores split, are merged into a
-    neighbour; 0: none are. Bounds that a person has split at stay; those of the first regions only while this has its
-    default, or is 54. Clusters made by 0.3: 54; earlier ones: 0."""
+    neighbour; 0: none are. Boundaries from manual splits are kept. Those of the initial regions are kept only while
+    this is 512 or 54."""
 
     max_merge_region_keys: Count = 5_120_000
-    """Regions with more keys than this are not merged. Clusters made before 0.4: 540000."""
+    """Regions with more keys than this are not merged."""
 
     merge_schedule_limit: Count = 8
     """Maximum number of concurrent merges; 0: none."""
 
     split_merge_interval_ms: DurationMs = 2 * 60_000
-    """A region is not merged for this long after it was split, or after PD's start. PD, and clusters made before 0.3:
-    1h."""
+    """A region is not merged for this long after it was split, or after PD's start. PD: 1h."""
 
     low_space_ratio: Share = 0.8
     """A store whose disk is fuller than this gets no new replicas. Once a quarter of the remaining space is used as
