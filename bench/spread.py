@@ -24,7 +24,7 @@ from bench.kv_load import cpu_seconds
 from bench.move_rig import MoveRig
 from bench.routes import await_routes
 
-GETS = Work("batch", 256, reads_percent=100)
+GETS = Work("batch", 1_024, reads_percent=100, connections=2)
 PUTS = Work("batch", 256)
 RUN_SECONDS = 3.0
 """The generator does not follow splits and moves, so it is started again and again."""

@@ -93,7 +93,7 @@ def test_writes_are_split_only_for_stores_without_a_replica():
 @pytest.mark.parametrize(
     ("reason", "region", "loads", "shared"),
     [
-        ("store 1 has CPU time left", replace(READS, load=0.6), {}, None),
+        ("store 1 does not fill its core", replace(READS, load=0.6), {}, None),
         ("nearly full afterwards", READS, {2: 0.8, 3: 0.8, 4: 0.8}, None),
         ("too few idle cores", replace(WRITES, load=0.6), {2: 0.25, 3: 0.25}, (0.1, 1.9)),
         ("too few idle cores", replace(WRITES, load=0.85), {2: 0.3, 3: 0.3}, (0.4, 1.6)),

@@ -232,10 +232,12 @@ async def test_a_new_cluster_step_by_step(pd: PdRig) -> None:
     assert again.header.error.type == pdpb.ALREADY_BOOTSTRAPPED
     await pd.call("PutStore", store=store_to_pb(store(3)))
     stats = pdpb.StoreStats(store_id=3, capacity=100, available=60)
+    stats.cpu_load.regions.add().cuts.add(key=b"of a tenant")
     beat = await pd.call("StoreHeartbeat", stats=stats)
     assert (beat.cluster_version, beat.state) == ("6.5.0", metapb.Serving)
     found = await pd.call("GetStore", store_id=3)
     assert (found.store.address, found.stats.capacity) == (store(3).address, 100)
+    assert b"of a tenant" not in found.SerializeToString()
     assert [item.id for item in (await pd.call("GetAllStores")).stores] == [1, 3]
     unknown = await pd.raw("GetStore", store_id=9)
     assert "invalid store ID" in unknown.header.error.message

@@ -38,7 +38,7 @@ def _present_load(view: View, record: RegionRecord, *, is_scheduled: bool) -> st
         return ""
     text = f" Leading it takes {load.load:.0%} of a core."
     if not forecast.cpus[store_id].is_saturated:
-        return f"{text} It is not split by load, because store {store_id} has CPU time left."
+        return f"{text} It is not split by load, because store {store_id} does not fill its core."
     relief = best_relief(view, forecast, record, load)
     if isinstance(relief, str):
         return f"{text} Store {store_id} has no CPU time left, but the region is not split: {relief}."

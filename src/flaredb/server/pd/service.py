@@ -215,6 +215,7 @@ class PdService:
         response = pdpb_pb2.GetStoreResponse(store=store_to_pb(found.meta))
         if found.stats is not None:
             response.stats.CopyFrom(pd_convert.stats_to_pb(found.stats))
+            response.stats.ClearField("cpu_load")  # it has keys, which the caller may have no right to see
         return response
 
     async def _get_all_stores(self, request: pdpb_pb2.GetAllStoresRequest, _stream: Stream) -> Any:
