@@ -138,7 +138,7 @@ class TxnBehaviour:
         now = datetime.now(UTC)
         with db.snapshot(at=now - timedelta(minutes=5)) as old:
             assert old.get(b"past") is None
-        with pytest.raises(ValueError, match="past"), db.snapshot(at=now + timedelta(hours=1)):
+        with pytest.raises(ValueError, match="future"), db.snapshot(at=now + timedelta(hours=1)):
             pass
 
     def test_a_moment_divides_the_commits_before_it_from_those_after_it(self, db: Any) -> None:
@@ -166,7 +166,7 @@ class TxnBehaviour:
         assert (now.get(b"bare"), db.snapshot().get(b"bare")) == (b"1", b"2")
         late = db.snapshot(at=datetime.now(UTC) + timedelta(hours=1))
         for _ in range(2):
-            with pytest.raises(ValueError, match="past"):
+            with pytest.raises(ValueError, match="future"):
                 late.get(b"bare")
 
     @pytest.mark.parametrize("at", [1.5, "now", True, b"1"])
