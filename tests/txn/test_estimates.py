@@ -7,8 +7,9 @@ import pytest
 
 from flaredb.txn.commands import ESTIMATE, KvScan
 from flaredb.txn.reads import read
-from flaredb.txn.rows import DELETE, PUT, encode_key, encode_version
+from flaredb.txn.rows import DELETE, PUT, PUT_LONG, encode_key, encode_version, value_key
 
+MIB = 1024 * 1024
 ROWS = 40_000
 SHAPES = {
     "decimal": lambda rng: (b"row/%08d" % number for number in range(ROWS)),
@@ -67,3 +68,32 @@ def test_no_shape_and_no_limit_make_it_read_on():
     rows = Rows(b"x" * depth + b"%d" % number for depth in range(1_500) for number in range(40))
     assert rows.estimate(scans=2**31).keys > 1_000
     assert rows.scans < 5_000
+
+
+class LongRows(Rows):
+    """Values of these sizes, each in a row of its own."""
+
+    def __init__(self, sizes):
+        super().__init__([])
+        keys = [encode_key(b"%03d" % number) for number in range(len(sizes))]
+        self.rows = [(key, encode_version(PUT_LONG, 2, 1, 2)) for key in keys]
+        self.sizes = {value_key(key, 1): size for key, size in zip(keys, sizes, strict=True)}
+        self.read_bytes = 0
+
+    def get(self, _cf, key):
+        self.read_bytes += self.sizes[key]
+        return bytes(self.sizes[key])
+
+
+@pytest.mark.parametrize(("large", "small"), [(1, 1), (1, 3), (2, 10), (3, 40)])
+def test_a_few_large_values_do_not_stand_for_the_small_ones(large, small):
+    for at in range(small + 1):
+        sizes = [300] * at + [8 * MIB] * large + [300] * (small - at)
+        assert LongRows(sizes).estimate().size_bytes == sum(sizes) + 3 * len(sizes)
+
+
+@pytest.mark.parametrize(("size", "read_max"), [(8 * MIB, 32 * MIB), (MIB, 7 * MIB), (1000, 64_000)])
+def test_only_some_of_many_large_values_are_read(size, read_max):
+    rows = LongRows([size] * 200)
+    assert rows.estimate().size_bytes == 200 * (size + 3)
+    assert rows.read_bytes <= read_max

@@ -6,6 +6,7 @@ a sample of the large ones, each of which then stands for some that were left ou
 
 from __future__ import annotations
 
+from bisect import insort
 from collections.abc import Generator
 from math import log2
 from random import Random
@@ -28,6 +29,9 @@ SCANS_MAX = 3_000
 
 LONG_VALUES, LONG_BYTES = 64, 4 * 1024 * 1024
 """So many of the values that have a row of their own are read, to learn their size."""
+
+OUTLIERS = 3
+"""So many of the largest do not count towards LONG_BYTES, or one huge value would stand for all that are unread."""
 
 _Rows = list[tuple[bytes, bytes]]
 
@@ -138,14 +142,15 @@ class _Sample:
 
     def add_long_values(self) -> Generator[int, None, None]:
         self._rng.shuffle(self._long)
-        read_bytes, read_weight, weighted_bytes = 0, 0.0, 0.0
+        sizes: list[int] = []
+        read_weight = weighted_bytes = 0.0
         for encoded, row, weight in self._long[:LONG_VALUES]:
             size_bytes = len(value_of(self._view, encoded, row) or b"")
             yield size_bytes
-            read_bytes += size_bytes
+            insort(sizes, size_bytes)
             read_weight += weight
             weighted_bytes += weight * size_bytes
-            if read_bytes >= LONG_BYTES:
+            if sum(sizes[:-OUTLIERS]) >= LONG_BYTES:
                 break
         if read_weight:
             self.size_bytes += weighted_bytes / read_weight * sum(weight for *_, weight in self._long)
