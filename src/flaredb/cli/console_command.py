@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
@@ -62,7 +63,8 @@ async def _serve(session: Session, directory: Directory | None, port: int) -> No
 
     def announce(link: str) -> None:
         nonlocal intro
-        echo(f"{intro}\n  {link}")
+        with suppress(BrokenPipeError):  # a script may read only the first link
+            echo(f"{intro}\n  {link}")
         intro = "A browser has logged in. For another one, use this link:"
 
     client = Client(options=directory.client_options(ClientOptions())) if directory else Client(session.location)

@@ -1,10 +1,10 @@
 """HTTP requests that change something need the right to give orders. Reading needs only a connection; but while rights
-by prefix are on, all pages except OPEN_PAGES need the right to read all keys.
+by prefix are on, all pages except OPEN_PAGES and the console's static files need the right to read all keys.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import TYPE_CHECKING
 
 from flaredb.security.rights import Caller, Right
@@ -36,8 +36,10 @@ def refuse_no_page(_caller: Caller, _path: str) -> str:
     return ""
 
 
-def check_rights(security: Security, refusal_of_page: PageRefusal = refuse_no_page) -> Middleware:
-    """Make an aiohttp middleware that answers 403 to what a client may not ask."""
+def check_rights(
+    security: Security, refusal_of_page: PageRefusal = refuse_no_page, static_files: Collection[str] = ()
+) -> Middleware:
+    """Make an aiohttp middleware that answers 403 to what a client may not ask. All may get ``static_files``."""
     from aiohttp import web
 
     @web.middleware
@@ -48,7 +50,7 @@ def check_rights(security: Security, refusal_of_page: PageRefusal = refuse_no_pa
         if request.method not in ("GET", "HEAD"):
             if transport is None or Right.OPERATOR not in security.rights_of(transport):
                 return web.Response(status=403, text=f"{REFUSAL}\n")
-        elif security.tls and request.path not in OPEN_PAGES:
+        elif security.tls and request.path not in OPEN_PAGES and request.path not in static_files:
             if why := REFUSAL if transport is None else refusal_of_page(security.caller_of(transport), request.path):
                 return web.Response(status=403, text=f"{why}\n")
         return await handler(request)

@@ -19,6 +19,7 @@ from flaredb.security.rights import Right
 from flaredb.security.tls import Tls
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.http_rights import OPEN_PAGES
+from flaredb.server.pd.console.pages import file_routes
 from flaredb.server.pd.node import PdNode
 from flaredb.server.rights.commands import RULES
 from flaredb.server.settings.settings import load_pd_settings, load_store_settings
@@ -216,7 +217,7 @@ def test_every_page(rig, served):
         for method, path in routes - {route for route in routes if route[0] == "HEAD"}:
             if status_of(rig, "a", addresses[process], method, re.sub(r"\{.*?\}", "1", path)) != 403:
                 open_pages.add((method, path))
-    assert open_pages == {("GET", path) for path in OPEN_PAGES}
+    assert open_pages == {("GET", path) for path in (*OPEN_PAGES, *(route.path for route in file_routes()))}
     rig.rights("grant", "auditor", "--prefix", "")
     assert status_of(rig, "auditor", addresses["store"], "GET", "/slow") == 200
     assert Pd(rig.url("auditor")).get("/stores")["count"] == 1

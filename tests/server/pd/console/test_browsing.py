@@ -120,6 +120,15 @@ async def test_a_directory_is_shown_to_the_browser_that_has_the_link(tmp_path: P
         assert (await console.ask("keys"))[0] == 401, "a link that is used twice logs out the first browser"
 
 
+@pytest.mark.process
+@pytest.mark.thorough
+async def test_the_link_works_when_nobody_reads_the_next_one(tmp_path: Path) -> None:
+    async with aio.open(tmp_path / "shop"), running_console(tmp_path / "shop") as console:
+        console.process._transport.get_pipe_transport(1).close()  # as in: flaredb console | head -2
+        await console.process.stdout.read()
+        assert (await console.send("POST", "/console/login", data=console.link.partition("=")[2].encode()))[0] == 200
+
+
 @pytest.fixture
 def cluster():
     with Cluster(stores=1, split_keys=["m"]) as running:
@@ -191,6 +200,17 @@ async def test_a_request_ends_in_time_and_leaves_no_barrier(cluster: Cluster, mo
 
 @pytest.mark.process
 @pytest.mark.thorough
+async def test_an_error_gives_no_advice_for_programs(cluster: Cluster) -> None:
+    cluster.pause(1)
+    async with Client(cluster.address, timeout=2) as client:
+        reading = reader.Reader(client)
+        requests = (b'{"show": "keys"}', b'{"show": "keys", "raw": true}', b'{"show": "prefixes"}')
+        for status, sentence in await asyncio.gather(*map(reading.answer, requests)):
+            assert (status, b"wait longer" in sentence) == (503, False), sentence
+
+
+@pytest.mark.process
+@pytest.mark.thorough
 async def test_the_worker_starts_again_after_its_end(cluster: Cluster, monkeypatch) -> None:
     reading, request = worker.Worker(cluster.address, TlsFiles()), b'{"show": "count"}'
     try:
@@ -239,6 +259,8 @@ async def test_a_certificate_sees_what_it_may_read(tmp_path: Path) -> None:
         await rights("enable")
         for address in pd.addresses:
             assert await at_pd(address, "operator").labels() == ["billing/secret", "shop/1"]
+            for path, expected in (("data.html", 200), ("browse.js", 200), ("data/keys", 403)):
+                assert (await at_pd(address, "shop").send("GET", f"/console/{path}"))[0] == expected
             status, sentence = await at_pd(address, "shop").ask("keys")
             assert (status, "flaredb console" in sentence) == (403, True)
 
@@ -252,6 +274,6 @@ async def test_a_certificate_sees_what_it_may_read(tmp_path: Path) -> None:
                 for show in ("keys", "prefixes", "count", "value"):
                     for prefix in ("", "billing/"):
                         status, text = await console.ask(show, raw=is_raw, prefix=prefix, key="billing/secret")
-                        assert (status, "may not read" in text) == (403, True), text
+                        assert (status, "may not read" in text, "Type a prefix" in text) == (403, True, True), text
             await rights("revoke", "shop", "--prefix", "shop/")
             assert (await console.ask("value", key="shop/1"))[0] == 403

@@ -15,7 +15,7 @@ from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.http_rights import check_rights
 from flaredb.server.observe.prometheus import CONTENT_TYPE
 from flaredb.server.pd.console.browse.at_pd import PdBrowsing
-from flaredb.server.pd.console.pages import ConsolePages
+from flaredb.server.pd.console.pages import ConsolePages, file_routes
 from flaredb.server.pd.loop import LeadershipLost
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, refusal, refused_by_core
 from flaredb.server.pd.pages.api import PdApi
@@ -56,7 +56,7 @@ def make_app(
     guards = [
         guard([api.host]),
         browsing.check_access,
-        check_rights(security, PdRights(api.loop).refusal_of_page),
+        check_rights(security, PdRights(api.loop).refusal_of_page, {route.path for route in file_routes()}),
         _explain_refusals,
         relay(api.loop, security.outgoing),
     ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import re
 import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -34,6 +35,8 @@ PAGE_PREFIXES = 20
 PREFIXES_S = 3.0
 RAW_COUNT_MAX = 1_000
 LABEL_CHARACTERS = 200
+
+_TIMEOUT_ADVICE = re.compile(r"[;.] [Tt]o wait longer, pass timeout=")
 
 
 class Request(msgspec.Struct, forbid_unknown_fields=True):
@@ -71,9 +74,10 @@ class Reader:
         except (ValueError, msgspec.DecodeError) as error:
             status, sentence = 400, str(error)
         except RequestRefusedError as error:
-            status, sentence = 403, str(error)
+            advice = "Type a prefix that your certificate may read. " if "may not read" in str(error) else ""
+            status, sentence = 403, f"{advice}The request was refused: {error}"
         except FlareDBError as error:
-            status, sentence = 503, str(error)
+            status, sentence = 503, _TIMEOUT_ADVICE.sub("", str(error))
         except TimeoutError:
             status, sentence = 503, f"this takes more than {ANSWER_S:g} seconds: try a longer prefix, or use flaredb kv"
         return status, sentence[:1000].encode(errors="backslashreplace")
