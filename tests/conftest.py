@@ -1,4 +1,4 @@
-"""For all tests: Hypothesis' settings, a shared fork server, a skip without TiKV's client, and the collection."""
+"""What holds for all tests: settings, temporary files, the fork server, and how tests are collected and ordered."""
 
 from __future__ import annotations
 
@@ -7,13 +7,16 @@ import fcntl
 import gc
 import os
 import sys
+import tempfile
 from collections.abc import Generator, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from flaredb.local import processes
+from tests import memory_files
 from tests.shared_fork_server import ForkServers
 
 # As in the Makefile: without bytecode, each of the hundreds of processes compiles all modules again.
@@ -26,6 +29,20 @@ os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 
 settings.register_profile("flaredb", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("flaredb")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if "TMPDIR" not in os.environ and memory_files.has_room():
+        config.pluginmanager.register(memory_files.MemoryFiles())
+
+
+@pytest.fixture
+def tmp_path(tmp_path: Path) -> Iterator[Path]:
+    if not memory_files.is_in_memory():
+        yield tmp_path
+        return
+    with tempfile.TemporaryDirectory(prefix=tmp_path.name, ignore_cleanup_errors=True) as directory:
+        yield Path(directory)
 
 
 @pytest.fixture(scope="session", autouse=True)
