@@ -6,6 +6,7 @@ Griffe reads the Python API, click formats the commands' help, and metrics are r
 from __future__ import annotations
 
 import ast
+import gc
 import re
 import sys
 from collections.abc import Iterator
@@ -151,6 +152,7 @@ def _sample_labels(tree: ast.Module, samples: ast.expr) -> list[str]:
 
 def main() -> int:
     """Write the pages, or with --check fail if one is out of date."""
+    gc.disable()  # Griffe's objects live until the end
     for name, parts in {"python": python_api, "commands": commands, "metrics": metrics}.items():
         page, text = ROOT / "docs" / "reference" / f"{name}.md", "\n\n".join([NOTICE, *parts()]) + "\n"
         if "--check" not in sys.argv:
@@ -162,4 +164,6 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    status = main()
+    gc.freeze()  # else Python collects them all before it exits
+    sys.exit(status)
