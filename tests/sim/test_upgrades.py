@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from flaredb.model.features import Feature
 from flaredb.sim.options import draw
 from flaredb.sim.run import run
@@ -13,9 +15,16 @@ def test_ordinary_seeds_have_upgrades():
     assert 20 <= sum(bool(draw(seed).faults.upgrade_ms) for seed in range(200)) <= 60
 
 
+@pytest.mark.thorough
 def test_every_feature_comes_on_after_the_upgrade():
-    options = UPGRADES(draw(1, 8))
-    report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
-    assert not report.failure, report.where
+    """A run may miss a feature by chance, and any change of the code changes what a seed does."""
     unused = {"ROUNDED_IDS", "COUNTS", "POLICIES"}  # only gRPC servers round ids and keep policies
-    assert set(Feature.__members__) - set(report.features) == unused
+    missing = set(Feature.__members__)
+    for seed in range(1, 9):
+        options = UPGRADES(draw(seed, 8))
+        report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
+        assert not report.failure, report.where
+        missing -= set(report.features)
+        if missing <= unused:
+            break
+    assert missing == unused
