@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import closing
+from random import Random
 
 import pytest
 
@@ -63,3 +64,29 @@ async def test_purges_rewrite_only_what_is_in_front_of_a_scan(engine, monkeypatc
     assert len(rows) == 2_000
     untouched = {table.name for table in before if table.last_key < key(500) or table.first_key >= key(2_500)}
     assert untouched <= {table.name for table in engine.tables(CF_DEFAULT)}
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+async def test_a_purge_reaches_deleted_rows_behind_many_files_of_one_chunk(tmp_path, monkeypatch, reverse):
+    """A scan of keys takes 64 rows at once, however large their values are."""
+    monkeypatch.setattr(rocks, "_PURGED_BYTES", 200_000)
+    deleted = [key(20) + key(at) for at in range(100)]
+    with closing(rocks.open_rocks(tmp_path, OPTIONS)) as engine:
+        load = engine.bulk_load()
+        for number in range(40):
+            load.add(CF_DEFAULT, [(key(number), Random(number).randbytes(110_000))])
+        load.finish()
+        batch = engine.batch()
+        for each in deleted:
+            batch.delete(CF_DEFAULT, each)
+        engine.write(batch)
+        ended, rows = asyncio.Queue(), None
+        with closing(Purger(engine, ended.put_nowait)) as purger:
+            for _ in range(5):
+                try:
+                    rows = list(engine.scan(CF_DEFAULT, b"", key(40), reverse=reverse, keys_only=True, deleted_max=50))
+                    break
+                except TooManyDeleted as error:
+                    purger.purge(PurgeRange(1, CF_DEFAULT, b"", None, error.place))
+                await asyncio.wait_for(ended.get(), HANG_S)
+    assert rows == sorted(((key(number), b"") for number in range(40)), reverse=reverse)

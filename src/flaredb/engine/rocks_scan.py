@@ -54,7 +54,7 @@ class LiveScan:
 
     @property
     def place(self) -> ScanPlace | None:
-        """Where the next chunk begins; None behind all keys."""
+        """Where the rows begin that the iterator has not reached; None behind all keys."""
         key = self._end if self.reverse else self._start
         return None if key is None else (key, self.reverse)
 
@@ -75,6 +75,8 @@ class LiveScan:
         room_bytes = _CHUNK_BYTES
         while wanted:
             if not valid():
+                if rows:  # a purge must begin here: the rows of a chunk can fill more files than it rewrites
+                    self._start = rows[-1][0] + b"\0"
                 iterator.status()
                 self.is_over = True
                 return rows
@@ -106,6 +108,8 @@ class LiveScan:
         room_bytes = _CHUNK_BYTES
         while wanted:
             if not valid():
+                if rows:
+                    self._end = rows[-1][0]
                 iterator.status()
                 self.is_over = True
                 return rows
