@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from flaredb.engine.base import CF_RAFT
 from flaredb.engine.memory import MemoryDisk
 from flaredb.model.commands import COMPARE_AND_SWAP, DELETE, DELETE_RANGE, MODIFY, LongWrite, TxnWrite, Write
 from flaredb.model.errors import DiskFull, NotLeader
@@ -11,6 +12,7 @@ from flaredb.model.limits import KIB, MIB
 from flaredb.model.modify import Action
 from flaredb.model.orders import TransferLeader
 from flaredb.store.messages import FULL, NOT_FULL
+from flaredb.store.replication import compact_log
 from flaredb.store.writes.full_disks import refusal_of_snapshot
 from flaredb.txn.commands import BatchRollback, Mutation, Op, Prewrite
 from flaredb.wire.long_writes import add_part
@@ -142,6 +144,24 @@ def test_a_store_that_has_room_but_not_for_its_snapshot_makes_no_majority(rig):
     assert rig.do(put(b"k", b"v")).store_ids == (full.id,)
     ts = rig.take_ts()
     assert not rig.do(TxnWrite(Prewrite([Mutation(Op.DELETE, b"old")], b"old", ts, 3_000), 3)).errors
+
+
+@pytest.mark.parametrize("is_leader_full", [False, True])
+def test_a_long_log_is_not_kept_for_a_dead_replica_while_a_live_one_is_full(rig, monkeypatch, is_leader_full):
+    monkeypatch.setattr(compact_log, "LOG_BYTES_MIN", 100 * KIB)
+    other, dead = followers(rig)
+    rig.crash(dead.id)
+    for number in range(80):
+        assert rig.do(put(b"%d" % (number % 2), bytes(4 * KIB))) is None
+    rig.run_for(2_000)
+    full = rig.leader if is_leader_full else other
+    assert full.engine.approximate_size_bytes(CF_RAFT, b"", None) > 300 * KIB
+    reserve = 8 * MIB  # of a large disk, on which no single log matters
+    full.engine.disk = MemoryDisk(100 * MIB, reserve, 100 * MIB - reserve)
+    rig.run_for(3_000)
+    assert isinstance(rig.do(put(b"k", b"v")), DiskFull)
+    rig.run_for(3_000)
+    assert full.engine.approximate_size_bytes(CF_RAFT, b"", None) < 100 * KIB
 
 
 def test_a_write_that_would_overfill_the_disk_is_refused_before_the_next_tick(rig):

@@ -19,6 +19,7 @@ from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.raft_storage import RaftStorage
+from flaredb.store.settings import LOG_BYTES_MIN
 from flaredb.store.state import StoreState
 from flaredb.wire.entries import encode_compact_log
 
@@ -80,28 +81,31 @@ def _catching_up(config: StoreConfig, peer: Peer) -> list[int]:
 def index_for_space(store: StoreState, peer: Peer) -> int:
     """Last index to drop because of a disk that is short of space; 0: none.
 
-    The log is not kept for a silent replica if this disk needs the space. Nor is it for one on a full store if a
-    snapshot is smaller: that replica has no room for what was written, and so would never learn that it is deleted.
+    The log is not kept for a silent replica if this disk needs the space, or if it is long and the disk of any other
+    replica is full. Nor is it for one on a full store if a snapshot is smaller: that replica has no room for what was
+    written, and so would never learn that it is deleted.
     """
     disk, storage = store.space.disk, peer.storage
     is_large = storage.log_size_bytes > max(disk.spare_bytes // 2, disk.reserve_bytes // 8)
     if not peer.is_leader or not (is_large or store.space.is_any_full):
         return 0
     is_small = peer.stats.size_bytes <= max(storage.log_size_bytes, store.config.bulk_load_bytes_min)
+    full = {meta.store_id for meta in peer.region.peers if store.space.says_full(meta.store_id)}
+    full |= {store.store_id} if store.space.is_full else set()
     index, has_given_up = peer.synced_applied_index, False
     for meta in peer.region.peers:
         progress = peer.node.progress.get(meta.id)
         if progress is None or meta.id == peer.meta.id or progress.matched >= peer.synced_applied_index:
             continue
         is_silent = store.now_ms - peer.contacts.silent_since(meta.id, store.now_ms) >= store.speed.election_ms
+        fills_others = storage.log_size_bytes > LOG_BYTES_MIN and bool(full - {meta.store_id})
         if progress.state is ProgressState.Snapshot:
             index = min(index, progress.pending_snapshot)
-        elif is_silent and (is_large or (is_small and store.space.says_full(meta.store_id))):
+        elif is_silent and (is_large or fills_others or (is_small and meta.store_id in full)):
             has_given_up |= progress.matched >= storage.apply_state.truncated_index
         else:
             index = min(index, progress.matched)
-    is_any_full = store.space.is_full or any(store.space.says_full(meta.store_id) for meta in peer.region.peers)
-    count_min = 1 if is_large or has_given_up else FULL_DISK_ENTRIES_MIN if is_any_full else index + 1
+    count_min = 1 if is_large or has_given_up else FULL_DISK_ENTRIES_MIN if full else index + 1
     return index if index - storage.apply_state.truncated_index >= count_min else 0
 
 
