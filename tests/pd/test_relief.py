@@ -12,6 +12,8 @@ from flaredb.pd.schedule.loads import ALL_HEARD_MS, Move
 from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
+from flaredb.pd.schedule.schedulers.relieve_stores import relieve
+from flaredb.pd.schedule.view import roles
 from flaredb.wire.pd_convert import stats_from_pb, stats_to_pb
 from tests.pd import test_merges
 from tests.pd.rig import NOW_MS
@@ -246,3 +248,27 @@ def test_the_load_crosses_the_wire_and_may_be_absent():
     later = stats_to_pb(stats)
     later.cpu_load.regions[1].obstacle = 99
     assert stats_from_pb(later).cpu.regions[1].obstacle is Obstacle.NONE
+
+
+@pytest.mark.parametrize("absurd", [float("inf"), float("-inf"), float("nan"), -1.0, 0.0, 1e308])
+def test_no_number_in_a_report_stops_pd(absurd):
+    for changed in range(7):
+        numbers = [0.95, 1.0, 1.0, 0.95, 0.0, 0.52, 0.52]
+        numbers[changed] = absurd
+        region = RegionLoad(1, 1, *numbers[3:5], (Cut(KEY, *numbers[5:]),))
+        said = StoreStats(1, cpu=CpuLoad(*numbers[:3], 7, (region,)))
+        rig = cluster(4)
+        beat(rig, [READS])
+        beat(rig, [READS], after_ms=ALL_HEARD_MS)
+        rig.stores.get(1).stats.cpu = stats_from_pb(stats_to_pb(said)).cpu
+        assert why(rig)
+        BalanceHotRegion().schedule(rig.view)
+
+
+@pytest.mark.parametrize("is_stopping", [False, True])
+def test_a_part_is_not_moved_to_a_store_that_has_begun_to_stop_since_the_plan(is_stopping):
+    rig = cluster()
+    split_by_load(rig)
+    rig.view.loads.moves[b"000002"] = False, Move(roles(rig.regions.by_id(2)), 3)
+    rig.stores.get(3).stats.is_stopping = is_stopping
+    assert (relieve(rig.view) is None) == is_stopping

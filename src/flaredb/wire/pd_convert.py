@@ -18,6 +18,8 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.wire.convert import peer_from_pb, peer_to_pb, region_from_pb, region_to_pb
 from flaredb.wire.pb import pdpb_pb2
 
+_CORES_MAX = 65_536
+
 
 def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
     return pdpb_pb2.StoreStats(
@@ -105,14 +107,20 @@ def _cpu_from_pb(cpu: pdpb_pb2.CpuLoad) -> CpuLoad:
         RegionLoad(
             RegionId(region.region_id),
             region.version,
-            region.load,
-            region.write_share,
-            tuple(Cut(cut.key, cut.left, cut.right) for cut in region.cuts),
+            _within(region.load, 1),
+            _within(region.write_share, 1),
+            tuple(Cut(cut.key, _within(cut.left, 1), _within(cut.right, 1)) for cut in region.cuts),
             Obstacle(region.obstacle) if region.obstacle <= max(Obstacle) else Obstacle.NONE,
         )
         for region in cpu.regions
     )
-    return CpuLoad(cpu.load, cpu.idle_cores, cpu.used_cores, cpu.cores_id, regions)
+    idle, used = _within(cpu.idle_cores, _CORES_MAX), _within(cpu.used_cores, _CORES_MAX)
+    return CpuLoad(_within(cpu.load, 1), idle, used, cpu.cores_id, regions)
+
+
+def _within(number: float, most: float) -> float:
+    """PD divides by these numbers. NaN counts as 0."""
+    return min(number, most) if number > 0 else 0.0
 
 
 def down_peer_to_pb(down: DownPeer) -> pdpb_pb2.PeerStats:

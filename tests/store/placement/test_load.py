@@ -10,6 +10,7 @@ import pytest
 from flaredb.model.commands import BatchGet, Get, Request, Scan, TxnRead, TxnWrite
 from flaredb.model.cpu_load import CpuLoad, Obstacle
 from flaredb.model.keys import decode_memcomparable
+from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.orders import TransferLeader
 from flaredb.store.messages import RequestsReceived
 from flaredb.store.placement.load import PERIODS
@@ -161,3 +162,9 @@ def test_samples_are_bounded_and_stand_for_all_requests():
         samples, stride = sampler.begin(is_on=True)
         assert SAMPLES_MAX // 2 <= len(samples) < SAMPLES_MAX
         assert len(samples) * stride == pytest.approx(10**6, rel=0.15)
+
+
+def test_a_cut_is_no_longer_than_a_key_although_reads_may_name_longer_ones():
+    found = report(lambda rng: Scan(0, key(rng.randrange(1_000)).ljust(KEY_SIZE_BYTES_MAX + 99), b"", 1))
+    assert key(300) < best(found).key < key(700)
+    assert max(len(cut.key) for cut in found.regions[0].cuts) <= KEY_SIZE_BYTES_MAX

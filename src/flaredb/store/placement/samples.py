@@ -23,6 +23,7 @@ from flaredb.model.commands import (
     Write,
 )
 from flaredb.model.ids import RegionId
+from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, Prewrite
 from flaredb.txn.decide import keys_of
 
@@ -103,8 +104,9 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
     if isinstance(command, TxnWrite) and isinstance(command.command, Prewrite) and command.command.try_one_pc:
         spanning_work += work  # it would need a second phase
     is_txn = isinstance(command, TxnRead | TxnWrite)
-    key = rng.choice(keys)
-    return Sample(request.region_id, min(keys), key, max(keys), work, spanning_work, is_write, is_txn, is_alone)
+    # Reads may name keys of any length, which must neither be kept nor become a region's bound.
+    low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(keys), rng.choice(keys), max(keys)))
+    return Sample(request.region_id, low, key, high, work, spanning_work, is_write, is_txn, is_alone)
 
 
 def _keys_and_rows(command: Command) -> tuple[Sequence[bytes], int]:

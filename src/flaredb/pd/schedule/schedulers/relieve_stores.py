@@ -7,6 +7,7 @@ from dataclasses import replace
 from flaredb.model.orders import SplitPolicy
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError
+from flaredb.pd.schedule.filters import leader_target_refusal
 from flaredb.pd.schedule.forecast import Forecast
 from flaredb.pd.schedule.loads import Move
 from flaredb.pd.schedule.operator import Operator, Priority
@@ -73,8 +74,8 @@ def _after_split(view: View) -> Operator | None:
 
 
 def _move(view: View, record: RegionRecord, move: Move) -> Operator | None:
-    if len(move.wanted) != len(record.region.peers):
-        return None  # its members have changed since the plan was made
+    if len(move.wanted) != len(record.region.peers) or leader_target_refusal(view, move.leader):
+        return None  # its members or the store have changed since the plan was made
     desc = TRANSFER_DESC if move.wanted == roles(record) else MOVE_DESC
     try:
         return planned(view, record, desc, move.wanted, Priority.BALANCE, leader=move.leader)
