@@ -121,6 +121,16 @@ def test_a_place_that_is_not_used_is_given_up(client, end):
         client.txn_core.unlatch(again.txn)
 
 
+def test_a_caller_that_is_cancelled_while_its_commit_waits_keeps_no_place(client):
+    cancelled = client.increment(b"a", repeats=Repeats(client.txn_core, client.script.now_ms + 10_000))
+    winner = client.increment(b"a")
+    client.run(winner.commit())
+    client.run(cancelled.commit())
+    cancelled.leave()
+    client.serve()
+    client.do(client.increment(b"a").commit())
+
+
 def test_a_commit_with_little_time_does_not_wait_it_away(client):
     again = client.second_attempt(b"a")
     hurried = client.run(client.increment(b"a", timeout=0.1).commit())

@@ -552,6 +552,7 @@ class TxnOperations:
 
     def leave(self) -> None:
         """Abandon it if it is still open. A commit under way keeps its heartbeats."""
+        self.txn.is_repeated = False  # nobody would use its place at the local latches if that commit loses
         if self.is_open:
             self.abandon()
 
