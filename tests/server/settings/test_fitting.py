@@ -141,6 +141,7 @@ def sizes_on_disk(monkeypatch, capacity_bytes, given):
         (8_192, {"region-split-size-limit": "4GiB"}, 256, 4_096),
         (100, {"region-split-size": "1GiB"}, 1_024, 1_024),
         (100, {"region-max-size": "96MiB"}, 64, 64),
+        (8_192, {"region-max-size": 0}, 256, 256),
     ],
 )
 def test_a_small_disk_has_small_regions_unless_their_size_is_set(monkeypatch, disk_mib, given, first_mib, last_mib):

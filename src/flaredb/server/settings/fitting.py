@@ -71,13 +71,13 @@ def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSe
 
 def _region_sizes(settings: StoreSettings, given: Mapping[str, Any]) -> dict[str, int]:
     """Sizes of regions that the store's disk can take in, as far as they are not set (docs/adr/0011)."""
-    if "region-split-size" in given or "region-max-size" in given:
+    if "region-split-size" in given or settings.coprocessor.region_max_size_bytes:
         return {}
     directory = Path(settings.storage.data_dir).absolute()
     capacity_bytes = file_system(next(filter(os.path.exists, (directory, *directory.parents)))).capacity
     fitting_bytes = capacity_bytes // _PIECES_PER_DISK // MIB * MIB if capacity_bytes else _SPLIT_SIZE_BYTES_MAX
     most_bytes = min(max(fitting_bytes, _SPLIT_SIZE_BYTES_MIN), _SPLIT_SIZE_BYTES_MAX)
     sizes = {"region-split-size": min(settings.coprocessor.region_split_size_bytes, most_bytes)}
-    if "region-split-keys" not in given and "region-max-keys" not in given:
+    if not given.keys() & {"region-max-size", "region-split-keys", "region-max-keys"}:
         sizes["region-split-size-limit"] = settings.coprocessor.region_split_size_limit_bytes or most_bytes
     return sizes
