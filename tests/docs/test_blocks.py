@@ -26,7 +26,7 @@ LOOKS = re.compile(r"flaredb (status( --db .*)?|ctl why .*|ctl (store|region|mem
 """What these show of a cluster that has just started, or changed, may take PD a moment to hear."""
 
 SETTLE_S = 45.0
-LONG = ("recovery.md", "pd.md", "operations.md", "cli.md", "quickstart.md", "raw.md")
+LONG = ("directory.md", "security.md", "recovery.md", "pd.md", "operations.md", "cli.md", "quickstart.md", "raw.md")
 """Documents whose commands take long. `make test` leaves them to `make test-all`."""
 
 ON_MACHINES = "deploy.md"
