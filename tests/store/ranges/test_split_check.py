@@ -331,4 +331,4 @@ def test_a_check_keeps_ahead_of_the_writes_to_its_region(monkeypatch):
         cluster.send(leader, WHOLE, Write(rows, 800))
         cluster.round()
         written += 8
-    assert written * 100 < 2 * 60_000
+    assert written < 2.5 * SMALL.coprocessor.max_keys
