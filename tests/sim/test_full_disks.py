@@ -14,7 +14,10 @@ BUGS = {
     "a full follower takes everything": ((incoming, "drops_append", lambda *_: False), "more than its disk holds"),
     "a full leader stays": ((full_disks, "transfer_leader", lambda *_: None), "a write"),
     "stores do not say that they are full": ((StoreSpace, "tell", lambda *_: None), "a write"),
-    "everything counts as growth": ((full_disks, "need_of", lambda _: full_disks.Need.GROWS), "a begun commit fails"),
+    "everything counts as growth": (
+        (full_disks, "need_of", lambda _: full_disks.Need.GROWS),
+        "a begun commit fails|a delete on full disks fails",
+    ),
     "the log waits for a full follower": ((compact_log, "index_for_space", lambda *_: 0), "space back"),
 }
 
