@@ -9,10 +9,12 @@ import re
 import pytest
 
 from flaredb import errors
+from flaredb.cli.guard import guarded
 from flaredb.cli.kv import importing
 from flaredb.cli.kv.formats import Entry
 from flaredb.client.database.sync_database import Database
 from flaredb.errors import UndeterminedError
+from flaredb.testing import AsyncMemoryClient
 from tests.cli.rig import run
 from tests.patience import HANG_S
 
@@ -164,3 +166,52 @@ def test_a_batch_is_retried_if_reading_the_file_used_up_its_time(pause_s, code, 
     rig.stdin(b"")
     assert rig.kv("import", "-", "--data", "database").code == code
     assert (failed, db.get(b"1")) == ([True], None if code else b"v")
+
+
+@pytest.mark.parametrize(("variable", "keys"), [("database", "1 database key"), ("", "2 raw keys")])
+def test_the_question_before_a_delete_names_the_data(variable, keys, rig, db, monkeypatch):
+    monkeypatch.setenv("FLAREDB_DATA", variable)
+    db.put(b"a", b"")
+    rig.db.put_many({b"a": b"", b"b": b""})
+    rig.stdin(b"n\n", is_terminal=True)
+    ran = rig.kv("delete", "--all")
+    assert f"Delete every key ({keys})?" in ran.out + ran.err
+
+
+def test_deleting_the_moved_raw_data_does_not_suggest_deleting_the_database(rig, db):
+    db.put(b"a", b"moved")
+    rig.db.put(b"a", b"raw")
+    rig.done("delete", "--all", "--yes", "--data", "raw")
+    assert (list(rig.db.scan()), db.get(b"a")) == ([], b"moved")
+
+
+@pytest.mark.parametrize(
+    ("form", "options", "lost"),
+    [("csv", [], 3), ("csv", ["--hex"], 3), ("csv", ["--expiry"], len("2030-01-31T12:00:00.000Z\n")), ("jsonl", [], 5)],
+)
+def test_an_export_that_was_cut_off_is_reported(form, options, lost, rig, tmp_path):
+    file = tmp_path / f"raw.{form}"
+    rig.db.put_many({b"a": b"first", b"b": b"second"}, ttl=9_000)
+    rig.kv("export", str(file), *options)
+    rig.done("import", str(file), "--data", "database")
+    file.write_bytes(file.read_bytes()[:-lost])
+    assert "the file may be cut off" in rig.kv("import", str(file), "--data", "database").err
+
+
+@pytest.mark.parametrize("line", ["get k", "import - --format csv", "count --data database"])
+def test_a_timeout_names_the_option(line, rig, monkeypatch):
+    def time_out(*_arguments, **_options):
+        raise errors.TimeoutError("the deadline passed; to wait longer, pass timeout=")
+
+    for name in ("get", "get_many", "put_many", "snapshot", "transaction"):
+        monkeypatch.setattr(AsyncMemoryClient, name, time_out)
+    rig.stdin(b"key,value\nk,v\n")
+    ran = rig.kv(*line.split())
+    assert (ran.code, "to wait longer, use --timeout\n" in ran.err) == (1, True)
+
+
+def test_a_command_without_the_option_gives_no_such_advice(capsys):
+    def commit():
+        raise errors.LockTimeoutError("nothing was applied. To wait longer, pass timeout=")
+
+    assert (guarded(commit), capsys.readouterr().err) == (1, "flaredb: nothing was applied\n")

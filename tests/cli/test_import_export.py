@@ -78,7 +78,7 @@ def test_a_file_is_replaced_only_by_force_and_only_when_whole(
     rig.db.put(b"k", b"v")
     ran = rig.kv("export", str(file))
     assert (ran.code, file.read_text()) == (2, "before")
-    assert "say --force to replace it" in ran.err
+    assert "add --force to replace it" in ran.err
 
     def broken(*_arguments: Any, **_options: Any) -> Iterator[Any]:
         raise UndeterminedError("broken")
@@ -147,7 +147,7 @@ def test_objects_that_do_not_fit(rig: Rig, tmp_path: Path) -> None:
     assert (ran.code, "b'2' has other fields than the first object" in ran.err) == (1, True)
     rig.db.put(b"0", b"text")
     ran = rig.kv("export", "-", "--objects")
-    assert (ran.code, "the value of b'0' is no JSON object" in ran.err) == (1, True)
+    assert (ran.code, "the value of b'0' is not a JSON object" in ran.err) == (1, True)
 
 
 def test_a_dry_run_writes_nothing(rig: Rig) -> None:
@@ -160,15 +160,15 @@ BAD_LINES = [
     ("csv", b"a,1\nb\n", "line 2: 1 column, not 2 (key, value)"),
     ("csv", b"value,key\n1,a\n2,hex:0\n", 'line 3: "hex:0" is not a key: after hex:'),
     ("csv", b"a,hex:0\n", 'line 1: "hex:0" is not a value: after hex:'),
-    ("csv", b'a,"1\n2"\nb,"x\n', "line 3: this is no csv"),
-    ("csv", b"a,1\nb,\xff\n", "line 2: this is no UTF-8"),
+    ("csv", b'a,"1\n2"\nb,"x\n', "line 3: this is not valid csv"),
+    ("csv", b"a,1\nb,\xff\n", "line 2: this is not valid UTF-8"),
     ("csv", b"key_hex,value_hex\n0,00\n", 'line 2: "key_hex" is not pairs'),
     ("csv", b"key\na\n", 'line 2: "value" is missing'),
     ("jsonl", b"\n[1]\n", "line 2: write an object on each line"),
-    ("jsonl", b"{\n", "line 1: this is no JSON"),
-    ("jsonl", b"\xff\n", "line 1: this is no JSON"),
+    ("jsonl", b"{\n", "line 1: this is not valid JSON"),
+    ("jsonl", b"\xff\n", "line 1: this is not valid UTF-8"),
     ("jsonl", b'{"key": "a"}\n', 'line 1: "value" is missing'),
-    ("jsonl", b'{"key": "a", "value": 1}\n', 'line 1: "value" is 1, not a text'),
+    ("jsonl", b'{"key": "a", "value": 1}\n', 'line 1: "value" is 1, not a string'),
 ]
 
 
@@ -194,7 +194,7 @@ def test_an_import_stops_at_a_bad_line_and_goes_on_from_there(rig: Rig, tmp_path
     assert first == f"flaredb: {file}, line 1,502: 1 column, not 2 (key, value)"
     assert second == (
         "flaredb: every pair up to line 1,501 is written; correct the file and go on with --skip 1501, "
-        "or leave out line 1,502 by --skip 1502"
+        "or leave out line 1,502 with --skip 1502"
     )
     assert third.startswith("flaredb: imported 1,500 pairs in ")
     assert len(list(rig.db)) == 1_500
@@ -209,7 +209,7 @@ def test_a_row_that_is_too_large_is_named_and_can_be_left_out(row: bytes, rig: R
     assert f"{file}, line 701: " in rig.kv("import", str(file), "--dry-run").err
     ran = rig.kv("import", str(file))
     assert (ran.code, f"{file}, line 701: " in ran.err, len(list(rig.db))) == (1, True, 700)
-    (skip,) = re.findall(r"leave out line 701 by --skip (\d+)", ran.err)
+    (skip,) = re.findall(r"leave out line 701 with --skip (\d+)", ran.err)
     assert rig.done("import", str(file), "--skip", skip).startswith("imported 1 pair in ")
 
 
@@ -217,7 +217,7 @@ def test_an_endless_line_can_be_left_out(rig: Rig, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(importing, "LINE_BYTES_MAX", 10)
     data = b"a,1\n" + b"x" * 35 + b"\nz,1\n"
     rig.stdin(data)
-    assert "or leave out line 2 by --skip 2" in rig.kv("import", "-", "--format", "csv").err
+    assert "or leave out line 2 with --skip 2" in rig.kv("import", "-", "--format", "csv").err
     rig.stdin(data)
     rig.done("import", "-", "--format", "csv", "--skip", "2")
     assert list(rig.db) == [b"a", b"z"]

@@ -106,7 +106,7 @@ def test_delete(rig: Rig) -> None:
     assert rig.done("delete", "a", "b", "nothing") == "OK\n"
     ran = rig.kv("delete", "--prefix", "p/")
     assert (ran.code, ran.out) == (2, "")
-    assert "this deletes every key that starts with p/: say --yes" in ran.err
+    assert "this deletes every key that starts with p/: confirm it with --yes" in ran.err
     assert rig.done("delete", "--prefix", "p/", "--yes") == "OK\n"
     assert list(rig.db) == [b"z"]
     rig.done("delete", "--start", "y", "--yes")
@@ -118,7 +118,7 @@ def test_deleting_a_range_asks_on_a_terminal(rig: Rig) -> None:
     rig.stdin(b"n\n", is_terminal=True)
     ran = rig.kv("delete", "--prefix", "p/")
     assert ran.code == 130
-    assert "Delete every key that starts with p/ (2 keys)? [y/N]" in ran.out + ran.err
+    assert "Delete every key that starts with p/ (2 raw keys)? [y/N]" in ran.out + ran.err
     rig.stdin(b"y\n", is_terminal=True)
     assert rig.kv("delete", "--prefix", "p/").code == 0
     assert list(rig.db) == [b"z"]
@@ -159,7 +159,7 @@ WRONG = [
     ("a range and all", ["delete", "--start", "a", "--all", "--yes"], "or --all"),
     ("keys and a range", ["delete", "a", "--prefix", "b"], "name keys, or one range"),
     ("a swap without a new value", ["cas", "k", "1"], "cas KEY OLD NEW, cas KEY NEW --absent"),
-    ("no time", ["get", "k", "--timeout", "0"], "is no time to wait"),
+    ("no time", ["get", "k", "--timeout", "0"], "is not a time above 0"),
     ("no time at all", ["get", "k", "--timeout", "soon"], "write seconds, such as 2, or 500ms"),
     ("a column family that is none", ["get", "k", "--cf", "raft"], "'default', 'lock', 'write'"),
     ("a word with a slip", ["gett", "k"], "did you mean get?"),

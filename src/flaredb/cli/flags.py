@@ -24,7 +24,7 @@ class SecondsType(click.ParamType):  # type: ignore[type-arg]
         except ValueError:
             seconds = self._with_unit(value, param, context)
         if not 0 < seconds < float("inf"):
-            self.fail(f'"{value}" is no time to wait: write seconds, such as 2, or 500ms', param, context)
+            self.fail(f'"{value}" is not a time above 0: write seconds, such as 2, or 500ms', param, context)
         return seconds
 
     def _with_unit(self, value: str, param: click.Parameter | None, context: click.Context | None) -> float:
@@ -33,7 +33,7 @@ class SecondsType(click.ParamType):  # type: ignore[type-arg]
         try:
             return parse_duration_ms(value) / 1000
         except ValueError:
-            self.fail(f'"{value}" is no time: write seconds, such as 2, or 500ms', param, context)
+            self.fail(f'"{value}" is not a time: write seconds, such as 2, or 500ms', param, context)
 
 
 SECONDS = SecondsType()

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import contextlib
+import re
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import click
@@ -13,6 +15,8 @@ from flaredb.model.errors import ConfigError, FlareDBError
 
 EXIT_INTERRUPTED = 130
 
+_PYTHON_ADVICE = re.compile(r"([;.] [Tt]o wait longer, )pass timeout=")
+
 
 def guarded(run: Callable[[], Any], place: str = "") -> int:
     """Run a command and return its exit status. ``place``, such as "line 3: ", is put before an error message."""
@@ -22,11 +26,27 @@ def guarded(run: Callable[[], Any], place: str = "") -> int:
         return _complain(place + _usage_message(error), EXIT_USAGE)
     except FlareDBError as error:
         usual = EXIT_USAGE if isinstance(error, ConfigError) else EXIT_FAILURE
-        return _complain(f"{place}{error}", getattr(error, "exit_status", usual))
+        return _complain(place + _PYTHON_ADVICE.sub("", str(error)), getattr(error, "exit_status", usual))
     except OSError as error:
         return _complain(f"{place}{error.filename or 'the system'}: {error.strerror or error}", EXIT_FAILURE)
     except (KeyboardInterrupt, click.Abort):
         return EXIT_INTERRUPTED
+
+
+def with_timeout_option(error: Exception) -> str:
+    """The message of an error, with --timeout where the client advises its argument ``timeout=``."""
+    return _PYTHON_ADVICE.sub(r"\1use --timeout", str(error))
+
+
+@contextlib.contextmanager
+def naming_timeout_option() -> Iterator[None]:
+    """Let errors advise --timeout. For commands without that option, :func:`guarded` leaves the advice out."""
+    try:
+        yield
+    except FlareDBError as error:
+        if _PYTHON_ADVICE.search(str(error)):
+            error.args = (with_timeout_option(error),)
+        raise
 
 
 def _usage_message(error: click.ClickException) -> str:

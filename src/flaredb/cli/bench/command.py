@@ -11,6 +11,7 @@ import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE
 from flaredb.cli.grammar import RootCommand, Session, data_option, pass_session
+from flaredb.cli.guard import naming_timeout_option
 from flaredb.cli.terminal import echo, rewrite_line
 
 if TYPE_CHECKING:
@@ -61,7 +62,8 @@ def bench(session: Session, /, workload: str, name: str, timeout: float, cleanup
 
     given.setdefault("concurrency", OPEN_CONCURRENCY if "rate" in given else CLOSED_CONCURRENCY)
     load = Load(workload, name=name, is_database=session.uses_database, **given)
-    return _run_loop(_bench(session, load, timeout, cleanup))
+    with naming_timeout_option():
+        return _run_loop(_bench(session, load, timeout, cleanup))
 
 
 def _run_loop(work: object) -> int:

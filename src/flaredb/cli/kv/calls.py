@@ -11,6 +11,7 @@ import click
 
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.grammar import ENVIRONMENT, CommonCommand, Session, data_option, is_directory, pass_session
+from flaredb.cli.guard import naming_timeout_option
 from flaredb.cli.kv.caller import Caller, Work
 from flaredb.cli.startup import closed_streams, loading
 from flaredb.model.errors import FlareDBError
@@ -33,10 +34,10 @@ class Call:
     cf: str | None
     timeout_s: float | None
     client: AsyncCalls | Any = None
-    """The client behind ``db``, for plain data."""
+    """The client behind ``db``, for raw data."""
 
     is_txn: bool = False
-    """Whether ``db`` has the transactional data."""
+    """Whether ``db`` uses the database."""
 
     @property
     def options(self) -> dict[str, Any]:
@@ -50,7 +51,7 @@ class Call:
 
     @property
     def database(self) -> Any:
-        """The transactional data, outside any transaction."""
+        """The database, outside any transaction."""
         from flaredb.client.database.aio_database import Database
 
         return Database(self.client)
@@ -150,6 +151,7 @@ def data_command(
         @click.option("--cf", type=click.Choice(FAMILIES), help="column family of raw data  [default: default]")
         @pass_session
         @functools.wraps(work)
+        @naming_timeout_option()
         def run(
             session: Session, /, timeout_s: float | None, cf: str | None, txn: bool | None = None, **parameters: Any
         ) -> int | None:

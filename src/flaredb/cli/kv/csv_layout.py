@@ -245,7 +245,7 @@ def _with_headings(head: list[str], rows: _Rows, at: int, delimiter: str, readin
 
 def _check_decoded(line: int, row: list[str]) -> None:
     if any(map(_UNDECODED.search, row)):
-        raise BadFile(line, f"this is no UTF-8: {NAME_ENCODING}")
+        raise BadFile(line, f"this is not valid UTF-8: {NAME_ENCODING}")
 
 
 def _delimiter_of_pairs(tables: dict[str, _Rows], reading: Reading) -> str:

@@ -116,7 +116,7 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
             try:
                 text = _masked(line.decode("utf-8", "replace" if number <= reading.skip else "strict"))
             except UnicodeDecodeError as error:
-                raise BadLine(number, f"this is no UTF-8: {NAME_ENCODING}") from error
+                raise BadLine(number, f"this is not valid UTF-8: {NAME_ENCODING}") from error
             if layout.delimiter == "\t" and reading.has_quotes and (text.startswith('"') or '\t"' in text):
                 reading.note("quotes", number, "quotes around a cell are removed, as in csv; --no-quotes keeps them")
             if (is_continued := number > ended + 1) or len(text) >= COLUMNS_MAX:
@@ -146,7 +146,7 @@ def _parsed(lines: Iterable[bytes], layout: Layout, reading: Reading, may_be_exp
             if number <= reading.skip:
                 continue
             advice = f"check the quotes from line {ended + 1:,} on, or use --no-quotes if all quotes are text"
-            raise BadLine(number, f"this is no csv: {error}; {advice}".replace("\t", "\\t")) from error
+            raise BadLine(number, f"this is not valid csv: {error}; {advice}".replace("\t", "\\t")) from error
         if len(row) > COLUMNS_MAX and number > reading.skip:
             raise BadLine(number, _TOO_WIDE)
         if has_return:

@@ -166,7 +166,7 @@ def open_target(name: str, force: bool) -> Iterator[TextIO]:
         sys.stdout.flush()
         return
     if Path(name).exists() and not force:
-        raise click.UsageError(f"{name} exists: say --force to replace it")
+        raise click.UsageError(f"{name} exists: add --force to replace it")
     unfinished = Path(f"{name}.{os.getpid()}.part")
     try:
         with unfinished.open("w", encoding="utf-8", newline="") as file:

@@ -72,7 +72,7 @@ def format_of(name: str, wanted: str | None) -> str:
     found = wanted or Path(name).suffix.lower().removeprefix(".")
     if wanted or found in FORMATS:
         return found
-    raise ValueError(f'"{name}" does not say its format: add --format csv or --format jsonl')
+    raise ValueError(f'the format of "{name}" is unknown: add --format csv or --format jsonl')
 
 
 def _ignore(_topic: str, _line: int, _sentence: str) -> None:
@@ -102,7 +102,7 @@ def read_objects(
             key = key.text
         if not isinstance(key, str) or not key:
             found = exact_json.dump(key)[:40]
-            raise BadLine(line, f'"{key_field}" is {found}, which is no key: write a text or a whole number')
+            raise BadLine(line, f'"{key_field}" is {found}, which cannot be a key: write a string or a whole number')
         try:
             encoded = key.encode()
         except UnicodeEncodeError as error:
@@ -151,11 +151,11 @@ def _json_records(lines: Iterable[bytes], skip: int) -> Iterator[tuple[int, dict
                 raise BadLine(number, f"{_ONE_A_LINE}: {SPLIT_ARRAY}")
             fields = exact_json.load(text)
         except UnicodeDecodeError as error:
-            raise BadLine(number, f"this is no JSON in UTF-8: {NAME_ENCODING}") from error
+            raise BadLine(number, f"this is not valid UTF-8: {NAME_ENCODING}") from error
         except json.JSONDecodeError as error:
             found = repr(error.doc[error.pos : error.pos + 12]) if error.pos < len(error.doc) else "the end of the line"
             reason = f"{error.msg} (column {error.pos + 1}, at {found}); {_ONE_A_LINE}, or use --format csv"
-            raise BadLine(number, f"this is no JSON: {reason}") from error
+            raise BadLine(number, f"this is not valid JSON: {reason}") from error
         except ValueError as error:
             raise BadLine(number, str(error)) from error
         if not isinstance(fields, dict):
@@ -182,7 +182,7 @@ def _bytes(line: int, fields: dict[str, Any], name: str, read: Read) -> bytes:
     hexadecimal = fields.get(f"{name}_hex")
     text = fields.get(name) if hexadecimal is None else hexadecimal
     if not isinstance(text, str):
-        what = "is missing" if text is None else f"is {exact_json.dump(text)[:40]}, not a text"
+        what = "is missing" if text is None else f"is {exact_json.dump(text)[:40]}, not a string"
         raise BadLine(line, f'"{name}" {what}; --key-column imports objects with any fields')
     try:
         return read(text) if hexadecimal is None else bytes.fromhex(text)
@@ -293,7 +293,7 @@ def _object_of(key: bytes, value: bytes) -> dict[str, Any]:
     except ValueError as error:
         raise FlareDBError(f"in the value of {format_key(key)}, {error}; or export it without --objects") from error
     if not isinstance(fields, dict):
-        raise FlareDBError(f"the value of {format_key(key)} is no JSON object: export it without --objects")
+        raise FlareDBError(f"the value of {format_key(key)} is not a JSON object: export it without --objects")
     return fields
 
 

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import math
 import os
+import re
 import sys
 import time
 from collections import Counter, defaultdict, deque
@@ -24,6 +25,7 @@ import click
 from flaredb.cli.completion import files as complete_files
 from flaredb.cli.exits import EXIT_FAILURE
 from flaredb.cli.grammar import RAW, CommonCommand, Session
+from flaredb.cli.guard import with_timeout_option
 from flaredb.cli.kv.calls import TXN_HELP, Call, check_may_read_stdin, data_command
 from flaredb.cli.kv.csv_layout import KIND, Note
 from flaredb.cli.kv.formats import FORMATS, TSV, Entry, format_of, format_time, read_entries, read_objects
@@ -49,6 +51,8 @@ STALL_SHARE = 0.2
 """A batch that misses its deadline is retried if reading the file has blocked it for this share of the timeout."""
 
 _LIMITS = ClientOptions()
+_EXPORTED_HEADER = re.compile(r"key(_hex)?,value(_hex)?(,flaredb_\w+)*\n")
+_CUT_OFF = "the last line has no line end, so the file may be cut off, and its last value incomplete"
 _DELIMITER_NAMES = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";", "space": " "}
 
 
@@ -124,7 +128,7 @@ async def import_(
     row. With --key-column, the file can have any columns, and each row is stored as a JSON object. Expiry times in an
     exported file are restored, and so is its choice between the database and raw data.
 
-    An import is not atomic, but it is safe to repeat. After an error it names the last line that was written, and
+    An import is not atomic, but it is safe to run again. After an error it names the last line that was written, and
     --skip continues from there.
     """
     if name == "-":
@@ -163,9 +167,13 @@ async def import_(
                     if not writing.taken % BATCH_PAIRS:
                         progress.tell(writing.written, source.bytes_read)
                 await writing.end()
+                if source.unended_line and _EXPORTED_HEADER.fullmatch(source.first_line):
+                    note("cut off", source.unended_line, _CUT_OFF)
             except (FlareDBError, OSError) as error:
                 await writing.give_up()
-                _tell(f"{what}{', ' if isinstance(error, BadLine) else ': '}{error}")
+                _tell(f"{what}{', ' if isinstance(error, BadLine) else ': '}{with_timeout_option(error)}")
+                if isinstance(error, BadLine) and error.line == source.unended_line:
+                    _tell(_CUT_OFF)
                 if isinstance(error, BadFile):
                     _tell("nothing was written")
                 else:
@@ -234,7 +242,7 @@ def _tell_reached(writing: _Writing, progress: Progress, bad_line: int = 0) -> N
         how = f"go on with --skip {at}" if at else "import it again"
         if bad_line and writing.is_done:
             lines = f"line {bad_line:,}" if bad_line == at + 1 else f"lines {at + 1:,} to {bad_line:,}"
-            how = f"correct the file and {how}, or leave out {lines} by --skip {bad_line}"
+            how = f"correct the file and {how}, or leave out {lines} with --skip {bad_line}"
         _tell(f"{done}; {how}")
     _tell(progress.summary(writing.written))
 

@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from flaredb.cli.grammar import DATA_VARIABLE, RAW
+from flaredb.cli.guard import with_timeout_option
 from flaredb.cli.kv.calls import NO_FAMILIES, TXN_HELP, Bounds, Call
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
@@ -91,7 +92,8 @@ async def report_left_out(call: Call, kind: str, verb: str, bounds: Bounds, keys
     try:
         found = len(await _present(brief, kind, keys)) if keys else await count_some(brief, kind, bounds)
     except FlareDBError as error:
-        echo(f"flaredb: not {verb}: {NOUNS[kind]}s, if there are any; looking for them failed: {error}", err=True)
+        why = with_timeout_option(error)
+        echo(f"flaredb: not {verb}: {NOUNS[kind]}s, if there are any; looking for them failed: {why}", err=True)
         return
     if found:
         echo(f"flaredb: not {verb}: {some(found, NOUNS[kind])}; {advice}", err=True)

@@ -56,6 +56,9 @@ class Lines:
         self._skip = skip
         self._bytes_max = bytes_max
         self.lines_read = 0
+        self.first_line = ""
+        self.unended_line = 0
+        """The number of the last line, once it has been read, if it has no line end; else 0."""
 
     @property
     def bytes_read(self) -> int:
@@ -79,6 +82,10 @@ class Lines:
                     while len(line) == self._bytes_max and not line.endswith("\n"):
                         line = text.readline(self._bytes_max)
                     line = "\n"
+                if self.lines_read == 1:
+                    self.first_line = line[:_START_BYTES]
+                if line[-1] not in "\r\n":
+                    self.unended_line = self.lines_read
                 if _UNDECODABLE in line and not is_skipped:
                     raise BadLine(self.lines_read, f"this is not valid {encoding}: check the file and --encoding")
                 yield line.encode(passed_as, "surrogatepass")

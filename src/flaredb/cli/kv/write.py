@@ -100,8 +100,8 @@ async def delete(
     what = _range_text(**bounds)
     if not keys and not yes:
         if not sys.stdin.isatty():
-            raise click.UsageError(f"this deletes {what}: say --yes")
-        found = [some(await count_some(call, kind, bounds), NOUNS[kind] if len(kinds) > 1 else "key") for kind in kinds]
+            raise click.UsageError(f"this deletes {what}: confirm it with --yes")
+        found = [some(await count_some(call, kind, bounds), NOUNS[kind]) for kind in kinds]
         click.confirm(f"Delete {what} ({' and '.join(found)})?", abort=True, err=True)
     for kind in kinds:
         if kind == PLAIN or call.is_in_transaction:
@@ -113,7 +113,8 @@ async def delete(
         else:
             await _delete_atomically(call, bounds, everything)
     call.session.show([{**json_key(key), "deleted": True} for key in keys] or {"deleted": what}, "OK")
-    if TXN not in kinds or (PLAIN not in kinds and call.session.uses_database):
+    # With --data, the other kind is meant to stay, such as the database after raw data was moved into it.
+    if not call.session.data and (TXN not in kinds or (PLAIN not in kinds and call.session.uses_database)):
         await report_left_out(call, TXN if PLAIN in kinds else PLAIN, "deleted", bounds, keys)
     return EXIT_DONE
 
