@@ -46,7 +46,7 @@ def unpack(data: bytes) -> Key:
             part, at = _unpack_part(data, at, 0)
             parts.append(part)
     except (ValueError, OverflowError) as error:
-        raise ValueError(f"the key is no tuple: {error}") from None
+        raise ValueError(f"the key is not a tuple: {error}") from None
     return tuple(parts)
 
 

@@ -16,7 +16,7 @@ def test_a_table_is_checked_against_its_indexes(rig):
             "table 'issues': 2 rows",
             "index 'slug': 2 entries",
             "index 'by_state': 2 entries",
-            "index 'by_label': 1 entries",
+            "index 'by_label': 1 entry",
             "rows and indexes agree",
         ]
         db.delete_range(prefix=b"app/" + pack(("table", "issues", "index", "by_label")))

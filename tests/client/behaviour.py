@@ -135,7 +135,7 @@ class Behaviour:
         with pytest.raises(ValueError, match="integers of 64 bits"):
             db.increment(b"n", 10**20)
         for call in (lambda: db.increment(b"text"), lambda: db.minimum(b"text", 1)):
-            with pytest.raises(RequestRefusedError, match="no integer"):
+            with pytest.raises(RequestRefusedError, match="not an integer"):
                 call()
         db.put(b"most", b"%d" % (2**63 - 1))
         with pytest.raises(RequestRefusedError, match="64 bits"):

@@ -159,7 +159,7 @@ def test_a_counter_exists_for_an_insert(db, pessimistic):
 
 
 @both_kinds
-@pytest.mark.parametrize(("value", "told"), [(b"five", "no integer in decimal"), (b"%d" % LARGEST, "of 64 bits")])
+@pytest.mark.parametrize(("value", "told"), [(b"five", "not an integer in decimal"), (b"%d" % LARGEST, "of 64 bits")])
 def test_a_commit_that_cannot_add_writes_nothing(db, pessimistic, value, told):
     db.put(b"n", value)
     txn = db.transaction(pessimistic=pessimistic)

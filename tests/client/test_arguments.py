@@ -122,8 +122,8 @@ def test_the_url_sets_options() -> None:
     ("given", "text"),
     [
         ("", "names no address"),
-        ("a:0", "is no address"),
-        ("a:b", "is no address"),
+        ("a:0", "is not an address"),
+        ("a:b", "is not an address"),
         ("ftp://a", "scheme must be flaredb"),
         ("flaredb://a/?tmeout=2s", "did you mean timeout?"),
         ("flaredb://a/?timeout=2", "timeout"),

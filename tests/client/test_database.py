@@ -56,7 +56,7 @@ class DatabaseBehaviour:
         assert [getattr(db, name)(b"k", *more) for name, *more in calls] == expected
         with db.transaction() as txn:
             assert [getattr(txn, name)(b"j", *more) for name, *more in calls] == expected
-        with pytest.raises(RequestRefusedError, match="no integer"):
+        with pytest.raises(RequestRefusedError, match="not an integer"):
             db.increment(b"k")
         assert db.get_many([b"j", b"k"]) == [b"new", b"new"]
 

@@ -46,7 +46,7 @@ def test_the_client_swaps_until_nobody_comes_between() -> None:
         db.delete(b"n")
         assert [db.put_if_absent(b"n", b"y"), db.put_if_absent(b"n", b"z")] == [True, False]
         assert [db.expire(b"n", 100), db.expire(b"none", 100), db.ttl(b"n") is not None] == [True, False, True]
-        with pytest.raises(RequestRefusedError, match="no integer"):
+        with pytest.raises(RequestRefusedError, match="not an integer"):
             db.increment(b"n")
 
 

@@ -92,12 +92,12 @@ def test_a_cursor_of_another_query_and_a_damaged_one_are_refused():
     with opened("database") as db:
         cursor = db.page(b"a", limit=3).cursor
         for other in ({"prefix": b"\xff"}, {}, {"prefix": b"a", "reverse": True}, {"prefix": b"a", "end": b"aa"}):
-            with pytest.raises(ValueError, match="is no cursor of this query"):
+            with pytest.raises(ValueError, match="is not a cursor of this query"):
                 db.page(**other, after=cursor)
         changed = [cursor[:at] + "~" + cursor[at + 1 :] for at in range(len(cursor))]
         cut = [cursor[:at] for at in range(len(cursor))]
         for garbage in (*changed, *cut, cursor + "A", cursor + "=", f" {cursor}", "é", "\ud800", "A" * 100_000):
-            with pytest.raises(ValueError, match=r"^.{2,60} is no cursor of this query"):
+            with pytest.raises(ValueError, match=r"^.{2,60} is not a cursor of this query"):
                 db.page(b"a", after=garbage)
         with pytest.raises(TypeError, match="cursor of a page"):
             db.page(b"a", after=b"aa")
@@ -113,7 +113,7 @@ def test_a_cursor_with_a_right_checksum_stays_inside_the_range():
             for key in (b"", *rng.sample(KEYS, 3)):
                 with contextlib.suppress(ValueError):
                     assert dict(db.page(**query, after=forger._cursor(key)).records).keys() <= set(keys)
-        with pytest.raises(ValueError, match="is no cursor"):
+        with pytest.raises(ValueError, match="is not a cursor"):
             db.page(after=PageQuery(None, None, None, False, 1, ClientOptions())._cursor(b"a" * 100_000))
 
 
@@ -123,7 +123,7 @@ def test_a_cursor_hides_the_prefix_and_is_of_one_view():
         one.put_many({"x": 1, "y": 2})
         cursor = one.page(limit=1).cursor
         assert len(cursor) < 10
-        with pytest.raises(ValueError, match="is no cursor"):
+        with pytest.raises(ValueError, match="is not a cursor"):
             other.page(after=cursor)
 
 

@@ -143,7 +143,7 @@ def test_what_has_no_encoding_is_refused(key, kind, said):
 def test_other_bytes_are_refused_or_are_a_tuple_that_names_them():
     rng = random.Random(0)
     for data in (b"\x05" * 5_000, b"\x02\xff\x00", b"\x15\x00", b"\x05\x01\xffutc\x00\x1c" + b"\x7f" * 8 + b"\x00"):
-        with pytest.raises(ValueError, match="the key is no tuple"):
+        with pytest.raises(ValueError, match="the key is not a tuple"):
             unpack(data)
     for key in random_tuples(0):
         data = bytearray(pack(key) + b"\x14")
@@ -200,7 +200,7 @@ def test_a_key_that_is_no_tuple_is_named(db, foreign):
     view = db.view("v/", codecs.tuple_keys())
     db.put(b"v/" + foreign, b"")
     for read in (lambda: list(view), view.page):
-        with pytest.raises(CodecError, match="the key is no tuple") as raised:
+        with pytest.raises(CodecError, match="the key is not a tuple") as raised:
             read()
         assert raised.value.key == b"v/" + foreign
     view.delete_range(everything=True)

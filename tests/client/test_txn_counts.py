@@ -181,7 +181,7 @@ def test_an_error_says_how_far_the_batches_came(db, store, monkeypatch):
         return None
 
     store.before = refuse_the_third
-    with pytest.raises(RequestRefusedError, match="stopped after 20 transactional keys"):
+    with pytest.raises(RequestRefusedError, match="stopped after 20 keys"):
         db.delete_range(prefix=b"k", in_batches=True)
     assert db.count() == 80
 

@@ -90,7 +90,7 @@ def test_counters_are_values_of_the_codec(db, codec):
 
 
 def test_what_would_not_decode_is_not_counted_or_appended(db):
-    with pytest.raises(TypeError, match="no integers"):
+    with pytest.raises(TypeError, match="not integers"):
         db.view("u/", codecs.json(User)).increment("a")
     view = db.view("u/", "msgpack")
     view.put("a", "text")

@@ -173,7 +173,7 @@ def test_a_python_that_cannot_serve_is_reported(shop, monkeypatch):
 @pytest.mark.parametrize(
     ("name", "said"),
     [
-        ("notes.txt", "not empty and is no database"),
+        ("notes.txt", "neither empty nor a database"),
         ("cluster.json", "data of a demo"),
         ("CURRENT", "data of a store"),
         ("flaredb.json", "not the file that marks a database"),

@@ -201,7 +201,7 @@ def _incomplete(start: bytes, end: bytes, was_emptied: bool) -> str:
     return (
         f"the restore is incomplete: {format_range(start, end)} {'was emptied, and ' if was_emptied else ''}has only a "
         "part of the backup. Keep clients away from it, remove the cause (for a full disk, add space or delete other "
-        "data), and repeat the command with --replace"
+        "data), and run the command again with --replace"
     )
 
 
@@ -232,7 +232,7 @@ async def _check_live_rows(
     source = "the continuous backup" if options.replay else f"backup {manifest.id}"
     lack = f"{source} has no live {what} of {format_range(start, end)}"
     if as_of:
-        lack += f" as of {shown_time(as_of, manifest.timestamp_offset)} (--as-of restores transactional data only)"
+        lack += f" as of {shown_time(as_of, manifest.timestamp_offset)} (--as-of restores only the database)"
     if options.replay and TRANSACTIONAL in lacking:
         other = "Check the range, or choose another moment"
     else:
@@ -307,7 +307,7 @@ async def _check_space(rows: ClusterRows, start: bytes, end: bytes) -> None:
     except DiskFullError as error:
         raise CannotRestore(
             f"the cluster refuses new data, so nothing was changed: {error}. If the range itself fills the disks, "
-            'empty it first with "flaredb kv delete". Then repeat the command'
+            'empty it first with "flaredb kv delete". Then run the restore again'
         ) from error
 
 

@@ -276,7 +276,7 @@ class IdType(click.ParamType):  # type: ignore[type-arg]
         if isinstance(value, int):
             return value
         if not (value.isascii() and value.isdigit() and int(value)):
-            self.fail(f'"{value}" is no id: write a whole number, such as 4', param, context)
+            self.fail(f'"{value}" is not an id: write a whole number, such as 4', param, context)
         return int(value)
 
     def shell_complete(self, context: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:

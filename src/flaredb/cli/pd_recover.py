@@ -13,8 +13,8 @@ from flaredb.cli.terminal import echo
 
 
 @click.command("recover", short_help="rebuild PD from what is left of it")
-@click.option("--data-dir", required=True, metavar="DIR", help="of a stopped member that is left, or an empty one")
-@click.option("--force-new-cluster", is_flag=True, help="let the member in DIR go on alone: the others are lost")
+@click.option("--data-dir", required=True, metavar="DIR", help="a surviving member's directory, or an empty one")
+@click.option("--force-new-cluster", is_flag=True, help="continue with only the stopped member in DIR")
 @click.option("--from-backup", type=click.Path(path_type=Path, exists=True, dir_okay=False), metavar="FILE")
 @click.option("--from-store", metavar="HOST:PORT", help="a running store's peer address; it knows the cluster's id")
 @click.option("--cluster-id", type=click.IntRange(min=1), metavar="N", help='as in the stores\' logs: "cluster_id"')
@@ -29,8 +29,9 @@ def recover(
 ) -> None:
     """Prepare a directory from which `flaredb pd --data-dir DIR` starts as the only member.
 
-    With a member's directory that is left: --force-new-cluster. With none: an empty DIR, and --from-backup, or else
-    --from-store or --cluster-id. The stores then report their regions. Ids and timestamps skip far ahead.
+    If the directory of a member has survived, stop that member and use --force-new-cluster. Otherwise give an empty
+    DIR and --from-backup; without a backup, use --from-store or --cluster-id. The stores then report their regions.
+    Ids and timestamps skip far ahead, so that none is issued twice.
     """
     from flaredb.model.errors import ConfigError
     from flaredb.pd_member import recovery

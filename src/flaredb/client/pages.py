@@ -63,8 +63,8 @@ class PageQuery:
         is_inside = self.low <= key and (not self.high or key < self.high) and len(key) <= self._key_bytes_max
         if not is_inside or cursor != self._cursor(key):
             raise ValueError(
-                f"{cursor[:40]!r} is no cursor of this query: it is damaged, or belongs to another range or direction; "
-                "the first page has after=None"
+                f"{cursor[:40]!r} is not a cursor of this query: it is damaged, or belongs to another range or "
+                "direction; the first page has after=None"
             )
         return key
 

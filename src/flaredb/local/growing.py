@@ -103,7 +103,7 @@ def _node_on(text: str) -> Node:
         if not given.host or given.is_wildcard or not 0 < given.port <= 65_536 - len(Node._fields):
             raise ValueError("write the name or address by which the others reach it, and a port if you want")
     except ValueError as error:
-        raise ConfigError(f'"{text}" is no host: {error}') from error
+        raise ConfigError(f'"{text}" is not a valid host: {error}') from error
     ports = _DEFAULT_PORTS if given.port == plan.PD_PORT else range(given.port, given.port + len(Node._fields))
     return Node(*(Address(given.host, port) for port in ports))
 

@@ -332,7 +332,7 @@ def parse_key_list(text: str) -> tuple[bytes, ...]:
     while position <= len(text):
         match = re.compile(_LISTED_KEY).match(text, position)
         if match is None or not match[1].strip():
-            raise ValueError(f'"{text}" is no list of keys: write them with one comma between two, such as b,hex:00ff')
+            raise ValueError(f'"{text}" is not a list of keys: separate them with single commas, such as b,hex:00ff')
         keys.append(parse_key(match[1].strip()))
         if not match[2]:
             break

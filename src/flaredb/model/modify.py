@@ -94,13 +94,13 @@ def _append(before: bytes, operand: bytes, value: bytes | None) -> Modified:
 def _count(action: int, value: bytes | None, operand: bytes) -> Modified:
     for text in (value, operand):
         if text is not None and not _INTEGER.fullmatch(text):
-            return Modified(None, value, f"{text[:40]!r} is no integer in decimal text")
+            return Modified(None, value, f"{text[:40]!r} is not an integer in decimal text")
     number = int(operand)
     if action == Action.INCREMENT:
         number += int(value or 0)
     elif value is not None:
         number = min(number, int(value)) if action == Action.MINIMUM else max(number, int(value))
     if not -INTEGER_MAX - 1 <= number <= INTEGER_MAX:
-        return Modified(None, value, f"{number} is no integer of 64 bits")
+        return Modified(None, value, f"{number} is not an integer of 64 bits")
     result = b"%d" % number
     return Modified(result, result)

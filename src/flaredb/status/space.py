@@ -44,6 +44,6 @@ def held_versions_note(holders: Sequence[str]) -> str:
     if not holders:
         return ""
     return (
-        f"Deleted transactional data keeps its space while {holders[0]} needs old versions: close long snapshots "
-        "and transactions, and unread watches, or let the backup finish."
+        f"Data deleted from the database keeps its space while {holders[0]} needs old versions: close long "
+        "snapshots and transactions, and unread watches, or let the backup finish."
     )

@@ -74,7 +74,7 @@ def undetermined(request: Request, region_id: RegionId, waited_ms: int | None = 
     """The error for a request whose entry may or may not be applied. Commands of transactions can be repeated, and then
     tell what became of the first attempt."""
     if isinstance(request.command, TxnWrite | TxnDelete):
-        return StaleCommand("the command was proposed, and may be applied; repeat it to learn its result")
+        return StaleCommand("the command was proposed, and may be applied; retry it to learn its result")
     return UndeterminedResult(region_id, waited_ms)
 
 

@@ -132,7 +132,7 @@ class Cluster:
 
     @property
     def raw_address(self) -> str:
-        """As ``address``, for TiKV's raw clients only: exact also if the cluster has transactional data."""
+        """As ``address``, for TiKV's raw clients only: they need it if the cluster's database is used too."""
         return self._running().plan.kind_address("raw")
 
     @property

@@ -96,7 +96,7 @@ def decode_request(data: bytes) -> Request:
     try:
         return _decode_request(data)
     except msgspec.MsgspecError as error:
-        raise ValueError(f"this is no request of a backup: {error}") from error
+        raise ValueError(f"this is not a valid backup request: {error}") from error
 
 
 class RowsChunk(NamedTuple):

@@ -264,7 +264,7 @@ def test_a_rewrite_from_an_old_class_renames_a_field(db):
     declare(db, {}, before).put(before("web", 1, "a b"))
     new = declare(db, {}, after)
     new.put(after("web", 2, ["c"]))
-    with pytest.raises(CodecError, match=r"row \('web', 1\) of table 'issues' is no After"):
+    with pytest.raises(CodecError, match=r"row \('web', 1\) of table 'issues' is not a valid After"):
         new.get(("web", 1))
     new.rewrite("words", lambda found: after(found.project, found.number, found.title.split()), old=before)
     assert [found.words for found in new.scan()] == [["a", "b"], ["c"]]

@@ -47,7 +47,7 @@ def test_an_index_is_read_in_pages(db):
     page = issues.index("by_state").page(("web", "open"), limit=50, reverse=True)
     more = issues.index("by_state").page(("web", "open"), limit=50, reverse=True, after=page.cursor)
     assert page.records + more.records == [issue(number) for number in range(109, 9, -1)]
-    with pytest.raises(ValueError, match="no cursor of this query"):
+    with pytest.raises(ValueError, match="not a cursor of this query"):
         issues.index("by_state").page(("web", "closed"), reverse=True, after=page.cursor)
     assert issues.index("slug").get("s7") == issues.get(("web", 7)) == issue(7)
     assert issues.get_many([("web", 500), ("web", 9)]) == [None, issue(9)]
@@ -243,7 +243,7 @@ def test_concurrent_calls_on_one_transaction_take_effect_one_after_the_other():
     [
         (lambda db: declare(db, {"a": "stat"}), ValueError, "Issue has no field 'stat'; did you mean 'state'"),
         (lambda db: declare(db, {"a": "labels"}), TypeError, r"flaredb.Each\('labels'\)"),
-        (lambda db: declare(db, {"a": flaredb.Each("slug")}), TypeError, "is no list"),
+        (lambda db: declare(db, {"a": flaredb.Each("slug")}), TypeError, "is not a list"),
         (lambda db: declare(db, {"a": flaredb.Unique()}), TypeError, "name of a field"),
         (lambda db: declare(db, ["slug"]), TypeError, "must be a dict"),
         (lambda db: declare(db, record=dict), TypeError, "dataclass"),

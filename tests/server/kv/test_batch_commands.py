@@ -239,8 +239,8 @@ async def test_another_cluster_ends_the_stream_and_nothing_of_the_frame_is_done(
 
 
 BAD_FRAMES = [
-    ("noise", b"\xff" * 20, "no valid tikvpb.BatchCommandsRequest"),
-    ("a context of noise", b"\x0a\x07\x7a\x05\x0a\x03\xff\xff\xff\x10\x01", "no valid tikvpb.BatchCommandsRequest"),
+    ("noise", b"\xff" * 20, "not a valid tikvpb.BatchCommandsRequest"),
+    ("a context of noise", b"\x0a\x07\x7a\x05\x0a\x03\xff\xff\xff\x10\x01", "not a valid tikvpb.BatchCommandsRequest"),
     ("more requests than ids", puts(3).SerializeToString() + b"\x0a\x00", "4 requests but 3 request ids"),
 ]
 

@@ -268,8 +268,8 @@ REFUSALS: list[tuple[str, str, str, Any, int, str]] = [
     ("an unknown operator", "POST", "/operators", {"name": "add"}, 400, "known are add-peer"),
     ("a merge into nothing", "POST", "/operators", {"name": "merge-region", "source_region_id": 2}, 400, "is missing"),
     ("no region", "POST", "/operators", {"name": "add-peer"}, 400, '"region_id" is missing: write a whole number'),
-    ("a bad id", "POST", "/operators", {"name": "add-peer", "region_id": 1.5}, 400, "1.5 is no id"),
-    ("an infinite id", "POST", "/operators", '{"name": "add-peer", "region_id": Infinity}', 400, "is no id"),
+    ("a bad id", "POST", "/operators", {"name": "add-peer", "region_id": 1.5}, 400, "1.5 is not an id"),
+    ("an infinite id", "POST", "/operators", '{"name": "add-peer", "region_id": Infinity}', 400, "is not an id"),
     (
         "a bad policy",
         "POST",

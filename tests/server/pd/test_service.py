@@ -183,7 +183,7 @@ async def test_bytes_that_are_no_request(pd: PdRig) -> None:
         with pytest.raises(grpc.aio.AioRpcError) as refusal:
             await pd.channel.unary_unary(method.path)(noise, timeout=HANG_S)
         assert refusal.value.code() is grpc.StatusCode.INVALID_ARGUMENT
-        assert f"the request is no {method.request.DESCRIPTOR.full_name}" in (refusal.value.details() or "")
+        assert f"the request is not a valid {method.request.DESCRIPTOR.full_name}" in (refusal.value.details() or "")
     for name in STREAMS:
         stream = pd.channel.stream_stream(PD_METHODS[name].path)(timeout=HANG_S)
         await stream.write(noise)

@@ -38,7 +38,7 @@ def test_changes_in_one_entry_see_each_other() -> None:
     assert [answer.answer if answer else None for answer in found] == [
         *(b"1", b"3", b"6", None, None, b"x", None, b"new", b"4"),
     ]
-    assert "no integer" in found[4].error
+    assert "not an integer" in found[4].error
     cluster.run_for(500)
     assert cluster.rows(1) == cluster.rows(2) == cluster.rows(3) == [(b"n", b"new!")]
 

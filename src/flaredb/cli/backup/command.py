@@ -15,8 +15,8 @@ _HERE = "flaredb.cli.backup"
     context_settings={"help_option_names": ["-h", "--help"]},
     places={
         "create": (f"{_HERE}.create:create", "back up all data, as of one moment"),
-        "list": (f"{_HERE}.look:list_backups", "the backups of a place"),
-        "show": (f"{_HERE}.look:show", "one backup: when, what, how much"),
+        "list": (f"{_HERE}.look:list_backups", "list the backups in a location"),
+        "show": (f"{_HERE}.look:show", "show the time, range and size of a backup"),
         "verify": (f"{_HERE}.look:verify", "read a backup and verify its checksums"),
         "restore": (f"{_HERE}.restore:restore", "write a backup into a cluster"),
     },
@@ -25,7 +25,7 @@ _HERE = "flaredb.cli.backup"
 def backup(context: click.Context) -> None:
     """Back a cluster up while it serves, and restore it into any cluster.
 
-    PLACE is a directory, or s3://BUCKET/PREFIX (pip install boto3). A place holds any number of backups; each
-    is complete, and adds only what the earlier ones do not have.
+    PLACE is the backup location: a directory, or s3://BUCKET/PREFIX (pip install boto3). It can hold any number of
+    backups. They are incremental, so each stores only what has changed, but any of them restores all of its data.
     """
     context.ensure_object(Session).may_create = context.invoked_subcommand == "restore"

@@ -41,10 +41,10 @@ from flaredb.status.pd_http import PdRefused, PdUnreachable
 def create(
     session: Session, place: str, bounds: Bounds, rate: str | None, keep: int | None, base_of: str, extra: bool
 ) -> None:
-    """Back up all data as of one moment. Writes wait for some milliseconds, reads go on.
+    """Back up all data as of one moment. Writes pause for a few milliseconds, and reads continue.
 
-    PD does the same by itself at set times: flaredb ctl config set backup-place PLACE. With backup-window
-    it also backs up every commit of the database within seconds; raw data is only in backups like this one.
+    To have PD make backups on a schedule, run `flaredb ctl config set backup-place PLACE`. If you also set
+    backup-window, PD backs up every commit of the database within seconds. That does not cover raw data.
     """
     end_with_parent()
     low, high = bounds_of(bounds)

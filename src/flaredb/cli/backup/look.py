@@ -24,7 +24,7 @@ from flaredb.cli.output import Column, Facts, Table, chosen
 @click.argument("place", metavar="PLACE")
 @pass_session
 def list_backups(session: Session, place: str) -> None:
-    """All backups of PLACE, oldest first, and the windows in which "restore --as-of" takes any moment."""
+    """List the backups in PLACE, oldest first, and the periods that "restore --as-of" can restore."""
     storage = open_storage(place)
     spans = [(window, span_of(storage, window)) for window in find_windows(storage)]
     span_by_id = {base.id: span for window, span in spans for base in window.bases}
@@ -80,7 +80,7 @@ def list_backups(session: Session, place: str) -> None:
 @click.argument("backup_id", metavar="[ID]", default="")
 @pass_session
 def show(session: Session, place: str, backup_id: str) -> None:
-    """One backup, by default the newest."""
+    """Show one backup, by default the newest."""
     manifest = find_backup(open_storage(place), backup_id)
     families: dict[str, int] = {}
     for region in manifest.regions:
@@ -132,7 +132,7 @@ def _summary(manifest: Manifest) -> dict[str, Any]:
 def verify(session: Session, place: str, backup_id: str) -> None:
     """Verify the checksums of a backup, by default the newest. Needs no cluster. Exit status 65 if it is damaged.
 
-    The continuous backup is read, too: all of it, or with ID what follows that backup.
+    It also verifies the continuous backup: all of it, or with ID the part after that backup.
     """
     storage = open_storage(place)
     manifest = find_backup(storage, backup_id)

@@ -61,18 +61,18 @@ class _Moment(click.ParamType[Moment]):
     "--as-of",
     metavar="TIME",
     type=_Moment(),
-    help="the database only, as it was then, such as 2026-12-24T18:30:00Z or a snapshot's timestamp; "
-    "latest: the newest that PLACE has of all data",
+    help="restore the database as it was at this time, such as 2026-12-24T18:30:00Z or a snapshot's timestamp; "
+    "latest: the newest state of the database and of raw data",
 )
 @click.option("--into-prefix", type=PREFIX, metavar="KEY", help="write the keys with this in place of their --prefix")
 @click.option(
-    "--cluster", type=click.IntRange(min=1), metavar="ID", help="whose backups to use, if several share PLACE"
+    "--cluster", type=click.IntRange(min=1), metavar="ID", help="the cluster to restore, if several share PLACE"
 )
 @click.option("--replace", is_flag=True, help="first delete what the range holds now")
 @click.option(
     "--undecided",
     type=click.Choice(["commit", "rollback"]),
-    help="what to assume of transactions whose outcome a range backup of version 0.2 lacks",
+    help="for a range backup of version 0.2: what to do with transactions whose outcome it lacks",
 )
 @pass_session
 def restore(
@@ -88,13 +88,13 @@ def restore(
 ) -> None:
     """Write a backup, by default the newest, into the cluster, or with --db into a directory.
 
-    The range must be empty, or be replaced. Other ranges may be in use meanwhile. Clients should not use the range
-    before the command ends: rows appear one after the other.
+    The range must be empty, unless you give --replace. Keep clients away from it until the command ends, because the
+    rows appear one after the other. Other ranges can stay in use.
 
-    --as-of restores the database as of any moment in a window of the continuous backup; "backup list" shows them.
-    A backup also has the moments of its last gc-life-time, by default 10 minutes; "backup show" says since when. Raw
-    data is only in periodic backups, so it is left alone then. "--as-of latest" restores both: the database as of
-    the end of the last window, and raw data from that window's newest backup.
+    --as-of restores the database as it was at any moment in a window of the continuous backup ("backup list" shows
+    them), or in the gc-life-time before a periodic backup (10 minutes by default; see "backup show"). It leaves raw
+    data alone, because only periodic backups have that. "--as-of latest" restores both: the database as of the end
+    of the last window, and raw data from that window's newest backup.
     """
     low, high = bounds_of(bounds)
     new_prefix = _new_prefix(low, high, into_prefix, replace)

@@ -29,7 +29,7 @@ def _load(kind: str, path: Path | None, profile: str | None) -> Settings:
     if kind == "store":
         return load_store_settings(path, {} if profile is None else {"profile": profile})
     if profile is not None:
-        raise ConfigError("PD has no profiles: leave --profile out, or say --for store")
+        raise ConfigError("PD has no profiles: leave --profile out, or add --for store")
     return load_pd_settings(path, {})
 
 

@@ -23,6 +23,6 @@ _HERE = "flaredb.cli.disk"
 def disk() -> None:
     """Read and repair the data directory of a stopped store, without a cluster.
 
-    A single store may lack the newest writes: what a majority had is what counts. So read here only what no running
-    store can tell.
+    A single store may lack the newest writes, because a write needs only a majority of the replicas. So use these
+    commands only for data that no running store has.
     """

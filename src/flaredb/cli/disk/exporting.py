@@ -42,7 +42,7 @@ NAMED_MAX = 10
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
 @click.option("--cf", type=click.Choice(DATA_CFS), help="only the keys and values of this column family")
 @click.option("--txn", "is_txn", is_flag=True, help="only the database")
-@click.option("--certain-only", is_flag=True, help="without the last writes in the log, if they may not be committed")
+@click.option("--certain-only", is_flag=True, help="leave out the last writes, which may not be committed")
 @click.option("--undecided", metavar="FILE", help="write the values of undecided transactions to this second file")
 @click.option("--strict", is_flag=True, help="exit with status 1 if there are doubts; FILE is still written")
 @pass_session

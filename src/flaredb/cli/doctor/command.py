@@ -21,9 +21,11 @@ _WORDS = {0: ("ok", "green"), 1: ("warning", "yellow"), 2: ("problem", "bold red
 @click.option("--data-dir", type=click.Path(path_type=Path), metavar="DIR", help="measure this directory's disk")
 @pass_session
 def doctor(session: Session, config: Path | None, data_dir: Path | None) -> int:
-    """Find what is wrong, and how to fix it. On this machine: versions, file limits, disk, sync time, clock; with
-    --config also the ports and addresses of the process that the file is for. In the cluster: whether PD and every
-    store can be reached, and their versions.
+    """Find what is wrong, and how to fix it.
+
+    On this machine, it checks versions, file limits, the disk, its sync time and the clock. With --config, it also
+    checks the ports and addresses in that file. In the cluster, it checks that PD and every store can be reached, and
+    their versions.
 
     Each finding says what to do about it. The exit status is 0 if all is well, 1 with warnings, 2 with problems.
     """

@@ -18,18 +18,22 @@ from flaredb.cli.notation import KEY
 async def check_table(call: Call, name: str, view: bytes | None) -> int:
     """Compare the rows of a table with its indexes. Exit status 3 if they differ.
 
-    It reads one snapshot and changes nothing, so programs may go on writing. It also shows the progress of
+    It reads one snapshot and changes nothing, so programs can keep writing. It also shows the progress of
     unfinished index builds and rewrites.
     """
     from flaredb.client.tables import aio_check
     from flaredb.client.tables.stored import Layout
+    from flaredb.status.words import count
 
     check_database_only(call)
     found = await aio_check.check_table(call.database, Layout(view or b"", name), call.timeout_s)
     verdict = "rows and indexes agree" if found else "rows and indexes differ: drop a wrong index, and build it again"
     lines = [
-        f"table {name!r}: {found.rows:,} rows",
-        *(f"index {index!r}: {entries:,} entries" for index, entries in found.entries.items()),
+        f"table {name!r}: {count(found.rows, 'row')}",
+        *(
+            f"index {index!r}: {entries:,} {'entry' if entries == 1 else 'entries'}"
+            for index, entries in found.entries.items()
+        ),
         *found.unfinished,
         *found.problems,
         verdict,

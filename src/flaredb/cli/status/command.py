@@ -23,7 +23,7 @@ WATCH_S = 2.0
 @click.option("--watch", is_flag=True, help=f"every {WATCH_S:g} s until Ctrl-C; in a pipe, a line upon each change")
 @pass_session
 def status(session: Session, watch: bool) -> int:
-    """Show the cluster's health, what failures it survives, what moves, and how each store is.
+    """Show the cluster's health, which failures it survives, moving replicas, and the state of each store.
 
     The exit status is 0 if the cluster is healthy, 1 if it is degraded (everything serves, but something is missing),
     and 2 if some regions cannot serve, or PD does not answer.

@@ -23,7 +23,7 @@ POLLS_MAX = 3
 
 
 @click.command(cls=RootCommand, short_help="watch stores, regions, load and moves live")
-@click.option("--once", is_flag=True, help="print one frame and end, as where the output is no terminal")
+@click.option("--once", is_flag=True, help="print one frame and exit; the default in a pipe")
 @click.option("--sort", type=click.Choice(SORT_NAMES), default="id", show_default=True, help="order of the stores")
 @click.option(
     "--interval",
@@ -35,11 +35,11 @@ POLLS_MAX = 3
 )
 @pass_session
 def top(session: Session, once: bool, sort: str, interval: float) -> int:
-    """Watch a cluster: its verdict, what every store does (calls and bytes a second from its metrics, as of the last
-    interval), what moves, the busiest clients, and the busiest regions (keys read and written as of their last report
-    to PD).
+    """Watch a cluster live: its health, each store's load, moving replicas, and the busiest clients and regions.
 
-    Press q to end, s or S to sort the stores differently, and space to pause the display. The exit status of --once is
+    A store's calls and bytes per second cover the last interval. A region's load is from its last report to PD.
+
+    Press q to exit, s or S to sort the stores differently, and space to pause the display. The exit status of --once is
     that of flaredb status; otherwise 0.
     """
     from flaredb.status.poller import Poller

@@ -64,7 +64,7 @@ def read_addresses(given: str | Iterable[str] | None, options: ClientOptions) ->
     endpoints: list[str] = []
     for text in texts:
         if text.startswith((".", "~")):
-            raise ConfigError(f"{text!r} is no address of PD: use flaredb.open for a database in a directory")
+            raise ConfigError(f"{text!r} is not an address of PD: use flaredb.open for a database in a directory")
         hosts, _, query = _without_scheme(text).partition("?")
         endpoints += [_endpoint(part) for part in hosts.strip("/ ").split(",") if part.strip()]
         options = _with_parameters(options, query)
@@ -89,9 +89,9 @@ def _endpoint(text: str) -> str:
     try:
         address = Address.parse(text, DEFAULT_PORT)
     except ValueError as error:
-        raise ConfigError(f"{text!r} is no address of PD: {error}") from error
+        raise ConfigError(f"{text!r} is not an address of PD: {error}") from error
     if not address.host or not address.port:
-        raise ConfigError(f"{text!r} is no address of PD: write host:port, such as 127.0.0.1:{DEFAULT_PORT}")
+        raise ConfigError(f"{text!r} is not an address of PD: write host:port, such as 127.0.0.1:{DEFAULT_PORT}")
     return str(address)
 
 

@@ -121,7 +121,7 @@ def _foreign(directory: Path, names: set[str]) -> str:
         )
     if names & {"CURRENT", "store-1"}:
         return f"{directory} has the data of a store or of PD: start that server on it, and open its cluster's URL"
-    return f"{directory} is not empty and is no database: it has {min(names)!r}; choose a new or empty directory"
+    return f"{directory} is neither empty nor a database: it has {min(names)!r}; choose a new or empty directory"
 
 
 def _make_private(directory: Path) -> None:

@@ -121,7 +121,7 @@ class Declaration(Generic[R]):
         try:
             return records.decode(data)
         except Exception as error:
-            unfit = self.layout.unfit(key, f"is no {records.kind.__name__}: {error}")
+            unfit = self.layout.unfit(key, f"is not a valid {records.kind.__name__}: {error}")
             unfit.data = data
             raise unfit from error
 

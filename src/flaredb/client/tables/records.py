@@ -143,7 +143,7 @@ class RecordType(Generic[R]):
         field, where = self._fields[name], f"the field {name} of {self.kind.__name__}"
         infos = _alternatives(field.type if isinstance(field.type, inspect.Type) else inspect.type_info(field.type))
         if any(isinstance(info, inspect.CollectionType) != each for info in infos):
-            advice = "is no list" if each else f"is a list: an index can have flaredb.Each({name!r})"
+            advice = "is not a list" if each else f"is a list: an index can have flaredb.Each({name!r})"
             raise TypeError(f"{where} {advice}")
         if each:
             infos = [item for info in infos for item in _alternatives(getattr(info, "item_type"))]  # noqa: B009

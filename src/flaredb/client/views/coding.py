@@ -187,7 +187,7 @@ class Coding(Generic[K, V]):
             with suppress(Exception):
                 if codec.decode_value(codec.encode_value(sample)) == sample:
                     return
-        raise TypeError("this codec's values are no integers: keep counters in another view, with codecs.json(int)")
+        raise TypeError("this codec's values are not integers: keep counters in another view, with codecs.json(int)")
 
     def summing(self, amount: int) -> Summing:
         """How a commit adds to a value of this codec. Errors: TypeError."""

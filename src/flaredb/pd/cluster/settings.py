@@ -127,7 +127,7 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """Move replicas so that location-labels keep them further apart."""
 
     gc_life_time_ms: LifeMs = 10 * 60_000
-    """Old versions of transactional data are kept for at least this long, and longer while an open transaction or
+    """Old versions in the database are kept for at least this long, and longer while an open transaction or
     snapshot of FlareDB's client needs them. 0s: forever, unless another program runs garbage collection."""
 
     backup_place: str = ""

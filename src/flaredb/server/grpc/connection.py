@@ -261,7 +261,7 @@ class Connection(Sender):
             _check(len(body) >= 8, ErrorCode.FRAME_SIZE_ERROR, "GOAWAY is shorter than 8 bytes")
 
     def _on_settings(self, body: bytes) -> None:
-        _check(len(body) % 6 == 0, ErrorCode.FRAME_SIZE_ERROR, "SETTINGS is no multiple of 6 bytes")
+        _check(len(body) % 6 == 0, ErrorCode.FRAME_SIZE_ERROR, "SETTINGS is not a multiple of 6 bytes")
         _check(len(body) <= 6 * _SETTINGS_ENTRIES_MAX, ErrorCode.ENHANCE_YOUR_CALM, "too many settings")
         values = {
             int.from_bytes(body[at : at + 2]): int.from_bytes(body[at + 2 : at + 6]) for at in range(0, len(body), 6)

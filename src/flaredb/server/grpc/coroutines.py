@@ -106,7 +106,7 @@ def read_request(request: type[Message], data: bytes) -> Any:
     try:
         return request.FromString(data)
     except DecodeError as error:
-        text = f"the request is no {request.DESCRIPTOR.full_name}: {error}"
+        text = f"the request is not a valid {request.DESCRIPTOR.full_name}: {error}"
         raise CallFailed(Status.INVALID_ARGUMENT, text) from error
 
 

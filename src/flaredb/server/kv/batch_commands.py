@@ -242,7 +242,7 @@ class BatchStream:
             raise
         except DecodeError as error:
             self._context.counts.failed("BatchCommands")
-            raise InvalidFrame(f"the frame is no valid tikvpb.BatchCommandsRequest: {error}") from error
+            raise InvalidFrame(f"the frame is not a valid tikvpb.BatchCommandsRequest: {error}") from error
         if requests:
             self._unanswered += len(requests)
             self._unanswered_bytes += share_bytes * len(requests)

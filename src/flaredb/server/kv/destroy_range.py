@@ -39,7 +39,7 @@ def destroy_range(context: ServiceContext, data: bytes, reply: Reply) -> None:
     else:
         context.referrals.run(
             lambda referee: referee.destroy(start, end, lambda: reply.is_over),
-            lambda error: answer(error and f"may be deleted in part only; repeat the call{_reason(context, error)}"),
+            lambda error: answer(error and f"may be deleted in part only; retry the call{_reason(context, error)}"),
         )
 
 

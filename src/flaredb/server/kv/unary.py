@@ -239,5 +239,5 @@ class UnaryCalls:
 
 def _status_text(call: RawCall, error: Exception) -> str:
     if isinstance(error, DecodeError):
-        return f"the request is no valid {call.request_name}: {error}"
+        return f"the request is not a valid {call.request_name}: {error}"
     return str(error)

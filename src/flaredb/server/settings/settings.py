@@ -333,7 +333,7 @@ class PdSettings(Section, frozen=True, kw_only=True):
     log: LogSettings = LogSettings()
 
     raw_client_urls: str = ""
-    """URL to listen on for TiKV's raw clients only, in a cluster that has transactional data too. Set it on every
+    """URL to listen on for TiKV's raw clients only, in a cluster whose database is used too. Set it on every
     member. Empty: none. Not in PD."""
 
     advertise_raw_client_urls: str = ""

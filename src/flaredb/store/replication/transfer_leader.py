@@ -24,7 +24,7 @@ def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
     member = peer.region.peer(transferee.id)
     progress: Progress | None = node.progress.get(transferee.id)
     if member is None or progress is None:
-        return f"peer {transferee.id} is no member of region {peer.region.id}"
+        return f"peer {transferee.id} is not a member of region {peer.region.id}"
     if member.role in (PeerRole.LEARNER, PeerRole.DEMOTING_VOTER):
         return f"peer {transferee.id} is a {member.role.name.lower()}, not a voter"
     if not progress.is_alive():

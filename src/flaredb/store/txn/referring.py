@@ -50,7 +50,7 @@ def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[
     if not command.is_guarded:
         return []
     if command.referrals and not txns.take_back(command):
-        store.answer(request, StaleCommand("another attempt may have deleted the range meanwhile; repeat the command"))
+        store.answer(request, StaleCommand("another attempt may have deleted the range meanwhile; retry the command"))
         return None
     witnesses, command.witnesses = command.witnesses, None
     if txns.end_search(witnesses):
@@ -82,6 +82,6 @@ def _refer(
     command.referrals += 1
     request.deadline_ms = 0
     if command.referrals > REFERRALS_MAX:
-        store.answer(request, StaleCommand("other transactions are still being finished; repeat the command"))
+        store.answer(request, StaleCommand("other transactions are still being finished; retry the command"))
     else:
         store.answer(request, InDoubt(request, locks, is_foreign=is_foreign))

@@ -347,7 +347,7 @@ class _BatchedDelete:
             yield from once(self._core, lambda txn: txn.delete_many(batch), self._timeout)
         except ClientError as error:
             self._scanning.close()
-            error.args = (f"{error}; stopped after {self._deleted:,} transactional keys: delete the range again",)
+            error.args = (f"{error}; stopped after {self._deleted:,} keys: delete the range again",)
             raise
         del self._keys[: len(batch)]
         self._deleted += len(batch)

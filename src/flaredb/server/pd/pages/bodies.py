@@ -117,7 +117,7 @@ def id_in(body: Mapping[str, Any], name: str) -> int:
     """Parse an id in the body. Errors: BadRequest if it is missing or not a whole number above 0."""
     value = body.get(name)
     if not _is_id(value):
-        shown = "is missing" if value is None else f"{json.dumps(value)} is no id"
+        shown = "is missing" if value is None else f"{json.dumps(value)} is not an id"
         raise BadRequest(f'"{name}" {shown}: write a whole number, such as "{name}": 4')
     assert isinstance(value, int | float)
     return int(value)
