@@ -140,7 +140,7 @@ async def test_use_after_close_aio() -> None:
 
 def test_a_client_that_is_not_closed_says_so() -> None:
     db = flaredb.connect(NOBODY, timeout=0.05)
-    with pytest.raises(ConnectionError):
+    with pytest.raises(flaredb.ClientError):
         db.get(b"k")
     with pytest.warns(ResourceWarning, match="was not closed"):
         db.__del__()
@@ -151,7 +151,7 @@ def test_one_loop_per_asyncio_client() -> None:
     db = aio.connect(NOBODY, timeout=0.05)
 
     async def call() -> None:
-        with pytest.raises(ConnectionError):
+        with pytest.raises(flaredb.ClientError):
             await db.get(b"k")
 
     async def call_elsewhere() -> None:
