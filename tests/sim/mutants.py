@@ -53,7 +53,7 @@ class Mutant:
     """Number of seeds within which the bug must be found."""
 
     told: str
-    """Part of the violation's message."""
+    """Part of the violation's message. If several checks can find the bug first, | separates their messages."""
 
     shape: Callable[[SimOptions], SimOptions] = lambda options: options
     seconds: int = 30

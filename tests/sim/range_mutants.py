@@ -130,7 +130,7 @@ RANGE_MUTANTS = tuple(
         ("a range delete that ignores locks on keys", _key_locks_ignored, "ranges: ", RANGES),
         ("writers that ignore range locks", _writers_pass, "ranges: ", RANGES),
         ("readers that ignore a prewritten range delete", _readers_pass, "ranges: ", RANGES),
-        ("a write that loses the row under a tombstone", _hidden_row_lost, "ranges: ", WATCHED),
+        ("a write that loses the row under a tombstone", _hidden_row_lost, "ranges: |with the old value", WATCHED),
         ("a watch that a range lock does not hold", _watch_not_held, "the watch of", WATCHED),
         ("a watch that misses a range delete", _watch_not_told, "the watch of", WATCHED),
         ("a tombstone that is collected too early", _collected_early, "the watch of", WATCHED),
