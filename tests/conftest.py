@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import gc
+import importlib.util
 import os
 import sys
 import tempfile
@@ -15,9 +16,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
-from flaredb.local import processes
 from tests import memory_files
-from tests.shared_fork_server import ForkServers
 
 # As in the Makefile: without bytecode, each of the hundreds of processes compiles all modules again.
 sys.dont_write_bytecode = False
@@ -47,6 +46,12 @@ def tmp_path(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.fixture(scope="session", autouse=True)
 def shared_fork_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    if importlib.util.find_spec("flaredb.local") is None:  # raft/test_mutations.py runs tests on a copy of Raft alone
+        yield
+        return
+    from flaredb.local import processes
+    from tests.shared_fork_server import ForkServers
+
     with (
         (tmp_path_factory.getbasetemp() / "fork-server.log").open("ab") as log,
         contextlib.closing(ForkServers(log)) as fork_servers,
