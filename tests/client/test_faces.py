@@ -139,8 +139,8 @@ async def test_use_after_close_aio() -> None:
 
 
 def test_a_client_that_is_not_closed_says_so() -> None:
-    db = flaredb.connect(NOBODY, timeout=0.05)
-    with pytest.raises(flaredb.ClientError):
+    db = flaredb.connect(NOBODY)
+    with pytest.raises(ConnectionError):
         db.get(b"k")
     with pytest.warns(ResourceWarning, match="was not closed"):
         db.__del__()
@@ -148,10 +148,10 @@ def test_a_client_that_is_not_closed_says_so() -> None:
 
 
 def test_one_loop_per_asyncio_client() -> None:
-    db = aio.connect(NOBODY, timeout=0.05)
+    db = aio.connect(NOBODY)
 
     async def call() -> None:
-        with pytest.raises(flaredb.ClientError):
+        with pytest.raises(ConnectionError):
             await db.get(b"k")
 
     async def call_elsewhere() -> None:
