@@ -8,14 +8,14 @@ import sys
 import warnings
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, cast, overload
 
 from flaredb.client import forks
 from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.core.errors import WrongLoopError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
-from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.driver import Driver, make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.pending import AsyncPending, FuturePending
@@ -104,6 +104,8 @@ class Client(AsyncCalls):
         driver = self._driver
         if driver is None or driver.loop is not asyncio.get_running_loop() or forks.pid != os.getpid():
             driver = self._connected()
+        if type(plan) is Immediate:
+            return cast("T", plan.run())
         future: asyncio.Future[T] = driver.loop.create_future()
         driver.start(plan, future)
         return await future

@@ -36,16 +36,16 @@ class Answer(Protocol):
 class PlanRun(RoutedCall):
     """One plan that is running. It takes the outcome of each step by ``answered``."""
 
-    __slots__ = ("_answer", "_driver", "_plan")
+    __slots__ = ("_driver", "_plan", "answer")
 
     def __init__(self, driver: PlanDriver, plan: Plan[object], answer: Answer) -> None:
         self._driver = driver
         self._plan = plan
-        self._answer = answer
+        self.answer = answer
 
     def answered(self, outcome: Any) -> None:
         """Send the step's outcome to the plan, and carry out the step that it yields next."""
-        answer, driver = self._answer, self._driver
+        answer, driver = self.answer, self._driver
         if answer.done():
             self._give_up()
             return
@@ -105,7 +105,7 @@ class PlanRun(RoutedCall):
             self._plan.throw(error)
         except StopIteration as stop:
             self._driver.ended()
-            self._answer.set_result(stop.value)
+            self.answer.set_result(stop.value)
             return
         except Exception as told:
             error = told
@@ -113,11 +113,11 @@ class PlanRun(RoutedCall):
 
     def is_given_up(self) -> bool:
         """True if the caller does not wait for the plan any more."""
-        return self._answer.done()
+        return self.answer.done()
 
     def end(self, error: Exception | None) -> None:
         """Stop the plan; the caller gets ``error``, which is None only if it has given up."""
-        answer = self._answer
+        answer = self.answer
         self._plan.close()
         self._driver.ended()
         if error is not None and not answer.done():
@@ -158,14 +158,12 @@ class _ParallelPlans:
 class _Part:
     """Receives the result of one of the parallel plans."""
 
-    __slots__ = ("_group", "_number")
+    __slots__ = ("_group", "_number", "done")
 
     def __init__(self, group: _ParallelPlans, number: int) -> None:
         self._group = group
         self._number = number
-
-    def done(self) -> bool:
-        return self._group.run.is_given_up()
+        self.done = group.run.answer.done
 
     def set_result(self, result: Any, /) -> None:
         self._group.finish(self._number, result)

@@ -217,33 +217,34 @@ def encode_txn_request(command: Any, context: bytes, follows_rule: bool = True) 
     """
     method, request, more = _ENCODERS[type(command)](command)
     if more is not None and (follows_rule or more is not _BY_RULE):
-        context = extend_context(context, more.SerializeToString())
+        context = extend_context(context, more)
     return method, context + request.SerializeToString()
 
 
-_Request = tuple[RawMethod, Any, pb.Context | None]
-"""The call, the request without its context, and what the context has besides region and replica."""
+_Request = tuple[RawMethod, Any, bytes | None]
+"""The call, the request without its context, and the context's encoded fields besides region and replica."""
 
 
-_BY_RULE = pb.Context(request_source=commands.FOLLOWS_RULE)
+_BY_RULE = pb.Context(request_source=commands.FOLLOWS_RULE).SerializeToString()
 
 _PREWRITE_CONTEXTS = {
     (False, False): None,
-    (True, False): pb.Context(is_retry_request=True),
-    (False, True): pb.Context(max_execution_duration_ms=20_000),  # as client-go
-    (True, True): pb.Context(is_retry_request=True, max_execution_duration_ms=20_000),
+    (True, False): pb.Context(is_retry_request=True).SerializeToString(),
+    (False, True): pb.Context(max_execution_duration_ms=20_000).SerializeToString(),  # as client-go
+    (True, True): pb.Context(is_retry_request=True, max_execution_duration_ms=20_000).SerializeToString(),
 }
 """By ``is_retry_request`` and ``may_wait``."""
 
 
-_CHECKING = pb.Context(isolation_level=pb.RCCheckTS)
+_CHECKING = pb.Context(isolation_level=pb.RCCheckTS).SerializeToString()
 """Of a database's single get, the only read of this client that is not at the level SI."""
 
 
-def _seen(command: Any) -> pb.Context | None:
+def _seen(command: Any) -> bytes | None:
     if not command.resolved_locks and not command.committed_locks:
         return None
-    return pb.Context(resolved_locks=command.resolved_locks, committed_locks=command.committed_locks)
+    context = pb.Context(resolved_locks=command.resolved_locks, committed_locks=command.committed_locks)
+    return context.SerializeToString()
 
 
 def _get(command: commands.KvGet) -> _Request:
@@ -276,37 +277,36 @@ def _scan(command: commands.KvScan) -> _Request:
     return _SCAN, request, _seen(command)
 
 
-def _mutations(given: list[commands.Mutation]) -> list[Any]:
-    make: Any = pb.Mutation  # the enums are ours
-    return [
-        make(
-            op=each.op + commands.EXPIRING_OP,
-            key=each.key,
-            value=each.value,
-            assertion=each.assertion,
-            expires_ms=each.expires_ms,
-        )
-        if each.expires_ms
-        else make(op=each.op, key=each.key, value=each.value, assertion=each.assertion)
-        for each in given
-    ]
+def _add_mutations(request: Any, given: list[commands.Mutation]) -> None:
+    """In place, because protobuf would copy messages that were made apart."""
+    add = request.mutations.add
+    for each in given:
+        if each.expires_ms:
+            op, assertion = each.op + commands.EXPIRING_OP, each.assertion
+            add(op=op, key=each.key, value=each.value, assertion=assertion, expires_ms=each.expires_ms)
+        elif each.op or each.assertion:
+            add(op=each.op, key=each.key, value=each.value, assertion=each.assertion)
+        else:
+            add(key=each.key, value=each.value)
 
 
 def _prewrite(command: commands.Prewrite) -> _Request:
     request = pb.PrewriteRequest(
-        mutations=_mutations(command.mutations),
         primary_lock=command.primary,
         start_version=command.start_ts,
         lock_ttl=command.lock_ttl,
         txn_size=command.txn_size,
         min_commit_ts=command.min_commit_ts,
         for_update_ts=command.for_update_ts,
-        pessimistic_actions=cast("Any", command.pessimistic_actions),
         use_async_commit=command.use_async_commit,
-        secondaries=command.secondaries,
         try_one_pc=command.try_one_pc,
         max_commit_ts=command.max_commit_ts,
     )
+    _add_mutations(request, command.mutations)
+    if command.secondaries:
+        request.secondaries.extend(command.secondaries)
+    if command.pessimistic_actions:
+        request.pessimistic_actions.extend(cast("Any", command.pessimistic_actions))
     for index, ts in command.for_update_ts_constraints.items():
         request.for_update_ts_constraints.add(index=index, expected_for_update_ts=ts)
     return _PREWRITE, request, _PREWRITE_CONTEXTS[command.is_retry_request, command.may_wait]
@@ -370,7 +370,6 @@ def _scan_lock(command: commands.ScanLock) -> _Request:
 
 def _lock(command: commands.PessimisticLock) -> _Request:
     request = pb.PessimisticLockRequest(
-        mutations=_mutations(command.mutations),
         primary_lock=command.primary,
         start_version=command.start_ts,
         lock_ttl=command.lock_ttl,
@@ -381,6 +380,7 @@ def _lock(command: commands.PessimisticLock) -> _Request:
         is_first_lock=command.is_first_lock,
         wait_timeout=command.wait_timeout,
     )
+    _add_mutations(request, command.mutations)
     if command.force_lock:
         request.wake_up_mode = pb.PessimisticLockWakeUpMode.WakeUpModeForceLock
     return _LOCK, request, None

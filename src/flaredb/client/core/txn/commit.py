@@ -387,11 +387,12 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
     def make() -> Prewrite:
         nonlocal tries
         tries += 1
+        now_ms = core.now_ms()
         return Prewrite(
             mutations,
             job.primary,
             txn.start_ts,
-            (LOCK_TTL_MS if txn.is_pessimistic else _ttl_ms(txn.commit_bytes)) + core.now_ms() - txn.began_ms,
+            (LOCK_TTL_MS if txn.is_pessimistic else _ttl_ms(txn.commit_bytes)) + now_ms - txn.began_ms,
             txn_size=len(mutations),
             min_commit_ts=job.min_commit_ts,
             for_update_ts=txn.for_update_ts,
@@ -400,9 +401,9 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             use_async_commit=job.is_async,
             secondaries=[key for key in job.mutations if key != job.primary] if job.is_async and has_primary else [],
             try_one_pc=is_one_phase,
-            max_commit_ts=job.max_commit_ts if core.now_ms() <= job.timely_ms else NO_CHOICE_TS,
+            max_commit_ts=job.max_commit_ts if now_ms <= job.timely_ms else NO_CHOICE_TS,
             is_retry_request=tries > 1,
-            may_wait=job.deadline_ms - core.now_ms() >= WAITING_LEFT_MS,
+            may_wait=job.deadline_ms - now_ms >= WAITING_LEFT_MS,
         )
 
     waits = LockWait()

@@ -105,7 +105,7 @@ class ReadSet:
     @property
     def size_bytes(self) -> int:
         """About how much it takes to read all of it again."""
-        return self.key_bytes + sum(each.digest.size_bytes for each in self.ranges)
+        return self.key_bytes + (sum(each.digest.size_bytes for each in self.ranges) if self.ranges else 0)
 
     def is_within(self, keys: Container[bytes]) -> bool:
         """True if nothing but ``keys`` was read, and their locks are enough."""
