@@ -200,7 +200,7 @@ def _has_space(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending
 def _must_await_pd(store: StoreState, peer: Peer, pending: Pending) -> bool:
     """True if the decision depends on what only PD's next response covers: the reads that earlier leaders served, the
     records that they removed, or single gets of the command's keys. Then PD is asked."""
-    if not isinstance(pending.command, Prewrite | PessimisticLock):
+    if not isinstance(pending.command, (Prewrite, PessimisticLock)):
         return False
     if _chooses_timestamp(pending.command) and store.single_gets.has_any(pending.keys):
         store.pd_time.request()

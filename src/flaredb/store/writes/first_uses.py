@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from flaredb.model.commands import PUT, TXN_CFS, Operation
+from flaredb.model.commands import PUT, TXN_CFS, TXN_LOCK, Operation
 from flaredb.model.features import Feature
 from flaredb.raft import Entry, EntryType
-from flaredb.txn.rows import is_expiring_row
+from flaredb.txn.rows import PUT_EXPIRING, is_expiring_row
 from flaredb.wire.long_writes import begins_with_spans
 from flaredb.wire.snapshots import SPANS_ROWS
+
+_EXPIRING = bytes([PUT_EXPIRING])
+"""A version begins with its kind, and none below this one expires."""
 
 
 class FirstUses:
@@ -37,8 +40,9 @@ class FirstUses:
         """Take the operations of a log entry that is about to be applied."""
         if self._awaits_expiry:
             for operation in operations:
-                if operation[1] in TXN_CFS and operation[0] == PUT:
-                    self._check_row(operation[1], operation[2], operation[3])
+                cf = operation[1]
+                if cf in TXN_CFS and operation[0] == PUT and (cf == TXN_LOCK or operation[3] >= _EXPIRING):
+                    self._check_row(cf, operation[2], operation[3])
 
     def check_rows(self, cf: int, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Take a chunk of a snapshot that is being installed."""
