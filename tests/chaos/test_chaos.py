@@ -1,4 +1,4 @@
-"""Each fault once in `make test`; for FLAREDB_SOAK_SECONDS, shared among the faults, in `make soak`."""
+"""Each fault once in `make thorough`; for FLAREDB_SOAK_SECONDS, shared among the faults, in `make soak`."""
 
 from __future__ import annotations
 

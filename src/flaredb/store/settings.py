@@ -219,16 +219,16 @@ class CoprocessorConfig(Section, frozen=True, kw_only=True):
     small disk a 32nd of its size, but at least 32MiB."""
 
     region_split_size_limit_bytes: Count = 0
-    """The split size doubles with every four regions of the store, up to this size, and the three limits below grow
-    with it. 0: 2GiB, or less on a small disk, but no growth if region-split-size or one of those three is set. Not in
-    TiKV."""
+    """Largest split size. The split size doubles with every four regions of the store, and region-max-size,
+    region-split-keys and region-max-keys grow with it. 0 means 2GiB, or less on a small disk. If this is 0 and you set
+    any of those four sizes yourself, they stay fixed. Not in TiKV."""
 
     region_max_size_bytes: Count = 0
     """A region larger than this is split; 0: one and a half times region-split-size."""
 
     region_split_keys: Count = 0
-    """Most keys in each part of a split; 0: 10,000 for each MiB of region-split-size, or two thirds of
-    region-max-keys if that is less than those."""
+    """Most keys in each part of a split. 0 means 10,000 for each MiB of region-split-size. If region-max-keys is lower
+    than that, it means two thirds of region-max-keys."""
 
     region_max_keys: Count = 0
     """A region of more keys is split; 0: one and a half times region-split-keys."""

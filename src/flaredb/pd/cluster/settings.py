@@ -86,8 +86,8 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
 
     max_merge_region_size: Count = 512
     """Regions of at most this many MiB, and at most a quarter of the size at which stores split, are merged into a
-    neighbour; 0: none are. Boundaries from manual splits are kept. Those of the initial regions are kept only while
-    this is 512 or 54."""
+    neighbour; 0: none are. Boundaries from manual splits are kept. Those of the initial regions are kept unless you
+    change this setting."""
 
     max_merge_region_keys: Count = 5_120_000
     """Regions with more keys than this are not merged."""
