@@ -12,6 +12,7 @@ from flaredb.engine.base import ALL_CFS, CF_DEFAULT
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.limits import GIB, KIB, MIB
+from flaredb.store.health.space import StoreSpace
 from tests.engine.small_disk import SmallDisk
 
 
@@ -139,3 +140,27 @@ def test_the_reserve_follows_the_disk_and_the_data(capacity_bytes, table_bytes, 
     options = RocksOptions().for_disk(capacity_bytes)
     options.validate()
     assert options.kept_bytes(capacity_bytes, table_bytes) == kept_bytes
+
+
+def test_a_roomy_disk_is_looked_at_seldom_and_the_ballast_still_covers_the_writes_in_between(disk, monkeypatch):
+    disk.capacity_bytes = 8 * GIB
+    engine = open_rocks(disk.directory)
+    covered, look = [], engine.room.look
+
+    def checked_look():
+        covered.append(ballast_bytes(disk) - START_BYTES - 2 * engine.room._unflushed_bytes())
+        return look()
+
+    try:
+        space = StoreSpace(engine, heeds=True)
+        monkeypatch.setattr(engine.room, "look", checked_look)
+        for number in range(1_000):
+            assert space.is_roomy_for_write(8 * KIB, 0)
+            write(engine, 8 * KIB, b"entry %d" % number)
+            write(engine, 8 * KIB, b"row %d" % number)
+        assert len(covered) < 100, "200 without the surplus"
+        assert min(covered) > 0
+        disk.fill(left_bytes=MIB)
+        assert engine.space().surplus_bytes == 0
+    finally:
+        engine.close()

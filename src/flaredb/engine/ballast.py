@@ -51,6 +51,15 @@ def file_system(path: str | os.PathLike[str]) -> FileSystem:
     return FileSystem(0, _UNKNOWN_BYTES, _UNKNOWN_BYTES)
 
 
+def missing_bytes(path: str, size_bytes: int) -> int:
+    """How much of this size cannot be written there; 0: all can. Each sync asks, so the usual answer is quick."""
+    try:
+        found = os.statvfs(path)
+    except OSError:
+        return 0
+    return 0 if found.f_bavail * found.f_frsize >= size_bytes else max(size_bytes - file_system(path).usable, 0)
+
+
 @cache
 def _kept_from_root(device: int, capacity_bytes: int, block_bytes: int) -> int:
     """The free space of ext4 that not even root gets; an estimate if Linux does not tell."""

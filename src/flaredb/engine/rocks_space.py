@@ -11,9 +11,10 @@ import os
 import time
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
-from flaredb.engine.ballast import START_BYTES, Ballast, file_system, log_bytes
+from flaredb.engine.ballast import START_BYTES, Ballast, file_system, log_bytes, missing_bytes
 from flaredb.engine.base import CF_DEFAULT
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.commands import DATA_CFS
@@ -81,12 +82,15 @@ class RocksSpace:
         self._fit_ballast(space, owed_bytes + work_bytes, disk.usable, compaction_bytes)
         self._drop_log(space)
         self._pace_compactions(disk.usable - memtable_bytes, compaction_bytes)
-        return space
+        surplus_bytes = self._ballast.size_bytes - owed_bytes - work_bytes
+        if space.is_short or surplus_bytes <= 0:
+            return space
+        return replace(space, surplus_bytes=min(surplus_bytes, space.reserve_bytes))
 
     def make_room(self, size_bytes: int, kept_bytes: int | None = None) -> bool:
         """Let so much be free, with the help of the ballast. False if that would leave too little for a start."""
-        lacking_bytes = size_bytes - file_system(self._path).usable
-        if lacking_bytes <= 0:
+        lacking_bytes = missing_bytes(self._path, size_bytes)
+        if not lacking_bytes:
             return True
         kept_bytes = START_BYTES + self._memtable_bytes if kept_bytes is None else kept_bytes
         if self._ballast.size_bytes - lacking_bytes < kept_bytes:

@@ -31,6 +31,9 @@ class DiskSpace:
     path: str = ""
     """The data directory, for messages."""
 
+    surplus_bytes: int = 0
+    """Ballast that is not needed yet, on a disk that is not short. Writes may use it up without a look at the disk."""
+
     @property
     def is_short(self) -> bool:
         """True if the disk is full or nearly so. Space is then freed in a hurry."""

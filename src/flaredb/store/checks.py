@@ -77,7 +77,8 @@ def check(peer: Peer, store_id: StoreId, request: Request, regions: RegionMap) -
         raise LeaderUnknown(region.id, None)  # for as long as another region takes its range
     if not peer.is_leader:
         _check_follower(peer, request)
-    check_only_term(peer, request)
+    if request.only_in_term:
+        check_only_term(peer, request)
     if request.term and peer.term > request.term + 1:
         raise StaleCommand(f"region {region.id} is at term {peer.term}, the request was made for term {request.term}")
     check_epoch(region, request, regions)

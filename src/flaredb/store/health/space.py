@@ -74,7 +74,8 @@ class StoreSpace:
         self.lacks_reserve = not self._heeds and disk.spare_bytes < 0
         self.is_full = self.disk.spare_bytes < (self.disk.reserve_bytes // RESUME_SHARE if self.is_full else 0)
         self.is_full |= self._lacking_ticks > 0
-        self._credit_bytes = self.disk.last_bytes // WRITE_FACTOR if self.disk.capacity_bytes else self.disk.room_bytes
+        unseen_bytes = self.disk.last_bytes + self.disk.surplus_bytes // 2
+        self._credit_bytes = unseen_bytes // WRITE_FACTOR if self.disk.capacity_bytes else self.disk.room_bytes
         if not self.is_full:
             self.muted.clear()
             self._offers.clear()
@@ -84,6 +85,18 @@ class StoreSpace:
         self._credit_bytes -= size_bytes
         if self._credit_bytes < 0:
             self.look()
+
+    def is_roomy_for_write(self, size_bytes: int, waiting_bytes: int) -> bool:
+        """Count a client's write. True if it can be taken without a closer look. Errors: EngineFailed.
+
+        It is ``expect``, ``is_any_full`` and ``fits`` in one call, because every write asks.
+        """
+        self._credit_bytes -= size_bytes
+        if self._credit_bytes < 0:
+            self.look()
+        if self.is_full or self._full_stores:
+            return False
+        return WRITE_FACTOR * (waiting_bytes + size_bytes) + self.disk.floor_bytes <= self.disk.room_bytes
 
     def is_roomy_for(self, size_bytes: int) -> bool:
         """Count entries of another leader. True if they can be taken without a closer look."""

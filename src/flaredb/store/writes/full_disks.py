@@ -81,10 +81,10 @@ def check_space(store: StoreState, peer: Peer, command: Write | LongWrite | TxnW
 
     Pre: the replica leads, and the write is counted as waiting. Errors: DiskFull, ServerIsBusy, LeaderUnknown.
     """
-    store.space.expect(size_bytes)
-    space, disk = store.space, store.space.disk
-    if not space.is_any_full and space.fits(store.waiting_write_bytes + size_bytes, disk.floor_bytes):
+    space = store.space
+    if space.is_roomy_for_write(size_bytes, store.waiting_write_bytes):
         return
+    disk = space.disk
     need, region = need_of(command), peer.region
     left_bytes = {Need.GROWS: disk.floor_bytes // 2, Need.BEGINS: disk.last_bytes, Need.ENDS: 0}[need]
     fits = space.fits(size_bytes, left_bytes)

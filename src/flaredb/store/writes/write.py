@@ -64,7 +64,8 @@ def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes:
     """
     limits = config.raftstore
     entry_bytes_max = limits.raft_entry_max_size_bytes
-    if size_bytes - min(expected_bytes, entry_bytes_max) > entry_bytes_max + ENTRY_ROOM_BYTES:
+    excess_bytes = size_bytes - entry_bytes_max - ENTRY_ROOM_BYTES
+    if excess_bytes > 0 and excess_bytes > min(expected_bytes, entry_bytes_max):
         raise RaftEntryTooLarge(peer.region.id, size_bytes, entry_bytes_max)
     waiting_bytes = peer.writes.size_bytes + peer.proposals.size_bytes
     if waiting_bytes and waiting_bytes + size_bytes > limits.region_max_waiting_writes_size_bytes:
