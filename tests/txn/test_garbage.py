@@ -98,6 +98,16 @@ def test_a_key_with_many_versions_takes_several_slices(rows: Rows, monkeypatch: 
     assert count(rows) == (2, 0)
 
 
+@pytest.mark.parametrize("versions", [1, 3])
+def test_a_slice_passes_over_few_long_values(rows: Rows, versions: int) -> None:
+    keys = [b"%03d" % number for number in range(20)]
+    for at in range(10, 10 + 10 * versions, 10):
+        rows.write(at, at + 5, dict.fromkeys(keys, bytes([at]) * (300 * 1024)))
+    assert collect(rows, 100) >= 5, "four values fill a slice"
+    assert count(rows) == (20, 20)
+    assert {rows.value(key, 100)[0] for key in keys} == {10 * versions}
+
+
 def test_one_command_fits_a_log_entry(rows: Rows, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(garbage, "KEYS_BYTES_MAX", 100)
     for at in range(10, 510, 10):

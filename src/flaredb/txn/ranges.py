@@ -19,6 +19,9 @@ KEYS_BYTES_MAX = 256 * 1024
 READ_ROWS_MAX = 1_000
 """Rows that one slice reads, which takes about a millisecond."""
 
+READ_BYTES_MAX = 1024 * 1024
+"""A slice of the history also ends after long values of this size: the engine reads them even for their keys alone."""
+
 
 @dataclass(slots=True)
 class Slice:
@@ -85,7 +88,7 @@ def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> S
         return Slice(of_range, start)
     found: dict[bytes, int] = {}
     expiry_ts = 0
-    rows = list(view.scan("txn-history", start, end or None, limit=READ_ROWS_MAX, keys_only=True))
+    rows, is_over = _read_history(view.rows if isinstance(view, SpanView) else view, start, end)
     records = without_values(rows)
     for row_key in records:
         place = parse_history_key(row_key)
@@ -93,9 +96,21 @@ def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> S
             found[place.encoded] = found.get(place.encoded, 0) + 1
         elif place.is_value:
             expiry_ts = min(expiry_ts or place.ts, place.ts)
-    next_start = rows[-1][0] + b"\x00" if len(rows) == READ_ROWS_MAX else None
+    next_start = None if is_over else rows[-1][0] + b"\x00"
     if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == READ_ROWS_MAX:
         next_start = start  # one key fills the slice, and has more: all but one of these rows will be gone
     if not found:
         return Slice(None, next_start, expiry_ts, is_clean=not records and not isinstance(view, SpanView))
     return Slice(CollectGarbage(command.safe_point, [decode_key(encoded) for encoded in found]), next_start, expiry_ts)
+
+
+def _read_history(view: View, start: bytes, end: bytes) -> tuple[list[tuple[bytes, bytes]], bool]:
+    """The rows of one slice, and whether they are the last."""
+    rows = []
+    left_bytes = READ_BYTES_MAX
+    for row in view.scan("txn-history", start, end or None, limit=READ_ROWS_MAX):
+        rows.append(row)
+        left_bytes -= len(row[1])
+        if left_bytes <= 0:
+            return rows, False
+    return rows, len(rows) < READ_ROWS_MAX
