@@ -293,6 +293,10 @@ def test_progress_where_nobody_watches(capsys: pytest.CaptureFixture[str]) -> No
         progress.tell(20_000)
         progress.tell(20_001)
     assert capsys.readouterr() == ("", "flaredb: imported 20,000 pairs in 10.0 s, 2,000 a second so far\n")
+    with Progress("backed up", "row", now_s=lambda: now_s) as progress:
+        now_s += LINE_EVERY_S
+        progress.tell(20, size="1.5 MiB")
+    assert capsys.readouterr().err == "flaredb: backed up 20 rows in 10.0 s, 2 a second, 1.5 MiB so far\n"
 
 
 def test_times() -> None:

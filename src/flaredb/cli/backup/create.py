@@ -54,7 +54,7 @@ def create(
     with Progress("backed up", "row") as progress:
 
         def tell(told: Told) -> None:
-            progress.tell(told.rows)
+            progress.tell(told.rows, size=shown_size(told.size_bytes))  # long values are copied after their rows
 
         rate_bytes = parse_size_bytes(rate) if rate else 0
         options = Options(

@@ -119,7 +119,7 @@ def restore(
             high,
             as_of_ts,
             replace,
-            lambda told: progress.tell(told.rows),
+            lambda told: progress.tell(told.rows, size=shown_size(told.size_bytes)),
             warn,
             undecided,
             partial(_raise_timestamps, session, (replay.offset if replay else manifest.timestamp_offset).ms),

@@ -40,15 +40,16 @@ class Progress:
         if self._bar is not None:
             self._bar.stop()
 
-    def tell(self, count: int, bytes_done: int = 0) -> None:
-        """Report progress: ``count`` items and ``bytes_done`` bytes are done."""
+    def tell(self, count: int, bytes_done: int = 0, *, size: str = "") -> None:
+        """Report progress: ``count`` items and ``bytes_done`` bytes are done. ``size``: how much that is, as a text."""
+        size = size and f", {size}"
         now_s = self._now_s()
         if sys.stderr.isatty():
             if now_s - self._began_s >= SHOWN_AFTER_S:
-                self._show(count, bytes_done)
+                self._show(count, bytes_done, size)
         elif now_s - self._told_s >= LINE_EVERY_S:
             self._told_s = now_s
-            echo(f"flaredb: {self.summary(count)} so far", err=True)
+            echo(f"flaredb: {self.summary(count)}{size} so far", err=True)
 
     def summary(self, count: int) -> str:
         """A text such as "imported 34,527 pairs in 1.3 s, 26,559 a second"."""
@@ -62,7 +63,7 @@ class Progress:
         """Seconds since the beginning."""
         return self._now_s() - self._began_s
 
-    def _show(self, count: int, bytes_done: int) -> None:
+    def _show(self, count: int, bytes_done: int, size: str) -> None:
         if self._bar is None:
             from rich.progress import BarColumn, TextColumn, TimeRemainingColumn
             from rich.progress import Progress as Bar
@@ -74,9 +75,8 @@ class Progress:
             self._bar.start()
         (task_id,) = self._bar.task_ids
         rate = count / max(self.took_s, 0.001)
-        self._bar.update(
-            task_id, description=f"{self._verb} {count:,} {self._noun}s, {rate:,.0f} a second", completed=bytes_done
-        )
+        description = f"{self._verb} {count:,} {self._noun}s, {rate:,.0f} a second{size}"
+        self._bar.update(task_id, description=description, completed=bytes_done)
 
 
 def time_text(duration_s: float) -> str:
