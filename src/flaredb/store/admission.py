@@ -66,7 +66,7 @@ def take_request(store: StoreState, request: Request) -> None:
             return
     store.waiting_requests += 1
     store.waiting_write_bytes += size_bytes
-    if not isinstance(command, (TxnRead, TxnWrite)):
+    if type(command) is not TxnRead and type(command) is not TxnWrite:
         admit(store, request)
     elif (answer := answer_by_version(store.features, command.command)) is not None:
         store.answer(request, answer)
@@ -187,7 +187,7 @@ def _queue(store: StoreState, peer: Peer, request: Request) -> None:
         if not request.deadline_ms:
             request.deadline_ms = store.now_ms + store.config.read_timeout_ms
         peer.reads.add(request)
-    elif isinstance(command, (Write, LongWrite)):
+    elif type(command) is Write or type(command) is LongWrite:
         check_space(store, peer, command, command.size_bytes)
         collect_write(store.config, peer, request)
     elif isinstance(command, TxnWrite):

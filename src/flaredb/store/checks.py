@@ -59,6 +59,7 @@ _BY_ANY_REPLICA = (Get, GetTtl, BatchGet, Scan, BatchScan, Checksum)
 """Reads that a follower can serve through its leader. Reads of transactions also tell the leader their timestamp."""
 
 
+_WITH_CONF_VER = frozenset((Split, ChangeMembers))
 _SOURCE = MergeRole.SOURCE
 
 
@@ -97,6 +98,8 @@ def check_epoch(region: Region, request: Request, regions: RegionMap) -> None:
     Data compares the version, changes of members conf_ver, splits both.
     """
     epoch, command = region.epoch, request.command
+    if request.version == epoch.version and type(command) not in _WITH_CONF_VER:
+        return
     is_other_range = request.version != epoch.version and not isinstance(command, ChangeMembers)
     has_other_members = isinstance(command, (Split, ChangeMembers)) and command.conf_ver != epoch.conf_ver
     if is_other_range or has_other_members:
@@ -199,6 +202,8 @@ def _check_txn_write(region: Region, command: TxnWrite) -> None:
 
 
 def _check_txn_keys(region: Region, keys: Sequence[bytes]) -> None:
+    if not region.start_key and not region.end_key:
+        return
     for key in keys if len(keys) <= 1 else (min(keys), max(keys)):  # the encoding keeps the order
         _check_txn_key(region, key)
 
