@@ -121,6 +121,22 @@ def test_a_place_that_is_not_used_is_given_up(client, end):
         client.txn_core.unlatch(again.txn)
 
 
+def test_one_that_waits_for_the_lock_of_a_range_holds_nobody_up(client):
+    """Workers at the head of a queue all lose on one key, and each would wait HOLD_MS for the one before it."""
+    repeats = Repeats(client.txn_core, client.script.now_ms + 10_000)
+    while not repeats.needs_turn:
+        loser = client.increment(b"a", repeats=repeats)
+        loser.txn.scanned.append((b"a", b"b"))
+        client.do(client.increment(b"a", pessimistic=True).commit())
+        with pytest.raises(ConflictError) as caught:
+            client.do(loser.commit())
+        client.do(repeats.pause(caught.value, loser.txn))
+    newcomer, again = client.increment(b"a"), client.increment(repeats=repeats)
+    client.run(repeats.take_turn(again.txn))
+    client.asked.clear()  # the stores let it wait
+    client.do(newcomer.commit())
+
+
 def test_a_caller_that_is_cancelled_while_its_commit_waits_keeps_no_place(client):
     cancelled = client.increment(b"a", repeats=Repeats(client.txn_core, client.script.now_ms + 10_000))
     winner = client.increment(b"a")

@@ -151,6 +151,8 @@ class Repeats:
         if not txn.is_pessimistic:  # else the work's own locks would lapse with the first of these
             txn.lock_ttl_ms = self._turn_ms
         has_ranges = not all(map(_is_key, wanted))
+        if has_ranges:  # it will probably write other keys, and those behind its place would wait for nothing
+            core.unlatch(txn)
         if has_ranges and not (yield from can_lock_ranges(core, wanted[0][0], self.until_ms)):
             wanted, has_ranges = [_alone(key) for key in sorted(self._lost_on)], False
         # A range delete has nothing else to do in each region, so locking them in order would take most of its time.
