@@ -101,7 +101,7 @@ proto: ## regenerate src/flaredb/wire/pb from proto/, with the oldest compiler w
 	@.venv-proto/bin/python -m pip install --quiet --disable-pip-version-check 'grpcio-tools==1.66.2' 'setuptools<81'
 	@.venv-proto/bin/python scripts/gen_proto.py
 
-bench: $(BENCH) ## FlareDB against etcd on this machine: bench/results/; about 9 minutes: ROUNDS=5
+bench: $(BENCH) ## FlareDB against etcd on this machine: bench/results/; about 18 minutes: ROUNDS=5
 	@$(BIN)/python -m bench --rounds $(ROUNDS)
 
 docs: $(DEV) ## generate the reference pages and the dashboard

@@ -58,7 +58,7 @@ MOMENT_S_MAX = 60.0
 ATTEMPT_PAUSE_S = 0.5
 FILES_AT_ONCE = 4
 RESTS = 3
-"""Other clients keep about three quarters of their throughput then (bench/README.md)."""
+"""Other clients keep most of their throughput then (bench/README.md)."""
 
 
 @dataclass(slots=True)
