@@ -196,8 +196,9 @@ async def lose_the_bases(scene):
 
 async def write_as_a_copy_of_the_cluster(scene):
     await scene.stop()
-    record = scene.record
-    write_segment(scene.place, Segment(record.log, record.written_ts, record.claimed_ts + 1, 0), [])
+    async with scene.db.snapshot() as now:  # later than any claim, also one of the stopped follower that arrives late
+        await now.get(b"any")
+    write_segment(scene.place, Segment(scene.record.log, scene.record.written_ts, now.ts, 0), [])
     scene.start()
 
 

@@ -18,6 +18,14 @@ def _copy_unless_gone(source: str, target: str) -> None:
         shutil.copy2(source, target)
 
 
+def copy_live(source: str | Path, copy: Path) -> None:
+    """Copy the directory of an open engine that neither flushes nor compacts."""
+    shutil.copytree(source, copy, copy_function=_copy_unless_gone, dirs_exist_ok=True)
+    for manifest in copy.glob("MANIFEST-*"):
+        if manifest.name != (copy / "CURRENT").read_text().strip():
+            manifest.unlink()  # one of those; tests damage the only one
+
+
 def kill(engine: RocksEngine, copy: Path) -> None:
     """Copy the engine's synced directory to `copy` as it stands, then close the engine.
 
@@ -27,9 +35,6 @@ def kill(engine: RocksEngine, copy: Path) -> None:
     """
     engine.sync()
     engine._database.cancel_all_background(True)
-    shutil.copytree(engine.path, copy, copy_function=_copy_unless_gone)
-    for manifest in copy.glob("MANIFEST-*"):
-        if manifest.name != (copy / "CURRENT").read_text().strip():
-            manifest.unlink()  # one of those; tests damage the only one
+    copy_live(engine.path, copy)
     with pytest.raises(EngineFailed, match="Shutdown in progress"):
         engine.close()

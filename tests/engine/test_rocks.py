@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterable
@@ -28,7 +27,7 @@ from flaredb.engine.rocks_errors import raise_open_error
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_size import Span, file_numbers, size_in_range
 from tests.engine.contract import EngineContract, keys, put_all
-from tests.engine.killed import kill
+from tests.engine.killed import copy_live, kill
 from tests.patience import HANG_S
 
 
@@ -102,7 +101,7 @@ def test_a_torn_tail_of_the_log_is_an_ordinary_power_cut(tmp_path):
     engine.write(batch)
     engine._database.flush_wal(False)
     copy = tmp_path / "copy"
-    shutil.copytree(tmp_path / "db", copy)
+    copy_live(tmp_path / "db", copy)
     engine.close()
     log = only_log(copy)
     with log.open("r+b") as file:

@@ -13,6 +13,7 @@ from flaredb.engine.base import CF_DEFAULT, CF_LOCK, EngineCorrupted
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_mark import MARK_FILE, log_damage
 from flaredb.engine.rocks_options import RocksOptions
+from tests.engine.killed import copy_live
 
 EVERY_SYNC = RocksOptions(mark_every_s=0.0)
 BLOCK_BYTES = 32 * 1024
@@ -28,7 +29,7 @@ def killed(path: Path) -> Path:
         engine.sync()
         if number == 49:
             engine.flush()
-    shutil.copytree(path / "live", path / "copy")
+    copy_live(path / "live", path / "copy")
     engine.close()
     return path / "copy"
 
@@ -108,7 +109,7 @@ def several_logs(tmp_path_factory: pytest.TempPathFactory) -> Path:
         engine.sync()
         if number % 100 == 99 and number < 399:
             engine._sources[CF_DEFAULT].flush(True)
-    shutil.copytree(path / "live", path / "copy")
+    copy_live(path / "live", path / "copy")
     engine.close()
     return path / "copy"
 
@@ -191,7 +192,7 @@ def test_zeros_in_the_middle_of_a_log(tmp_path: Path) -> None:
         batch.put(CF_DEFAULT, b"%03d" % number, value)
         engine.write(batch)
         engine.sync()
-    shutil.copytree(tmp_path / "live", tmp_path / "copy")
+    copy_live(tmp_path / "live", tmp_path / "copy")
     engine.close()
     log = only(tmp_path / "copy", "*.log")
     data = log.read_bytes()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import shutil
 from contextlib import closing
 from dataclasses import replace
 
@@ -13,6 +12,7 @@ from flaredb.engine.base import ALL_CFS
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_errors import wal_files
 from flaredb.engine.rocks_options import RocksOptions
+from tests.engine.killed import copy_live
 
 FEW = replace(RocksOptions(), memtable_ranges_max=8, memtable_log_ranges_max=8)
 
@@ -40,7 +40,7 @@ def test_a_log_with_many_range_deletions_is_replayed_in_parts(tmp_path):
         for number in range(1_000):
             trim(engine, "default", number)
         engine.sync()
-        shutil.copytree(tmp_path / "old", tmp_path / "crashed")
+        copy_live(tmp_path / "old", tmp_path / "crashed")
     with closing(
         open_rocks(tmp_path / "crashed", replace(RocksOptions(), level0_compaction_trigger_files=9))
     ) as engine:

@@ -17,6 +17,7 @@ from flaredb.engine.base import ALL_CFS, Engine, EngineError
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_mark import MARK_FILE
 from flaredb.engine.rocks_options import RocksOptions
+from tests.engine.killed import copy_live
 from tests.fuzz.disk_target import written_store
 
 OPTIONS = RocksOptions(
@@ -70,7 +71,7 @@ class FilesTarget:
             engine.write(batch)
             engine.sync()
         self._moments.append(all_rows(engine))
-        shutil.copytree(Path(self._home.name) / "live", self._image)
+        copy_live(Path(self._home.name) / "live", self._image)
         engine.close()
 
     def one(self) -> None:

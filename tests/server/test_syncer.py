@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import socket
 import threading
 from collections.abc import AsyncIterator
@@ -23,6 +22,7 @@ from flaredb.server import syncer
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.syncer import ALONE_SYNC_SECONDS_MAX, SMALL_BYTES, Syncer, measure_sync_seconds
+from tests.engine.killed import copy_live
 from tests.patience import HANG_S
 from tests.server.fake_pd import eventually
 
@@ -234,7 +234,7 @@ async def test_the_last_writes_before_a_pause_are_marked_as_synced(tmp_path: Pat
         rig.sync(number, lambda _: None, pytest.fail)
 
     def is_marked() -> bool:
-        shutil.copytree(tmp_path / "live", tmp_path / "copy", dirs_exist_ok=True)
+        copy_live(tmp_path / "live", tmp_path / "copy")
         (log,) = [file for file in (tmp_path / "copy").glob("*.log") if file.stat().st_size]
         os.truncate(log, log.stat().st_size - 100)
         try:
