@@ -276,7 +276,7 @@ async def test_members_are_removed_and_preferred_by_the_calls_of_pd_ctl(members:
     assert (await asyncio.to_thread(send, "GET", "/leader"))["name"] == leader.settings.name
     assert "submitted" in await asyncio.to_thread(send, "POST", f"/leader/transfer/{other.settings.name}")
     await until(lambda: members.leader() is other)
-    await until(lambda: third.loop.leader() is not None)
+    await until(lambda: (known := third.loop.leader()) is not None and known.name == other.settings.name)
     preferred = await asyncio.to_thread(send, "POST", f"/members/name/{leader.settings.name}", {"leader-priority": 3})
     assert preferred == "success"
     await until(lambda: members.leader() is leader)
