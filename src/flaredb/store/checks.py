@@ -59,7 +59,7 @@ _BY_ANY_REPLICA = (Get, GetTtl, BatchGet, Scan, BatchScan, Checksum)
 """Reads that a follower can serve through its leader. Reads of transactions also tell the leader their timestamp."""
 
 
-_WITH_CONF_VER = frozenset((Split, ChangeMembers))
+_WITH_CONF_VER = (Split, ChangeMembers)
 _SOURCE = MergeRole.SOURCE
 
 
@@ -101,7 +101,7 @@ def check_epoch(region: Region, request: Request, regions: RegionMap) -> None:
     if request.version == epoch.version and type(command) not in _WITH_CONF_VER:
         return
     is_other_range = request.version != epoch.version and not isinstance(command, ChangeMembers)
-    has_other_members = isinstance(command, (Split, ChangeMembers)) and command.conf_ver != epoch.conf_ver
+    has_other_members = isinstance(command, _WITH_CONF_VER) and command.conf_ver != epoch.conf_ver
     if is_other_range or has_other_members:
         raise epoch_not_match(region, request.version, regions)
 
