@@ -11,6 +11,7 @@ from flaredb.engine.base import CF_DEFAULT, TooManyDeleted
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.server.store.purger import Purger
 from flaredb.store.messages import PurgeRange
+from flaredb.store.replication.raft_storage import MEASURED_ENTRIES_MAX
 from tests.patience import HANG_S
 
 ROWS, FILE_ROWS = 3_000, 100
@@ -90,3 +91,36 @@ async def test_a_purge_reaches_deleted_rows_behind_many_files_of_one_chunk(tmp_p
                     purger.purge(PurgeRange(1, CF_DEFAULT, b"", None, error.place))
                 await asyncio.wait_for(ended.get(), HANG_S)
     assert rows == sorted(((key(number), b"") for number in range(40)), reverse=reverse)
+
+
+@pytest.mark.parametrize("action", ["size", "delete"])
+def test_a_look_at_a_range_reads_few_long_values(tmp_path, monkeypatch, action):
+    monkeypatch.setattr(rocks, "_FLUSHED_ROWS_MIN", 1)
+    with closing(rocks.open_rocks(tmp_path)) as engine:
+        batch = engine.batch()
+        for at in range(100):
+            batch.put(CF_DEFAULT, key(at), Random(at).randbytes(256 * 1024))
+        engine.write(batch)
+        read, scan = [], rocks.RocksEngine.scan
+        monkeypatch.setattr(
+            rocks.RocksEngine,
+            "scan",
+            lambda *args, **options: (read.append(row[0]) or row for row in scan(*args, **options)),
+        )
+        if action == "size":
+            assert engine.approximate_size_bytes(CF_DEFAULT, b"", None) == pytest.approx(100 * 256 * 1024, rel=0.1)
+        else:
+            batch = engine.batch()
+            batch.delete_range(CF_DEFAULT, key(0), key(100))
+            engine.write(batch)
+        assert 0 < len(read) < 40
+
+
+def test_the_size_of_a_few_long_values_is_exact(tmp_path):
+    with closing(rocks.open_rocks(tmp_path)) as engine:
+        batch = engine.batch()
+        for at in range(MEASURED_ENTRIES_MAX + 5):
+            batch.put(CF_DEFAULT, key(at), bytes(1024 * 1024))
+        engine.write(batch)
+        size_bytes = engine.approximate_size_bytes(CF_DEFAULT, b"", key(MEASURED_ENTRIES_MAX))
+        assert size_bytes == MEASURED_ENTRIES_MAX * (5 + 1024 * 1024)

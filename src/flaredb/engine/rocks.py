@@ -26,7 +26,7 @@ from __future__ import annotations
 import os
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from types import TracebackType
 from typing import Any, NoReturn, Self
@@ -82,6 +82,10 @@ from flaredb.model.space import DiskSpace
 
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
 _COUNTED_ROWS_MAX = 1_000
+_COUNTED_BYTES_MAX = 4 * 1024 * 1024
+_COUNTED_ROWS_MIN = 16
+"""A look at a range ends at either maximum, but reads this many rows however large they are."""
+
 _FLUSHED_ROWS_MIN = 20_000
 """Memtables with fewer rows are not flushed before a range is deleted: scans skip that many in some milliseconds."""
 
@@ -341,8 +345,9 @@ class RocksEngine(Reader):
         left = _COUNTED_ROWS_MAX
         try:
             for start, end in spans:
-                left -= sum(1 for _ in self.scan(cf, start, end, limit=left, keys_only=True, deleted_max=4096))
-                if not left:
+                rows, _, is_all = _count(self.scan(cf, start, end, limit=left, deleted_max=4096))
+                left -= rows
+                if not left or not is_all:
                     return True
         except TooManyDeleted:
             return True
@@ -424,13 +429,10 @@ class RocksEngine(Reader):
                 self._fail("purge", error)
 
     def approximate_size_bytes(self, cf: str, start: bytes, end: bytes | None) -> int:
-        """Exact bytes of a range of up to 1,000 rows (0.3 ms), else the estimate of `rocks_size`."""
+        """Exact bytes of a range of up to 1,000 rows (0.3 ms) and 4 MiB, else the estimate of `rocks_size`."""
         self._check_usable()
-        counted_bytes = rows = 0
-        for key, value in self.scan(cf, start, end, limit=_COUNTED_ROWS_MAX):
-            counted_bytes += len(key) + len(value)
-            rows += 1
-        if rows < _COUNTED_ROWS_MAX:
+        rows, counted_bytes, is_all = _count(self.scan(cf, start, end, limit=_COUNTED_ROWS_MAX))
+        if is_all:
             return counted_bytes
         row_size_bytes = counted_bytes // rows
         spans = [*self._file_spans(cf, row_size_bytes), *self._memtable_spans(cf, row_size_bytes)]
@@ -559,6 +561,17 @@ class RocksEngine(Reader):
         if self._failure:
             raise self._failure_kind(f"{self.path}: an earlier {self._failure}; the process must stop")
         return self._database
+
+
+def _count(scan: Iterator[tuple[bytes, bytes]]) -> tuple[int, int, bool]:
+    """The number and bytes of the first rows, and whether these are all."""
+    rows = size_bytes = 0
+    for key, value in scan:
+        rows += 1
+        size_bytes += len(key) + len(value)
+        if rows == _COUNTED_ROWS_MAX or (rows > _COUNTED_ROWS_MIN and size_bytes > _COUNTED_BYTES_MAX):
+            return rows, size_bytes, False
+    return rows, size_bytes, True
 
 
 def _property(family: Any, name: str) -> int:

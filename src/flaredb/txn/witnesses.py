@@ -35,6 +35,9 @@ SMALL_ROWS_MAX = 1_000
 SMALL_BYTES_MAX = 64 * 1024
 """Rows of a column family, and the size of their keys, up to which every key of a range is kept as a witness."""
 
+SMALL_VALUES_BYTES_MAX = 8 * 1024 * 1024
+"""Likewise for the size of their values, which the engine reads even for the keys alone."""
+
 Witness = tuple[bytes, int]
 """An encoded key, and the start_ts of a transaction."""
 
@@ -73,12 +76,14 @@ def all_evidence(view: View, start: bytes, end: bytes) -> dict[Witness, Evidence
     """What the keys of a small range show of any transaction; None if the range is large."""
     found: dict[Witness, Evidence] = {}
     for cf, name in ((TXN_LATEST, "txn-latest"), (TXN_HISTORY, "txn-history"), (TXN_LOCK, "txn-lock")):
-        keys = [key for key, _ in view.scan(name, start, end or None, limit=SMALL_ROWS_MAX + 1, keys_only=True)]
-        if len(keys) > SMALL_ROWS_MAX or sum(map(len, keys)) > SMALL_BYTES_MAX:
-            return None
-        keys = [key for key in keys if cf != TXN_HISTORY or not parse_history_key(key).is_value]
-        rows = zip(keys, view.multi_get(name, keys), strict=True)
-        found.update(filter(None, (_trace(cf, key, row or b"") for key, row in rows)))
+        keys_bytes = values_bytes = 0
+        for count, (key, row) in enumerate(view.scan(name, start, end or None, limit=SMALL_ROWS_MAX + 1), 1):
+            keys_bytes += len(key)
+            values_bytes += len(row)
+            if count > SMALL_ROWS_MAX or keys_bytes > SMALL_BYTES_MAX or values_bytes > SMALL_VALUES_BYTES_MAX:
+                return None
+            if trace := _trace(cf, key, row):
+                found[trace[0]] = trace[1]
     return found
 
 

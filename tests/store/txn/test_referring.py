@@ -50,6 +50,15 @@ def test_records_outlive_their_values_until_garbage_collection():
     rig.run_until(lambda: not rig.rows(1, "txn-history") and not rig.rows(1, "txn-latest"))
 
 
+def test_a_range_of_a_few_long_values_is_large_too(monkeypatch):
+    monkeypatch.setattr(witnesses, "SMALL_VALUES_BYTES_MAX", 1_000)
+    rig, command = Rig(), deletion()
+    rig.put(b"b", b"c", value=bytes(600))
+    assert isinstance(rig.do(command), InDoubt)
+    assert rig.do(command) is None
+    assert (rig.read(b"b"), rig.read(b"c")) == (None, None)
+
+
 def test_a_commit_during_the_search_keeps_its_record(large):
     rig, command = large
     ts = rig.take_ts()
