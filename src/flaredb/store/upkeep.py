@@ -55,7 +55,7 @@ class Upkeep:
 
 
 def _run_split_checks(store: StoreState) -> None:
-    done = store.split_checks.run_slice()
+    done = store.split_checks.run_slice(store.peers)
     if isinstance(done, PurgeRange):
         store.emit(done)
         return

@@ -50,7 +50,7 @@ def run_check(rows: Rows, config: StoreConfig = SMALL, of: Region = WHOLE) -> tu
     done = None
     while checks.has_work():
         slices += 1
-        done = checks.run_slice()
+        done = checks.run_slice({})
     assert done is not None
     return done, slices
 
@@ -332,3 +332,18 @@ def test_a_check_keeps_ahead_of_the_writes_to_its_region(monkeypatch):
         cluster.round()
         written += 8
     assert written < 2.5 * SMALL.coprocessor.max_keys
+
+
+def test_rows_written_during_a_check_still_count(monkeypatch):
+    monkeypatch.setattr("flaredb.store.ranges.split_check.SLICE_ROWS_MAX", 4)
+    cluster = Cluster([WHOLE], config=SMALL.changed(region_split_size_bytes=40_000, region_max_size_bytes=60_000))
+    leader = cluster.await_leader(1)
+    store, tokens = leader.store, []
+    while store.peers[1].split is None:
+        rows = [(PUT, 0, b"%03d%02d" % (len(tokens), number), bytes(95)) for number in range(8)]
+        tokens.append(cluster.send(leader, WHOLE, Write(rows, 800)))
+        cluster.round()
+    cluster.run_until(lambda: len(store.peers) > 1 and all(token in leader.answers for token in tokens))
+    written = len(list(store.engine.scan("default", b"", None)))
+    assert sum(peer.stats.keys for peer in store.peers.values()) == pytest.approx(written, abs=len(store.peers))
+    assert sum(peer.stats.size_bytes for peer in store.peers.values()) == pytest.approx(100 * written, abs=10)

@@ -78,9 +78,11 @@ def split_request(store: StoreState, asked: SplitRequested) -> Request:
 
 
 def wanted_by_check(peer: Peer | Hibernated, done: CheckDone) -> SplitRequested | None:
-    """Store the sizes that a split check has counted. Returns the split that it proposes, if any."""
+    """Store the sizes that a split check has counted, plus the growth since. Returns the split that it proposes."""
     if done.is_whole:
-        peer.stats.counted(done.size_bytes, done.key_count)
+        size_bytes, keys = done.estimated
+        grown_bytes, grown_keys = max(peer.stats.size_bytes - size_bytes, 0), max(peer.stats.keys - keys, 0)
+        peer.stats.counted(done.size_bytes + grown_bytes, done.key_count + grown_keys)
     if not done.keys or not peer.is_leader:
         return None
     epoch = peer.region.epoch

@@ -24,6 +24,7 @@ from flaredb.model.ids import RegionId
 from flaredb.model.keys import split_point
 from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
+from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.peer import Peer
@@ -68,6 +69,9 @@ class CheckDone:
 
     pieces: tuple[tuple[int, int], ...] = ()
     """(bytes, keys) of each resulting region; empty if unknown."""
+
+    estimated: tuple[int, int] = (0, 0)
+    """(bytes, keys) that the replica had estimated when the snapshot was taken."""
 
 
 class Cutter:
@@ -202,6 +206,8 @@ class _Job:
     snapshot: Snapshot | None = None
     """Taken with the first slice, and again after a purge."""
 
+    estimated: tuple[int, int] = (0, 0)
+
     cursors: dict[str, bytes] = field(default_factory=dict)
     """Where to go on in each column family that may have more rows."""
 
@@ -259,13 +265,15 @@ class SplitChecks:
         if self._jobs and self._jobs[0].region.id == region_id:
             self._jobs[0].waits = False
 
-    def run_slice(self) -> CheckDone | PurgeRange | None:
+    def run_slice(self, peers: Mapping[RegionId, Peer | Hibernated]) -> CheckDone | PurgeRange | None:
         """Read one slice. Returns the result after the last slice, or a purge that has to be done first."""
         if not self.has_work():
             return None
         job = self._jobs[0]
         if job.snapshot is None:
             job.snapshot = self._engine.snapshot(DELETED_MAX, fills_cache=False)
+            if (peer := peers.get(job.region.id)) is not None:
+                job.estimated = (peer.stats.size_bytes, peer.stats.keys)
         try:
             state = self._read(job, job.snapshot)
         except TooManyDeleted as error:
@@ -280,7 +288,9 @@ class SplitChecks:
         cutter = job.cutter
         keys = cutter.finish() if state else tuple(cutter.cuts)
         pieces = cutter.pieces(len(keys)) if state else ()
-        return CheckDone(job.region, keys, cutter.size_bytes, cutter.key_count, state, job.reason, pieces)
+        return CheckDone(
+            job.region, keys, cutter.size_bytes, cutter.key_count, state, job.reason, pieces, job.estimated
+        )
 
     def close(self) -> None:
         """Release the snapshot and drop all checks."""

@@ -103,7 +103,8 @@ class RegionStats:
         """
         if len(counted) == count:
             grown_bytes = max(self.size_bytes - sum(size_bytes for size_bytes, _ in counted), 0)
-            return [(size_bytes + grown_bytes // count, keys) for size_bytes, keys in counted]
+            grown_keys = max(self.keys - sum(keys for _, keys in counted), 0)
+            return [(size_bytes + grown_bytes // count, keys + grown_keys // count) for size_bytes, keys in counted]
         return [(self.size_bytes // count, self.keys // count)] * count
 
     def split_from(self, parent: RegionStats, share: tuple[int, int]) -> None:
