@@ -31,7 +31,7 @@ class Mishap(Script):
     """Rows in memory. The first command of a kind is applied and its response lost; then the trouble begins."""
 
     def __init__(self, lost, splits, trouble, **options):
-        super().__init__(timeout_ms=300, **options)
+        super().__init__(**{"timeout_ms": 300, **options})
         self.txns, self.rows = TxnCore(self.core), MemoryRows()
         self.regions, self.ts, self.committed_at = [region(1)], 10, 0
         self.lost, self.splits, self.planned, self.trouble = lost, splits, trouble, None
@@ -101,6 +101,49 @@ def test_a_single_put_tells_the_truth_after_a_lost_response(trouble):
     assert world.committed_at
     assert error is None if trouble in ("none", "no PD") else error.undetermined
     assert not list(world.rows.scan("txn-history", b"", None)), "it was committed twice"
+
+
+class Overtaken(Mishap):
+    """Garbage collection passes the prewrite of key z while it waits at a busy store."""
+
+    def __init__(self, regions, is_lost=False, delay_ms=5_000, **options):
+        super().__init__((), False, None, timeout_ms=20_000, **options)
+        self.regions, self.is_lost, self.delay_ms, self.safe_point = regions, is_lost, delay_ms, 0
+
+    def take(self, step):
+        return self.run(step.plan) if isinstance(step, Background) else super().take(step)
+
+    def answer(self, command):
+        if isinstance(command, Prewrite) and command.mutations[-1].key == b"z" and not self.safe_point:
+            self.now_ms += self.delay_ms
+            self.safe_point = self.ts + 1
+            if self.is_lost:
+                self.rows.apply(decide(command, self.rows).operations)
+                return LOST
+        decision = decide(command, self.rows, safe_point=self.safe_point)
+        self.rows.apply(decision.operations)
+        return decision.answer
+
+    def put_both(self):
+        return self.run(single_calls.once(self.txns, lambda txn: txn.put_many({b"a": b"v", b"z": b"v"}), None))
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_writes_that_depend_on_no_read_begin_again_when_garbage_collection_has_passed_them(is_lost):
+    for case in product([[region(1)], HALVES], [False, True], [False, True]):
+        regions, one_phase, is_async = case
+        world = Overtaken(regions, is_lost, one_phase_commit=one_phase, async_commit=is_async)
+        error = world.put_both()
+        if error is None:
+            assert [read(KvGet(key, 2 * world.ts), world.rows) for key in (b"a", b"z")] == [b"v", b"v"], case
+        else:
+            assert (is_lost, error.undetermined) == (True, True), (case, error)
+        versions = [key for key, row in world.rows.scan("txn-history", b"", None) if row]
+        assert not versions, f"it was committed twice: {case}"
+
+
+def test_writes_that_are_too_old_at_once_are_not_retried():
+    assert "too old" in str(Overtaken([region(1)], delay_ms=0).put_both())
 
 
 def test_a_single_put_finishes_a_commit_that_the_server_has_only_locked():

@@ -35,6 +35,7 @@ UNOPENED = "the name of this primary is not valid: rights by prefix have just ch
 CANNOT_LOCK_RANGES = "ranges can be locked only if all stores run FlareDB 0.4 or newer"
 
 CANNOT_EXPIRE = "values of transactions can expire only if all stores run FlareDB 0.3 or newer"
+PASSED_BY_GC = "is too old: garbage collection has passed it"
 
 
 class Op(IntEnum):

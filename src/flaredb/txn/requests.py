@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flaredb.txn.answers import Abort
-from flaredb.txn.commands import MAX_TS, Mutation, Op, PessimisticLock, Prewrite
+from flaredb.txn.commands import MAX_TS, PASSED_BY_GC, Mutation, Op, PessimisticLock, Prewrite
 
 LOCK_TTL_MS_MAX = 24 * 60 * 60 * 1000
 """Longest time to live of a lock. A client that dies leaves its keys locked for so long."""
@@ -60,7 +60,7 @@ def _check_locking(command: Prewrite | PessimisticLock, mutations: list[Mutation
         return Abort(f"start timestamp {start_ts} is not one of PD's")
     if start_ts < safe_point:
         return Abort(
-            f"transaction {start_ts} is too old: garbage collection has passed it (safe point {safe_point}). "
+            f"transaction {start_ts} {PASSED_BY_GC} (safe point {safe_point}). "
             "Begin it again, or keep versions for longer with PD's setting gc-life-time"
         )
     if command.for_update_ts == MAX_TS:

@@ -30,8 +30,8 @@ from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
-from flaredb.client.core.txn.keeping import keep_alive, prolong
-from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, error_of, rolled_back
+from flaredb.client.core.txn.keeping import SHORT_MS, keep_alive, prolong
+from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, error_of, is_passed_by_gc, rolled_back
 from flaredb.client.core.txn.key_ranges import NO_RANGES
 from flaredb.client.core.txn.local_latches import KEYS_MAX, LocalLatches
 from flaredb.client.core.txn.locking import lock_keys
@@ -211,6 +211,7 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]
     has_read = bool(txn.start_ts)
     repeats = None if has_read else Repeats(core, deadline_ms)
     while True:
+        began_ms = core.now_ms()
         try:
             yield from _commit_once(core, txn, deadline_ms, repeats)
             return
@@ -223,7 +224,9 @@ def _repeat_commit(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]
         except ClientError as error:
             if repeats is None:
                 raise
-            raise repeats.explain(error) from error.__cause__
+            # No barrier protects it while it waits for a store. One that is too old at once would be so again.
+            if not is_passed_by_gc(error) or core.now_ms() - began_ms < SHORT_MS:
+                raise repeats.explain(error) from error.__cause__
         # Its writes depend on nothing that it has read, so they may as well come after those of the other transaction.
         txn.start_ts = txn.for_update_ts = 0
         txn.locks, txn.asked, txn.primary = {}, set(), None

@@ -8,12 +8,13 @@ from flaredb.client.core.errors import (
     DeadlockError,
     KeyExistsError,
     NotSupportedError,
+    RequestRefusedError,
     SnapshotTooOldError,
     shown,
 )
 from flaredb.client.core.retry import refused
 from flaredb.txn.answers import AlreadyExist, ConflictReason, Deadlock, LockNotFound, TxnKeyError, WriteConflict
-from flaredb.txn.commands import CANNOT_EXPIRE, EXPIRING_OP, Op
+from flaredb.txn.commands import CANNOT_EXPIRE, EXPIRING_OP, PASSED_BY_GC, Op
 
 _UNKNOWN_TO_0_2 = tuple(f"operation {op + EXPIRING_OP} does not exist here" for op in (Op.PUT, Op.INSERT))
 """How a store that went back to 0.2 refuses a value that expires."""
@@ -43,6 +44,11 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     if "GC safe point" in text:
         return SnapshotTooOldError(text, key=key)
     return refused(text, key, 0)
+
+
+def is_passed_by_gc(error: ClientError) -> bool:
+    """True if a store has refused to lock a key because the transaction began before the safe point."""
+    return isinstance(error, RequestRefusedError) and PASSED_BY_GC in str(error)
 
 
 def changed_since_start(key: bytes) -> ConflictError:
