@@ -1,8 +1,9 @@
 """PD's leader killed, cut off and paused: ``python -m tests.chaos.pd_soak --kills 50 --cuts 20 --pauses 20``.
 
 Three members with default settings, and a store. Meanwhile each member is asked for timestamps, ids are taken, and
-official clients read and write, old ones and new ones. Each call has 5 s, in which the program tries again. Exit
-status 1: a timestamp was not above all that were known when it was asked for, an id came twice, or a call took longer.
+official clients read and write, old ones and new ones. Each call has 5 s (``--call-seconds``), in which the program
+tries again. Exit status 1: a timestamp was not above all that were known when it was asked for, an id came twice, or a
+call took longer.
 """
 
 from __future__ import annotations
@@ -50,7 +51,8 @@ REST_S = (1.5, 3.0)
 class Witness:
     """What all who ask have seen, and what must not be."""
 
-    def __init__(self) -> None:
+    def __init__(self, call_s_max: float) -> None:
+        self._call_s_max = call_s_max
         self._lock = threading.Lock()
         self.newest = 0
         """The largest timestamp."""
@@ -77,7 +79,7 @@ class Witness:
             self._ids.add(number)
 
     def timed(self, what: str, work: Callable[[], Any]) -> None:
-        """Do what a client does; it has CALL_S_MAX seconds."""
+        """Do what a client does; it has ``call_s_max`` seconds."""
         began_s = time.monotonic()
         errors = []
         while True:
@@ -86,7 +88,7 @@ class Witness:
                 break
             except Exception as error:  # the official client's errors have no common base class
                 errors.append(str(error)[:300])
-            if time.monotonic() - began_s > CALL_S_MAX:
+            if time.monotonic() - began_s > self._call_s_max:
                 break
             pause()
         took_s = time.monotonic() - began_s
@@ -95,7 +97,7 @@ class Witness:
             if errors:
                 self._count(f"{what}, tried again")
             self.slowest_s = max(self.slowest_s, took_s)
-            if took_s > CALL_S_MAX:
+            if took_s > self._call_s_max:
                 self.wrong.append(f"{time.strftime('%H:%M:%S')} {what} took {took_s:.1f} s {errors[-1:]}")
 
     def _count(self, what: str) -> None:
@@ -226,8 +228,9 @@ def main(options: Sequence[str] | None = None) -> int:
     parser.add_argument("--cuts", type=int, default=20)
     parser.add_argument("--pauses", type=int, default=20)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--call-seconds", type=float, default=CALL_S_MAX)
     arguments = parser.parse_args(options)
-    chance, witness = random.Random(arguments.seed), Witness()
+    chance, witness = random.Random(arguments.seed), Witness(arguments.call_seconds)
     faults = ["kill"] * arguments.kills + ["cut"] * arguments.cuts + ["pause"] * arguments.pauses
     chance.shuffle(faults)
     with ExitStack() as stack:

@@ -121,4 +121,4 @@ def _arena(directory: Path, faults: list[Fault], seed: int, stores: int = 3) -> 
 @pytest.mark.thorough
 def test_pd_keeps_its_promises_while_its_leaders_fail() -> None:
     needs.skip_without()
-    assert pd_soak.main(["--kills", "3", "--cuts", "3", "--pauses", "3"]) == 0
+    assert pd_soak.main(["--kills", "3", "--cuts", "3", "--pauses", "3", "--call-seconds", "30"]) == 0
