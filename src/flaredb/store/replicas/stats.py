@@ -188,7 +188,7 @@ class RegionStats:
         self.is_left_to_leader = True
 
     def counted(self, size_bytes: int, keys: int) -> None:
-        """Take the exact sizes from a split check."""
+        """Take the sizes from a split check or a new estimate."""
         self.size_bytes, self.keys = size_bytes, keys
 
     def pause_counts(self, now_ms: int, size_bytes: int, keys: int) -> None:
