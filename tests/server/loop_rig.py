@@ -30,8 +30,7 @@ class FakeStore:
     def awaits_followers(self) -> bool:
         return self.needs_followers
 
-    def step(self, now_ms: int, inputs: list[Input], _wall_ms: int = 0, send_early: Any = None) -> list[Effect]:
-        self.send_early = send_early
+    def step(self, now_ms: int, inputs: list[Input], _wall_ms: int = 0) -> list[Effect]:
         self.steps.append((now_ms, list(inputs)))
         self.works_left = max(self.works_left - 1, 0)
         return self.answer(list(inputs))

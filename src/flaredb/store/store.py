@@ -7,7 +7,7 @@ batch for all regions, reads that became consistent, answers.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from random import Random
 from typing import Any
 
@@ -59,7 +59,6 @@ from flaredb.store.messages import (
     RoutesLearned,
     RowsChecked,
     SafePointRaised,
-    SendRaft,
     ShutdownStarted,
     SnapshotFiles,
     SnapshotReceived,
@@ -100,7 +99,7 @@ from flaredb.store.replication.leadership import (
     on_soft_state,
     on_unreached,
 )
-from flaredb.store.replication.sending import send_messages, send_outbox
+from flaredb.store.replication.sending import send_outbox
 from flaredb.store.replication.ticks import tick_replicas
 from flaredb.store.snapshots.filling import tell_leaders
 from flaredb.store.snapshots.install import unfinished_installs
@@ -174,19 +173,10 @@ class Store(StoreState):
 
     # ------------------------------------------------ the step
 
-    def step(
-        self,
-        now_ms: int,
-        inputs: Iterable[Input],
-        wall_ms: int = 0,
-        send_early: Callable[[SendRaft], None] | None = None,
-    ) -> list[Effect]:
+    def step(self, now_ms: int, inputs: Iterable[Input], wall_ms: int = 0) -> list[Effect]:
         """Process ``inputs`` and return the effects to perform, in order. ``now_ms`` is monotonic and must be read
         after the inputs were collected, because leases are checked at that time (reads/rounds.py). ``wall_ms``: Unix
         time, by which rows expire; 0: the same as ``now_ms``.
-
-        ``send_early`` takes the messages that exist before the step stores its new entries, instead of the result. They
-        promise nothing that this step writes, and followers can store the entries meanwhile.
 
         A failed engine or corrupt data returns a single Fatal effect: the process must stop, and sends nothing more.
         """
@@ -207,8 +197,6 @@ class Store(StoreState):
             if self.delays.riding:
                 end_rides(self)
             propose(self)
-            if send_early is not None and self.outbox.by_store:
-                send_messages(self, send_early)
             if self.installer:
                 self._executor.empty_ranges.clear()
                 continue_installs(self)

@@ -299,17 +299,6 @@ async def test_a_leader_takes_its_sync_with_the_acknowledgement_unless_that_may_
     assert [inputs for _, inputs in rig.store.steps][1:] == later
 
 
-async def test_messages_leave_early_only_for_a_lone_request(rig):
-    rig.loop.submit(reached(1))
-    await turn()
-    rig.store.send_early(SendRaft(StoreId(3), []))
-    assert rig.server.left == [("send", 3)]
-    rig.store.waiting_requests = 2
-    rig.loop.submit(reached(1))
-    await turn()
-    assert rig.store.send_early is None
-
-
 async def test_a_delayed_sync_done_is_dropped_by_a_stop(rig: Rig) -> None:
     rig.store.answer = sync_once
     rig.store.promises = [SendRaft(StoreId(3), [])]

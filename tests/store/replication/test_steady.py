@@ -58,28 +58,12 @@ def test_the_acknowledgement_waits_for_the_sync():
     assert not any(isinstance(each, SendRaft) for each in cluster.step_node(follower, [SyncDone(sync.sequence)]))
 
 
-def test_appends_can_leave_before_the_leader_has_written_their_entry():
+def test_only_a_leader_awaits_followers():
     cluster = Steady()
-    store, sent = cluster.leader.store, []
-    cluster.send(cluster.leader, REGION, put(b"a", b"new"))
-    stored = store.peers[1].storage.last_index()
-
-    def send(effect):
-        sent.append((effect.envelopes[0].index, store.peers[1].storage.last_index()))
-
-    [sync] = store.step(cluster.now_ms, cluster.leader.inbox, send_early=send)
-    assert isinstance(sync, Sync)
-    assert sent == [(stored, stored)] * 2
-    assert store.awaits_followers()
-
-
-def test_an_acknowledgement_never_leaves_early():
-    cluster = Steady()
-    store, sent = cluster.follower.store, []
-    [sync] = store.step(cluster.now_ms, [RaftReceived([cluster.next_append()])], send_early=sent.append)
-    assert isinstance(sync, Sync)
-    assert not sent
-    assert not store.awaits_followers()
+    cluster.leader.sync_at_once = cluster.follower.sync_at_once = False
+    cluster.step_node(cluster.follower, [RaftReceived([cluster.next_append()])])
+    assert cluster.leader.store.awaits_followers()
+    assert not cluster.follower.store.awaits_followers()
 
 
 def test_a_leader_without_followers_waits_for_its_own_sync_only():

@@ -98,9 +98,7 @@ class Twins(Cluster):
         twin, copies = self.twins[node.id], deepcopy(inputs)
         if inputs and isinstance(inputs[0], SnapshotReceived):
             copies = [SnapshotReceived(copies[0].envelope, twin.files.save(list(inputs[0].file.chunks())))]
-        early = []
-        effects = node.store.step(self.now_ms, inputs, send_early=early.append)
-        effects = early + effects
+        effects = node.store.step(self.now_ms, inputs)
         if inputs and isinstance(inputs[0], RaftReceived):
             self._put_off_commit(node, copies[0].envelopes)
         self.shortcuts.are_on = False

@@ -172,8 +172,7 @@ class StoreLoop:
         started = time.perf_counter()
         self._steps.begin(started)
         # Read the clock after taking the inputs: lease reads are valid as of that time.
-        send_early = self._perform if self._is_alone else None  # under load one frame for each store is cheaper
-        effects = self.store.step(self._now_ms(), inputs, time.time_ns() // 1_000_000, send_early)
+        effects = self.store.step(self._now_ms(), inputs, time.time_ns() // 1_000_000)
         for effect in effects:
             self._perform(effect)
             if self._is_stopped:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from flaredb.store.messages import SendRaft
 from flaredb.store.state import StoreState
 from flaredb.store.writes.full_disks import withhold_commits, withhold_responses
@@ -12,18 +10,18 @@ from flaredb.store.writes.full_disks import withhold_commits, withhold_responses
 def send_outbox(store: StoreState) -> None:
     """Add all messages and snapshots to the result of the step."""
     if store.outbox.by_store:
-        send_messages(store, store.emit)
+        _send_messages(store)
     if store.outbox.snapshots:
         for snapshot in store.outbox.take_snapshots():
             store.emit(snapshot)
 
 
-def send_messages(store: StoreState, send: Callable[[SendRaft], None]) -> None:
-    """Pass the Raft messages to ``send``, once for each receiving store."""
+def _send_messages(store: StoreState) -> None:
+    """Emit the Raft messages, once for each receiving store."""
     if store.space.is_any_full:
         withhold_commits(store)
     if store.space.muted:
         withhold_responses(store)
     for store_id, envelopes in store.outbox.take_messages().items():
         if envelopes:
-            send(SendRaft(store_id, envelopes))
+            store.emit(SendRaft(store_id, envelopes))
