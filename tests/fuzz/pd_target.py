@@ -103,7 +103,7 @@ class PdTarget:
 
     async def start(self) -> None:
         """Bootstrap: only possible inside an event loop."""
-        self.service = PdService(self.loop)  # type: ignore[arg-type]
+        self.service = PdService(self.loop, _wake_no_worker)  # type: ignore[arg-type]
         etcd = EtcdService(self.loop, 1)  # type: ignore[arg-type]
         coroutines = Coroutines()
         self._routes = self.service.routes(coroutines) | etcd.routes(coroutines)
@@ -189,3 +189,7 @@ class PdTarget:
 
 def _all(core: PdCore) -> Any:
     return core.regions.scan(b"", b"", 0)
+
+
+async def _wake_no_worker() -> None:
+    """The target runs no garbage collection."""

@@ -12,6 +12,7 @@ from flaredb.pd.cluster.messages import (
     AdvanceTxnSafePoint,
     BeginGc,
     DeleteGcBarrier,
+    FinishGc,
     GcBarrier,
     GcState,
     GetGcSafePoint,
@@ -37,7 +38,23 @@ def test_the_gc_safe_point_follows_the_txn_safe_point(driver: Driver) -> None:
     assert driver.ask(AdvanceGcSafePoint(20)) == AdvancedSafePoint(0, 20)
     for back in (AdvanceTxnSafePoint(29), AdvanceGcSafePoint(19), AdvanceGcSafePoint(31)):
         assert isinstance(driver.ask(back), PdError)
+    driver.ask(FinishGc(20))
     assert driver.restart(power_cut=True).ask(GetGcState()) == GcState(30, 20, ())
+
+
+@pytest.mark.parametrize("call", [AdvanceGcSafePoint, UpdateGcSafePoint])
+def test_stores_learn_a_clients_safe_point_only_after_a_round(driver: Driver, call: type) -> None:
+    driver.ask(AdvanceTxnSafePoint(30))
+    driver.ask(call(10))
+    assert (driver.ask(GetGcSafePoint()), driver.ask(BeginGc()).new) == (0, 10)
+    driver.ask(call(20))
+    driver.ask(FinishGc(10))
+    assert (driver.ask(GetGcSafePoint()), driver.ask(BeginGc()).new) == (10, 20)
+    driver.ask(FinishGc(20))
+    driver.ask(FinishGc(10))
+    assert (driver.ask(GetGcSafePoint()), driver.ask(BeginGc())) == (20, None)
+    driver.ask(call(30))
+    assert driver.restart(power_cut=True).ask(GetGcSafePoint()) == 20
 
 
 def test_a_barrier_stops_the_txn_safe_point(driver: Driver) -> None:
@@ -105,11 +122,11 @@ def test_a_round_is_due_once_versions_have_lived_long_enough(driver: Driver) -> 
     begun = driver.ask(BeginGc())
     assert begun.new == (WALL_MS - 10 * minute_ms) << 18
     assert driver.ask(BeginGc()) == AdvancedSafePoint(begun.new, begun.new), "the round was not finished"
-    driver.ask(AdvanceGcSafePoint(begun.new))
+    driver.ask(FinishGc(begun.new))
     driver.wall_ms += 9 * minute_ms
     assert driver.ask(BeginGc()) is None
     driver.wall_ms += minute_ms
-    driver.ask(AdvanceGcSafePoint(driver.ask(BeginGc()).new))
+    driver.ask(FinishGc(driver.ask(BeginGc()).new))
     driver.wall_ms += 10 * minute_ms
     assert driver.ask(BeginGc()) is None, "nothing has been written since"
     driver.ask(TakeTimestamps(1))
@@ -119,7 +136,7 @@ def test_a_round_is_due_once_versions_have_lived_long_enough(driver: Driver) -> 
 
 def test_rounds_can_be_closer_together_and_still_keep_versions_for_their_life(driver: Driver) -> None:
     driver.ask(TakeTimestamps(1))
-    driver.ask(AdvanceGcSafePoint(driver.ask(BeginGc()).new))
+    driver.ask(FinishGc(driver.ask(BeginGc()).new))
     driver.wall_ms += 60_000
     assert driver.ask(BeginGc(interval_ms=60_001)) is None
     assert driver.ask(BeginGc(interval_ms=60_000)).new == (driver.wall_ms - 10 * 60_000) << 18

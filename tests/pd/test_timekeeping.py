@@ -68,7 +68,7 @@ class Rig:
         """Run a round if one is due. Returns the time of the GC safe point."""
         self.timestamp_ms()
         if (begun := self.ask(m.BeginGc())) is not None:
-            self.ask(m.AdvanceGcSafePoint(begun.new))
+            self.ask(m.FinishGc(begun.new))
         return self.pd.core.gc.safe_point >> LOGICAL_BITS
 
 

@@ -12,7 +12,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.old_locks import finish_old_locks
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.pd.cluster.messages import AdvancedSafePoint, AdvanceGcSafePoint, BeginGc
+from flaredb.pd.cluster.messages import AdvancedSafePoint, BeginGc, FinishGc
 from flaredb.sim.old_readers import OldReader
 from flaredb.sim.txn_driver import TxnDriver
 from flaredb.sim.world import MS
@@ -59,7 +59,7 @@ class SimGcWorker:
             return
         self.collected_ts = max(self.collected_ts, safe_point)
         self._world.trace("gc", "collects", f"below {safe_point}, after {result} locks")
-        self._cluster.pd.call("gc", AdvanceGcSafePoint(safe_point), lambda _: self._again(), CALL_TIMEOUT_MS)
+        self._cluster.pd.call("gc", FinishGc(safe_point), lambda _: self._again(), CALL_TIMEOUT_MS)
 
     def _again(self) -> None:
         self._world.after(LOOK_MS * MS, self._look)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -10,7 +11,7 @@ import pytest
 from flaredb.client.core.errors import TimeoutError as ClientTimeoutError
 from flaredb.pd.cluster.messages import GetGcState, TakeTimestamps
 from flaredb.server.pd.gc_worker import GcWorker
-from tests.server.pd_rig import PdRig, running_pd
+from tests.server.pd_rig import PdRig, running_pd, until
 
 
 @pytest.fixture
@@ -40,3 +41,12 @@ async def test_the_gc_safe_point_waits_for_older_transactions(pd: PdRig) -> None
     await worker.collect()
     state = await loop.call(GetGcState())
     assert finished == [state.gc_safe_point] == [state.txn_safe_point]
+
+
+async def test_a_slow_round_delays_the_stores_but_not_the_client(pd: PdRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    locks: asyncio.Future[int] = asyncio.Future()
+    monkeypatch.setattr(pd.node.gc_worker, "_finish_old_txns", lambda _ts: locks)
+    assert (await pd.call("UpdateGCSafePoint", safe_point=9)).new_safe_point == 9
+    assert (await pd.call("GetGCSafePoint")).safe_point == 0
+    locks.set_result(1)
+    await until(lambda: pd.node.loop.core.gc.safe_point == 9)

@@ -340,6 +340,14 @@ async def test_a_stale_report_is_refused_on_the_stream_which_stays(pd: PdRig) ->
     assert await stream.read() is grpc.aio.EOF
 
 
+@pytest.fixture
+def without_locks(pd: PdRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Rounds of garbage collection need no store, and a client waits for the end of its round."""
+    monkeypatch.setattr(pd.node.gc_worker, "_finish_old_txns", lambda _ts: asyncio.sleep(0, 0))
+    monkeypatch.setattr("flaredb.server.pd.gc_worker.CLIENT_WAIT_SECONDS", HANG_S)
+
+
+@pytest.mark.usefixtures("without_locks")
 async def test_safe_points(pd: PdRig) -> None:
     assert (await pd.call("GetGCSafePoint")).safe_point == 0
     assert (await pd.call("UpdateGCSafePoint", safe_point=9)).new_safe_point == 9
@@ -352,6 +360,7 @@ async def test_safe_points(pd: PdRig) -> None:
     assert [(barrier.barrier_id, barrier.barrier_ts) for barrier in state.gc_barriers] == [("backup", 12)]
 
 
+@pytest.mark.usefixtures("without_locks")
 async def test_garbage_collection_in_the_newer_protocol(pd: PdRig) -> None:
     barrier = await pd.call("SetGCBarrier", barrier_id="export", barrier_ts=20, ttl_seconds=60)
     assert barrier.new_barrier_info.barrier_id == "export"

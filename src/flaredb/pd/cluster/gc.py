@@ -4,7 +4,8 @@ No transaction may read below the txn safe point. Stores remove versions that on
 need; it follows once no lock of an older transaction is left. A service such as a backup sets a barrier to protect the
 versions that it still reads. Older clients call barriers service safe points.
 
-PD begins rounds itself unless a client does (ADR 35). ``wall_ms`` is the cluster time (timekeeping.py).
+Only a round of PD's own worker raises the GC safe point, because a client that collects garbage can miss locks. Such a
+client decides when a round runs and how far it goes (ADR 35). ``wall_ms`` is the cluster time (timekeeping.py).
 """
 
 from __future__ import annotations
@@ -48,6 +49,8 @@ class GcSafePoints:
         self._state = state
         record = state.read(GC_KEY, GcRecord) or GcRecord()
         self._gc = record.safe_point
+        self._requested = record.safe_point
+        """The GC safe point that clients were told. A new leader forgets it, which only leaves garbage for longer."""
         self._txn = max(record.txn_safe_point, record.safe_point)
         self._barriers = {name: claim for name, claim in record.services.items() if name != GC_WORKER}
         self._client_until_ms = record.client_until_ms
@@ -148,27 +151,37 @@ class GcSafePoints:
         self._client_until_ms = 0
         self._write()
 
-    def advance_gc(self, target: int) -> AdvancedSafePoint:
-        """Raise the GC safe point. Errors: PdError INVALID_VALUE if it would go back, or pass the txn safe point."""
-        if target < self._gc:
-            raise _invalid(f"the GC safe point cannot go back from {self._gc} to {target}")
+    def requested_round(self) -> AdvancedSafePoint | None:
+        """The round that a client has requested; None if the GC safe point has followed."""
+        return AdvancedSafePoint(self._gc, self._requested) if self._requested > self._gc else None
+
+    def finish(self, target: int) -> None:
+        """Raise the GC safe point. Pre: PD's worker has finished all transactions that began up to ``target``."""
+        self._save(self._txn, max(self._gc, min(target, self._txn)), self._barriers)
+        self._requested = max(self._requested, self._gc)
+
+    def request_round(self, target: int) -> AdvancedSafePoint:
+        """Have the next round raise the GC safe point.
+
+        Errors: PdError INVALID_VALUE if it would go back, or pass the txn safe point.
+        """
+        if target < self._requested:
+            raise _invalid(f"the GC safe point cannot go back from {self._requested} to {target}")
         if target > self._txn:
             raise _invalid(f"the GC safe point cannot pass the txn safe point {self._txn}; advance that first")
-        old = self._gc
-        self._save(self._txn, target, self._barriers)
+        old, self._requested = self._requested, target
         return AdvancedSafePoint(old, target)
 
     def update(self, target: int, wall_ms: int) -> int:
         """Raise both safe points as far as the barriers allow, for clients that know of one only.
 
-        Returns the GC safe point in force. Errors: PdError INVALID_VALUE for a target in the future.
+        Returns the requested GC safe point. Errors: PdError INVALID_VALUE for a target in the future.
         """
         self._leave_to_client(target, wall_ms)
         if target > self._txn:
             self.advance_txn(target, wall_ms)
-        if target > self._gc:
-            self.advance_gc(min(target, self._txn))
-        return self._gc
+        self._requested = max(self._requested, min(target, self._txn))
+        return self._requested
 
     def set_barrier(self, name: bytes, ts: int, ttl_s: int, wall_ms: int) -> GcBarrier:
         """Create or renew a barrier.

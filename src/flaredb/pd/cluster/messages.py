@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import field
 from enum import IntEnum
-from typing import Any
+from typing import Any, NamedTuple
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.clocks import ClockReport
@@ -234,7 +234,7 @@ class CompareClocks:
 
 @dataclass(frozen=True, slots=True)
 class UpdateGcSafePoint:
-    """Raise both safe points. Answer: the GC safe point in force (int), which never goes back."""
+    """AdvanceTxnSafePoint and AdvanceGcSafePoint in one. Answer: the highest GC safe point requested (int)."""
 
     safe_point: int
 
@@ -248,14 +248,20 @@ class AdvanceTxnSafePoint:
 
 @dataclass(frozen=True, slots=True)
 class AdvanceGcSafePoint:
-    """Let stores remove versions that only reads below ``target`` need. Answer: AdvancedSafePoint."""
+    """Request a round of garbage collection up to ``target``, for a client. Answer: AdvancedSafePoint."""
+
+    target: int
+
+
+class FinishGc(NamedTuple):
+    """End a round of PD's worker: stores may remove versions that only reads below ``target`` need. Answer: None."""
 
     target: int
 
 
 @dataclass(frozen=True, slots=True)
 class BeginGc:
-    """Raise the txn safe point if garbage collection is due. Answer: AdvancedSafePoint; None: it is not."""
+    """Begin a round of garbage collection if one is requested or due. Answer: AdvancedSafePoint; None: neither."""
 
     life_ms_min: int = 0
     """A shorter gc-life-time counts as this."""
@@ -392,6 +398,7 @@ Call = (
     | AdvanceTxnSafePoint
     | AdvanceGcSafePoint
     | BeginGc
+    | FinishGc
     | SetGcBarrier
     | DeleteGcBarrier
     | UpdateServiceSafePoint

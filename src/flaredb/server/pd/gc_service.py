@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from flaredb.pd.cluster import messages as m
@@ -15,8 +16,9 @@ from flaredb.wire.pb import pdpb_pb2
 class GcCalls:
     """Handlers of the calls. The cluster is one keyspace, so scopes are ignored, and repeated in answers."""
 
-    def __init__(self, loop: PdLoop) -> None:
+    def __init__(self, loop: PdLoop, wake_worker: Callable[[], Awaitable[None]]) -> None:
         self._loop = loop
+        self._wake_worker = wake_worker
         self._rights = PdRights(loop)
 
     def table(self) -> dict[str, UnaryCoroutine]:
@@ -56,6 +58,7 @@ class GcCalls:
     async def _advance_gc(self, request: pdpb_pb2.AdvanceGCSafePointRequest, stream: Stream) -> Any:
         self._rights.check_collector(stream)
         advanced = await self._loop.call(m.AdvanceGcSafePoint(request.target))
+        await self._wake_worker()
         return pdpb_pb2.AdvanceGCSafePointResponse(old_gc_safe_point=advanced.old, new_gc_safe_point=advanced.new)
 
     async def _set_barrier(self, request: pdpb_pb2.SetGCBarrierRequest, stream: Stream) -> Any:
@@ -75,6 +78,7 @@ class GcCalls:
     async def _update_gc_safe_point(self, request: pdpb_pb2.UpdateGCSafePointRequest, stream: Stream) -> Any:
         self._rights.check_collector(stream)
         value = await self._loop.call(m.UpdateGcSafePoint(request.safe_point))
+        await self._wake_worker()
         return pdpb_pb2.UpdateGCSafePointResponse(new_safe_point=value)
 
     async def _update_service_safe_point(

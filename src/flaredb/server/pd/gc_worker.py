@@ -10,6 +10,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from flaredb.model.errors import FlareDBError
 from flaredb.pd.cluster import messages as m
@@ -21,6 +22,9 @@ from flaredb.server.pd.loop import PdLoop
 
 LOOK_SECONDS = 10.0
 """How often to check whether a round is due."""
+
+CLIENT_WAIT_SECONDS = 0.5
+"""How long a client waits for the round that it has requested. The official Rust and Python ones give PD 2 s."""
 
 LIFE_MS_MIN = 3_000
 """Clients need this long to set a barrier for an open transaction (client/core/txn/keeping.py)."""
@@ -47,6 +51,8 @@ class GcWorker:
         self._loop = loop
         self._finish_old_txns = finish_old_txns
         self._background = Background(log)
+        self._requested = asyncio.Event()
+        self._next_round_ended = asyncio.Event()
 
     def start(self) -> None:
         """Begin to check regularly."""
@@ -56,11 +62,19 @@ class GcWorker:
         """End a round under way. The next one takes up its work."""
         await self._background.stop()
 
+    async def wake(self) -> None:
+        """Check at once whether a round is due, and wait a moment for its end."""
+        self._requested.set()
+        await _wait(self._next_round_ended, CLIENT_WAIT_SECONDS)
+
     async def _run(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await _wait(self._requested, LOOK_SECONDS)
+            self._requested.clear()
+            ended, self._next_round_ended = self._next_round_ended, asyncio.Event()
             if self._loop.serves:
                 await self.collect()
+            ended.set()
 
     async def collect(self, interval_ms: int | None = None) -> None:
         """Run a round if one is due, which with ``interval_ms`` it is after that time already."""
@@ -71,7 +85,7 @@ class GcWorker:
                 return
             is_raised = begun.new > await self._loop.call(m.GetGcSafePoint())
             count = await self._finish_old_txns(begun.new) if is_raised else 0
-            await self._loop.call(m.AdvanceGcSafePoint(begun.new))
+            await self._loop.call(m.FinishGc(begun.new))
         except m.PdError:
             return  # the cluster has no regions yet
         except (FlareDBError, CallFailed) as error:
@@ -82,3 +96,9 @@ class GcWorker:
         log_event(log, logging.INFO, event, safe_point=begun.new, count=count, took_ms=took_ms)
         if begun.description:
             log_event(log, logging.INFO, "a barrier keeps older versions", reason=begun.description)
+
+
+async def _wait(event: asyncio.Event, seconds: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()

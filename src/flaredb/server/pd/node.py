@@ -188,10 +188,9 @@ class PdNode:
         self.loop.start()
         self._members.start()
         self._policies.start(settings.data_path)
-        worker = self.gc_worker = GcWorker(self.loop, partial(finish_old_txns, self.address, security.outgoing))
-        worker.start()
+        self.gc_worker.start()
         self._backups.start()
-        self._closers += [worker.stop, self._backups.stop]
+        self._closers += [self.gc_worker.stop, self._backups.stop]
         while await self.loop.wait_for_leader(LEADER_LOOK_SECONDS) is None:
             log_event(log, logging.WARNING, NO_LEADER)
         write_ready_file(settings.ready_file, address=self.address)
@@ -203,7 +202,8 @@ class PdNode:
         security = self._security
         mux, self.address = self._bind("client-urls", settings.address, next(iter(settings.advertise_addresses), ""))
         url = self._url(self.address)
-        service = self.service = PdService(self.loop, security.outgoing)
+        self.gc_worker = GcWorker(self.loop, partial(finish_old_txns, self.address, security.outgoing))
+        service = self.service = PdService(self.loop, self.gc_worker.wake, security.outgoing)
         self._policies = PolicyService(self.loop)
         self._backups = BackupWorker(self.loop, self.address, security.outgoing)
         self._api = PdApi(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -57,7 +57,7 @@ LOCAL = frozenset({"GetMembers", "GetClusterInfo", "IsSnapshotRecovering"})
 class PdService:
     """Handlers of /pdpb.PD/*. Those of ``LOCAL`` need no leader; forwarding.py takes care of the others."""
 
-    def __init__(self, loop: PdLoop, tls: Tls = NO_TLS) -> None:
+    def __init__(self, loop: PdLoop, wake_gc: Callable[[], Awaitable[None]], tls: Tls = NO_TLS) -> None:
         self._loop = loop
         self._tls = tls
         self.survey = StoreSurvey(lambda: (record.meta for record in loop.core.stores), tls)
@@ -80,7 +80,7 @@ class PdService:
             "StoreHeartbeat": self._store_heartbeat,
             "GetMembers": self._get_members,
             **self._lookups.table(),
-            **GcCalls(loop).table(),
+            **GcCalls(loop, wake_gc).table(),
             **SchedulingCalls(loop).table(),
         }
         self.foreign = ForeignCluster()
