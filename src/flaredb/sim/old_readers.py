@@ -10,8 +10,18 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.pd.cluster.gc import GC_WORKER
-from flaredb.pd.cluster.messages import Call, DeleteGcBarrier, GcState, GetGcState, PdError, UpdateGcSafePoint
+from flaredb.pd.cluster.messages import (
+    AdvancedSafePoint,
+    AdvanceTxnSafePoint,
+    Call,
+    DeleteGcBarrier,
+    GcState,
+    GetGcState,
+    PdError,
+    UpdateGcSafePoint,
+)
 from flaredb.sim.client import Finish
+from flaredb.sim.official_clients import resolve_old_locks
 from flaredb.sim.txn_driver import TxnDriver
 from flaredb.sim.world import MS, Violation
 
@@ -42,7 +52,7 @@ class OldReader(TxnDriver):
         """Take one turn. Garbage is collected as usual before and after it."""
         if not self._cluster.options.faults.pd_copy_ms:  # an old copy of PD has forgotten this client
             is_idle = self._life_ms >= LIFE_MS_MIN and self._turns.random() < 0.7
-            self._cluster.world.after(self._turns.randrange(6_000) * MS, self._idle if is_idle else self._collect)
+            self._cluster.world.after(self._turns.randrange(6_000) * MS, self._idle if is_idle else self._take_over)
 
     def _idle(self) -> None:
         snapshot = TxnOperations(self.txn_core, False, None)
@@ -52,17 +62,33 @@ class OldReader(TxnDriver):
 
         self.start(snapshot.open_snapshot(), lambda _: self._rely(snapshot.txn.start_ts, "an open snapshot", close))
 
-    def _collect(self) -> None:
-        def rely(state: Any) -> None:
-            self._rely(getattr(state, "txn_safe_point", 0), "a client that collects garbage itself", self._hand_back)
+    def _take_over(self) -> None:
+        def begin(ts: Any) -> None:
+            self._ask(UpdateGcSafePoint(1), lambda _: self._ask(GetGcState(), lambda state: rely(state, ts)))
 
-        self._ask(UpdateGcSafePoint(1), lambda _: self._ask(GetGcState(), rely))
+        def rely(state: Any, ts: Any) -> None:
+            who, target = "a client that collects garbage itself", ts if isinstance(ts, int) else 1
+            self._rely(getattr(state, "txn_safe_point", 0), who, lambda: self._collect(target))
+
+        self.start(self.txn_core.timestamp(self.core.now_ms() + CALL_TIMEOUT_MS), begin)
+
+    def _collect(self, target: int) -> None:
+        """Collect in client-go's order, but raise the GC safe point even if some locks could not be resolved."""
+
+        def resolve(advanced: Any) -> None:
+            ts = advanced.new if isinstance(advanced, AdvancedSafePoint) else 1
+            limit, by_keys = self._turns.choice((1, 3, 1_024)), self._turns.random() < 0.5
+            plan = resolve_old_locks(self.txn_core, ts, limit, by_keys, self.core.now_ms() + CALL_TIMEOUT_MS)
+            self.start(plan, lambda _: self._ask(UpdateGcSafePoint(ts), lambda _: self._hand_back()))
+
+        self.follows_rule = False
+        self._ask(AdvanceTxnSafePoint(target), resolve)
 
     def _hand_back(self) -> None:
         def again(answer: Any) -> None:
             if isinstance(answer, str):
                 self._hand_back()
-            elif answer is None and self._was_hindered:  # the request that begins the turn may still arrive
+            elif self._was_hindered:  # a request that begins the turn may still arrive
                 self._cluster.world.after(5_000 * MS, self._hand_back)
 
         self._ask(DeleteGcBarrier(GC_WORKER), again)

@@ -1,0 +1,120 @@
+"""A committed range delete stays whole, whatever an outside collector misses while regions change under it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import AskStore, Plan
+from flaredb.client.core.txn import single_calls
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.pd.cluster.config import PdConfig
+from flaredb.pd.cluster.gc import GcSafePoints
+from flaredb.pd.cluster.messages import UpdateGcSafePoint
+from flaredb.sim.client import Finish
+from flaredb.sim.cluster import SimCluster
+from flaredb.sim.official_clients import ask, resolve_old_locks
+from flaredb.sim.options import SimOptions
+from flaredb.sim.txn_driver import TxnDriver
+from flaredb.sim.world import MS, SECOND, World
+from flaredb.txn.commands import Commit, LockRange, Mutation, Op, Prewrite, RangeMode, ResolveLock
+from flaredb.txn.rows import encode_key
+
+KEYS = [b"t/%02d" % number for number in range(40)]
+PRIMARY = b"z"
+CALL_MS = 60_000
+
+
+class Abandoned:
+    """A cluster with a range delete of which only the primary is committed. That key has been overwritten since."""
+
+    def __init__(self, seed: int) -> None:
+        pd = PdConfig(initial_stores=3, split_keys=(encode_key(b"u"),))
+        options = SimOptions(seed, regions=2, regions_max=40, pd=pd)
+        self.world = World(seed, options.events_max, None)
+        self.rng = self.world.rng("test")
+        self.cluster = SimCluster(self.world, options)
+        self.cluster.start()
+        self.wait(self.cluster.is_formed)
+        self.core = TxnCore(Core(ClientOptions(timeout_ms=CALL_MS), lambda: self.world.now_us // MS, self.rng))
+        self.driver = TxnDriver(self.cluster, "c", self.core)
+        self.safe_point = self.run(self._abandon())
+
+    def _abandon(self) -> Plan[int]:
+        core, due_ms = self.core, self.core.now_ms() + CALL_MS
+        yield from single_calls.once(core, lambda txn: txn.put_many(dict.fromkeys(KEYS, b"old")), None)
+        ts = yield from core.timestamp(due_ms)
+        yield from ask(core, PRIMARY, Prewrite([Mutation(Op.PUT, PRIMARY, b"1")], PRIMARY, ts, 100), due_ms)
+        first = Mutation(Op.PESSIMISTIC_LOCK, b"t/")
+        yield from ask(
+            core, b"t/", LockRange([first], PRIMARY, ts, 100, ts, end_key=b"t0", mode=RangeMode.DELETE), due_ms
+        )
+        yield from ask(core, PRIMARY, Commit([PRIMARY], ts, (yield from core.timestamp(due_ms))), due_ms)
+        yield from single_calls.put(core, PRIMARY, b"2", None)
+        return (yield from core.timestamp(due_ms))
+
+    def wait(self, condition: Callable[[], bool]) -> None:
+        self.world.run_until(self.world.now_us + 120 * SECOND, condition)
+        assert condition()
+
+    def run(self, plan: Plan[Any]) -> Any:
+        results: list[Any] = []
+        self.driver.start(plan, results.append)
+        self.wait(lambda: bool(results))
+        assert not isinstance(results[0], Exception), results[0]
+        return results[0]
+
+    def change_regions_before_requests(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        """For PD's worker too. The range splits before it is resolved; other requests meet merges, moves or crashes."""
+        cluster, send, cuts = self.cluster, TxnDriver._ask_store, KEYS[3::3]
+
+        def crash() -> None:
+            if all(node.is_up for node in cluster.stores):
+                self.rng.choice(cluster.stores).die("all", "killed")
+
+        def ask_store(driver: TxnDriver, step: AskStore, done: Finish) -> None:
+            if cuts and isinstance(step.command, ResolveLock):
+                cluster.admin.split_at([encode_key(cuts.pop(0))])
+            elif cuts:
+                self.rng.choice((cluster.mover.merge, cluster.mover.merge, cluster.mover.act, crash))()
+            self.world.after(200 * MS, lambda: send(driver, step, done))
+
+        monkeypatch.setattr(TxnDriver, "_ask_store", ask_store)
+
+    def rows_after_collecting(self, limit: int, by_keys: bool) -> int:
+        cluster, core = self.cluster, self.core
+        self.driver.follows_rule = False
+        self.run(resolve_old_locks(core, self.safe_point, limit, by_keys, core.now_ms() + CALL_MS))
+        cluster.pd.call("c", UpdateGcSafePoint(self.safe_point), lambda _: None, CALL_MS)
+        cluster.gc.start()
+        self.wait(lambda: not any(self._has_history(node) for node in cluster.stores))
+        return len(self.run(single_calls.once(core, lambda txn: txn.get_dict(KEYS), None)))
+
+    def _has_history(self, node: Any) -> bool:
+        return not node.is_up or any(node.disk.engine.scan("txn-history", encode_key(PRIMARY), None))
+
+
+@pytest.mark.parametrize("by_keys", [False, True])
+@pytest.mark.parametrize("limit", [1, 1_024])
+@pytest.mark.parametrize("seed", range(3))
+def test_no_deleted_row_returns(seed: int, limit: int, by_keys: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    case = Abandoned(seed)
+    case.change_regions_before_requests(monkeypatch)
+    assert case.rows_after_collecting(limit, by_keys) == 0
+
+
+def test_rows_return_if_pd_trusts_the_collector(monkeypatch: pytest.MonkeyPatch) -> None:
+    update = GcSafePoints.update
+    monkeypatch.setattr(GcSafePoints, "update", lambda gc, *arguments: gc.finish(update(gc, *arguments)))
+
+    def is_torn(seed: int) -> bool:
+        with monkeypatch.context() as patches:
+            case = Abandoned(seed)
+            case.change_regions_before_requests(patches)
+            return 0 < case.rows_after_collecting(1_024, False) < len(KEYS)
+
+    assert any(map(is_torn, range(3)))
