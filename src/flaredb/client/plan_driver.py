@@ -69,7 +69,7 @@ class PlanRun(RoutedCall):
         """Carry out the step that the plan has yielded, unless the client is closed."""
         driver = self._driver
         if driver.closed:
-            self._interrupt(closed_error())
+            self._interrupt(step, closed_error())
             return
         try:
             if type(step) not in _WITHOUT_REQUEST:
@@ -99,17 +99,19 @@ class PlanRun(RoutedCall):
         finally:
             self.end(None)
 
-    def _interrupt(self, error: Exception) -> None:
-        """Raise ``error`` inside the plan and stop it. Only the plan knows whether a write was applied, or may be."""
+    def _interrupt(self, step: Any, error: Exception) -> None:
+        """Fail the plan's steps with ``error`` until it ends. Only the plan knows whether a write may be applied.
+
+        What it wants done in the background is left out: that cannot change its outcome.
+        """
         try:
-            self._plan.throw(error)
+            while True:
+                step = self._plan.send(None) if type(step) is Background else self._plan.throw(error)
         except StopIteration as stop:
             self._driver.ended()
             self.answer.set_result(stop.value)
-            return
         except Exception as told:
-            error = told
-        self.end(error)
+            self.end(told)
 
     def is_given_up(self) -> bool:
         """True if the caller does not wait for the plan any more."""
