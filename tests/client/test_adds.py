@@ -356,4 +356,4 @@ def test_a_scan_with_a_limit_takes_only_the_adds_that_it_can_reach(db, reverse):
         txn.add(first, 5)
         txn.delete(second)
         assert list(txn.scan(prefix=b"c/", limit=2, reverse=reverse)) == [(first, b"5"), (third, b"1")]
-        assert list(txn._operations.txn.adds_between(b"c/", b"", reverse, 2)) == [first, third]
+        assert list(txn._operations.txn.buffer.adds_between(b"c/", b"", reverse, 2)) == [first, third]

@@ -53,7 +53,7 @@ def test_closing_frees_the_locks_of_open_transactions_which_then_fail(shared_clu
         db = flaredb.open(shared_cluster.url, timeout=HANG_S)
 
         def work(txn):
-            txn._operations.txn.lock_ttl_ms = 3_600_000
+            txn._operations.txn.attempt.lock_ttl_ms = 3_600_000
             txn.put(key, b"never")
             db.close()
 

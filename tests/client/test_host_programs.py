@@ -14,7 +14,7 @@ pytestmark = pytest.mark.process
 PRELUDE = """
 import os, random, signal, socket, sys, time
 import flaredb
-from flaredb.client.core.txn import commit
+from flaredb.client.core.txn import protocol
 from flaredb.recipes import Lock, Queue
 
 def connect():
@@ -37,13 +37,13 @@ def use(db):
 """
 
 GREEN = """
-commit.LOCK_TTL_MS = commit.TTL_MS_MIN = 3_600_000
+protocol.LOCK_TTL_MS = protocol.TTL_MS_MIN = 3_600_000
 db, keys, locks = connect(), [], []
 
 def pessimistic():
     keys.append(key := new_key())
     with db.transaction(pessimistic=True) as txn:
-        txn._operations.txn.lock_ttl_ms = 3_600_000
+        txn._operations.txn.attempt.lock_ttl_ms = 3_600_000
         txn.increment(key)
 
 def locked():

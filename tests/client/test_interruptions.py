@@ -15,7 +15,7 @@ import pytest
 import flaredb
 from flaredb import aio
 from flaredb.client import runner
-from flaredb.client.core.txn import commit, state
+from flaredb.client.core.txn import protocol, state
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.txn.performer import TxnPerformer
 from flaredb.errors import ClosedError
@@ -36,8 +36,8 @@ class Interrupt(BaseException):
 @pytest.fixture
 def db(shared_cluster, monkeypatch):
     """A lock that it leaves behind outlasts the test."""
-    monkeypatch.setattr(commit, "LOCK_TTL_MS", HOUR_MS)
-    monkeypatch.setattr(commit, "TTL_MS_MIN", HOUR_MS)
+    monkeypatch.setattr(protocol, "LOCK_TTL_MS", HOUR_MS)
+    monkeypatch.setattr(protocol, "TTL_MS_MIN", HOUR_MS)
     with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
         yield db
 
@@ -49,7 +49,7 @@ def key():
 
 def begin(db):
     txn = db.transaction(pessimistic=True)
-    txn._operations.txn.lock_ttl_ms = HOUR_MS
+    txn._operations.txn.attempt.lock_ttl_ms = HOUR_MS
     return txn
 
 
@@ -206,7 +206,7 @@ def interrupt_at(number, work, spared=()):
 @pytest.mark.parametrize("kind", ["with", "run_transaction"])
 def test_a_transaction_frees_its_locks_wherever_it_is_interrupted(kind, db, key):
     def put(txn):
-        txn._operations.txn.lock_ttl_ms = HOUR_MS
+        txn._operations.txn.attempt.lock_ttl_ms = HOUR_MS
         txn.put(key, b"1")
 
     def work():

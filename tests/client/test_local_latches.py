@@ -9,7 +9,7 @@ from flaredb.client.core.steps import AskTxnStore
 from flaredb.client.core.txn import local_latches
 from flaredb.client.core.txn.local_latches import HOLD_MS, LocalLatches
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.repeats import Repeats
+from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.txn import performer
 from flaredb.client.txn.cores import txn_core
 from flaredb.errors import ConflictError
@@ -40,23 +40,28 @@ class Client(TimedDriver):
         self.serve()
         return answer.result(0)
 
+    def policy(self):
+        policy = RetryPolicy()
+        policy.start(self.txn_core, self.script.now_ms + 10_000)
+        return policy
+
     def increment(self, *keys, repeats=None, timeout=10, pessimistic=False):
         """A transaction that has done all but its commit."""
-        operations = TxnOperations(self.txn_core, pessimistic, timeout)
+        operations = TxnOperations(self.txn_core, pessimistic, timeout, retries=repeats)
         if repeats is not None:
-            repeats.begin(operations.txn)
+            repeats.keep_place(True)
         for key in keys:
             self.do(operations.put(key, b"%d" % (int(self.do(operations.get(key)) or 0) + 1)))
         return operations
 
     def second_attempt(self, key):
         """One that has lost on the key, and is being repeated."""
-        repeats = Repeats(self.txn_core, self.script.now_ms + 10_000)
+        repeats = self.policy()
         first = self.increment(key, repeats=repeats)
         self.do(self.increment(key).commit())
         with pytest.raises(ConflictError) as caught:
             self.do(first.commit())
-        self.do(repeats.pause(caught.value, first.txn))
+        self.do(repeats.pause(self.txn_core, first.txn, caught.value))
         return self.increment(key, repeats=repeats)
 
 
@@ -111,34 +116,34 @@ def test_a_place_that_is_not_used_is_given_up(client, end):
     elif end == "rollback":
         client.do(again.roll_back())
     else:
-        again.txn.writes = {b"b": b"1"}
+        again.txn.buffer.writes = {b"b": b"1"}
         client.do(again.commit())
     client.serve()
     assert newcomer.result(0) is None
     if end == "hang":
         with pytest.raises(ConflictError):
             client.do(again.commit())
-        client.txn_core.unlatch(again.txn)
+        again._retries.unlatch(client.txn_core)
 
 
 def test_one_that_waits_for_the_lock_of_a_range_holds_nobody_up(client):
     """Workers at the head of a queue all lose on one key, and each would wait HOLD_MS for the one before it."""
-    repeats = Repeats(client.txn_core, client.script.now_ms + 10_000)
+    repeats = client.policy()
     while not repeats.needs_turn:
         loser = client.increment(b"a", repeats=repeats)
         loser.txn.scanned.append((b"a", b"b"))
         client.do(client.increment(b"a", pessimistic=True).commit())
         with pytest.raises(ConflictError) as caught:
             client.do(loser.commit())
-        client.do(repeats.pause(caught.value, loser.txn))
+        client.do(repeats.pause(client.txn_core, loser.txn, caught.value))
     newcomer, again = client.increment(b"a"), client.increment(repeats=repeats)
-    client.run(repeats.take_turn(again.txn))
+    client.run(repeats.take_turn(client.txn_core, again.txn))
     client.asked.clear()  # the stores let it wait
     client.do(newcomer.commit())
 
 
 def test_a_caller_that_is_cancelled_while_its_commit_waits_keeps_no_place(client):
-    cancelled = client.increment(b"a", repeats=Repeats(client.txn_core, client.script.now_ms + 10_000))
+    cancelled = client.increment(b"a", repeats=client.policy())
     winner = client.increment(b"a")
     client.run(winner.commit())
     client.run(cancelled.commit())

@@ -266,7 +266,7 @@ def test_with_snapshot_isolation_a_scan_that_begins_during_the_call_loses_no_upd
 
 
 def test_over_many_regions_it_begins_with_its_turn(monkeypatch):
-    monkeypatch.setattr("flaredb.client.core.txn.repeats.REGIONS_BEFORE_TURN", 0)
+    monkeypatch.setattr("flaredb.client.core.txn.retries.REGIONS_BEFORE_TURN", 0)
     db = filled()
     commands = recorded(db)
     db.delete_range(prefix=b"r/")

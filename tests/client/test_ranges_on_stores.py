@@ -61,7 +61,7 @@ def beside(*calls):
 
 @pytest.mark.parametrize("regions_before_turn", [2, 16])
 def test_a_range_delete_is_atomic_beside_writers_over_several_regions(db, monkeypatch, regions_before_turn):
-    monkeypatch.setattr("flaredb.client.core.txn.repeats.REGIONS_BEFORE_TURN", regions_before_turn)
+    monkeypatch.setattr("flaredb.client.core.txn.retries.REGIONS_BEFORE_TURN", regions_before_turn)
 
     def write_pair(number):
         db.put_many({b"1/pair/%06d" % number: b"", b"4/pair/%06d" % number: b""})
@@ -137,7 +137,7 @@ def test_a_turn_on_the_head_of_a_range_leaves_later_regions_alone(db, isolation)
         if len(attempts) < 3:
             db.delete(key)
         else:
-            assert [high for _, high in txn._operations.txn.exclusive] == [b"2"]
+            assert [high for _, high in txn._operations.txn.attempt.exclusive] == [b"2"]
         txn.delete(key)
 
     db.run_transaction(take, isolation=isolation, timeout=HANG_S)

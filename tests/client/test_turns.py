@@ -6,7 +6,7 @@ import gc
 import pytest
 
 from flaredb.client.clock import now_ms
-from flaredb.client.core.txn import repeats
+from flaredb.client.core.txn import retries, turns
 from flaredb.client.core.txn.keeping import TICK_MS
 from flaredb.client.core.txn.key_ranges import NO_RANGES
 from flaredb.errors import ConflictError, LockTimeoutError
@@ -17,6 +17,7 @@ from flaredb.txn.commands import LockRange, Mutation, Op, Prewrite
 from tests.client.test_txn_contention import locks_in
 from tests.client.test_txn_dead_clients import Clock
 from tests.client.test_txn_plans import Interrupted
+from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 
 KEYS = [b"r/%03d" % number for number in range(100)]
@@ -24,7 +25,7 @@ KEYS = [b"r/%03d" % number for number in range(100)]
 
 @pytest.fixture
 def db(monkeypatch):
-    monkeypatch.setattr(repeats, "TURN_MS_MIN", 20_000)
+    monkeypatch.setattr(retries, "TURN_MS_MIN", 20_000)
     db = MemoryDatabase(Interrupted())
     db.put_many(dict.fromkeys(KEYS, b"0"))
     yield db
@@ -121,6 +122,7 @@ def test_a_slow_transaction_takes_its_turn_while_it_has_time_and_keeps_it(monkey
     assert overtaken == [True, False]
 
 
+@conflicts_with_itself
 def test_a_turn_that_hangs_lapses_and_its_reads_are_still_checked():
     clock = Clock()
     db = MemoryDatabase(MemoryStore(clock))
@@ -153,8 +155,8 @@ def test_without_range_locks_a_turn_is_on_keys(db):
 
 def test_many_keys_are_covered_by_few_ranges_that_leave_the_widest_gaps():
     keys = [b"%b/%03d" % (table, number) for table in (b"a", b"m", b"z") for number in range(100)]
-    ranges = repeats._fewer(NO_RANGES.plus((key, key + b"\x00") for key in keys))
-    assert len(ranges) == repeats.TURN_LOCKS_MAX
+    ranges = turns._fewer(NO_RANGES.plus((key, key + b"\x00") for key in keys))
+    assert len(ranges) == turns.TURN_LOCKS_MAX
     assert all(key in ranges for key in keys)
     assert not any(key in ranges for key in (b"a", b"b", b"n", b"zz"))
 

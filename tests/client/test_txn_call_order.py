@@ -18,6 +18,7 @@ from flaredb.recipes.errors import LeaseLostError
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.commands import KvGet, PessimisticLock
 from tests.client.test_txn_plans import Interrupted
+from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 
 both_kinds = pytest.mark.parametrize("pessimistic", [False, True])
@@ -186,6 +187,7 @@ async def test_gathered_calls_of_a_view_act_as_if_awaited_in_turn(db, keys, pess
         assert await asyncio.gather(*calls) == [1, 1, 10, None, 7, TypedSwapResult(True, 8), 9, None]
 
 
+@conflicts_with_itself
 async def test_a_conflict_inside_a_task_group_is_repeated(db, keys):
     a, z = keys
     attempts = []

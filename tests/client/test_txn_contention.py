@@ -33,7 +33,7 @@ def locks_in(store: MemoryStore) -> list[Any]:
 
 @pytest.fixture(autouse=True)
 def long_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flaredb.client.core.txn.repeats.TURN_MS_MIN", 20_000)
+    monkeypatch.setattr("flaredb.client.core.txn.retries.TURN_MS_MIN", 20_000)
 
 
 @pytest.mark.parametrize("pessimistic", [False, True])

@@ -55,7 +55,7 @@ class Rig(TimedDriver):
 
     def lock(self, key):
         txn = self.open().txn
-        txn.primary = key
+        txn.attempt.primary = key
 
     def barriers(self):
         return [barrier.ts for barrier in self.pd.ask(GetGcState()).barriers]
@@ -207,6 +207,6 @@ def test_a_commit_between_two_attempts_does_not_cost_the_others_their_barrier():
     rig = Rig()
     snapshot, repeated = rig.open(), rig.open()
     rig.idle(2)
-    repeated.txn.start_ts = 0
+    repeated.txn.renew_attempt(has_read=False)
     rig.idle(1)
     assert rig.barriers() == [snapshot.txn.start_ts - 1]

@@ -162,7 +162,9 @@ def test_a_scan_may_have_seen_a_lock_that_a_failed_call_gave_up(isolation, write
 def cancel_once_locked(db, store, plan, txn):
     """Give a call up at its first request after it has got a lock."""
     outcome = None
-    while not isinstance(step := plan.send(outcome), AskTxnStore | AskTimestamp) or not txn._operations.txn.locks:
+    while (
+        not isinstance(step := plan.send(outcome), AskTxnStore | AskTimestamp) or not txn._operations.txn.attempt.locks
+    ):
         outcome = store._outcome(db._client._core, step)
     plan.close()
 

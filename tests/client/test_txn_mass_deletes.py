@@ -14,7 +14,7 @@ KEYS = [b"%04d" % number for number in range(1_500)]
 @pytest.mark.parametrize("deletes", [False, True])
 def test_only_deletes_are_waited_for(monkeypatch, deletes):
     store = Interrupted()
-    monkeypatch.setattr("flaredb.client.core.txn.commit.Background", lambda _plan: Background(_nothing()))
+    monkeypatch.setattr("flaredb.client.core.txn.protocol.Background", lambda _plan: Background(_nothing()))
     with MemoryDatabase(store) as db:
         db.delete_many(KEYS) if deletes else db.put_many(dict.fromkeys(KEYS, b""))
         assert bool(store._txns.answer(ScanLock(2**63)).locks) != deletes

@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from flaredb.client.core.txn import repeats
+from flaredb.client.core.txn import retries
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.errors import ConflictError, KeyExistsError
 from flaredb.model.outcomes import ResponseLost
@@ -26,7 +26,7 @@ SEEDS = range(40)
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch):
     monkeypatch.setattr(TxnCore, "small_range_keys", 2)
-    monkeypatch.setattr(repeats, "RETRY_MS_MAX", 2)
+    monkeypatch.setattr(retries, "RETRY_MS_MAX", 2)
 
 
 def random_call(rng, names=CALLS):
@@ -152,7 +152,7 @@ def test_a_commit_does_not_give_up_a_key_that_it_is_about_to_lock(is_in_deleted_
     with db.transaction(pessimistic=True) as txn:
         if is_in_deleted_range:
             txn.delete_range(b"0", b"1")
-        txn._operations.txn.asked.add(b"05")  # as a cancelled get_for_update leaves it
+        txn._operations.txn.attempt.asked.add(b"05")  # as a cancelled get_for_update leaves it
         txn.add(b"05", 1)
         db.store.before = commands.append
     assert not any(isinstance(each, PessimisticRollback) and b"05" in each.keys for each in commands)

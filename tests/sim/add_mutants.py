@@ -1,6 +1,6 @@
 """Known bugs of adds to counters and of unchecked reads, inserted as mutants.py does it."""
 
-from flaredb.client.core.txn import commit, sums
+from flaredb.client.core.txn import sums
 from flaredb.client.core.txn.operations import TxnOperations
 
 from .database_mutants import DATABASE
@@ -10,13 +10,13 @@ from .mutants import Mutant
 def _sum_of_an_older_value():
     true = sums._lock_in_order
 
-    def lock_in_order(core, txn, keys, deadline_ms):
+    def lock_in_order(core, txn, keys, check, deadline_ms):
         reading = TxnOperations(core, False, None)
         older = yield from reading.get_many(keys)
         reading.abandon()
-        yield from true(core, txn, keys, deadline_ms)
+        yield from true(core, txn, keys, check, deadline_ms)
         for key, value in zip(keys, older, strict=True):
-            txn.locks[key].value = value
+            txn.attempt.locks[key].value = value
 
     return [(sums, "_lock_in_order", lock_in_order)]
 
@@ -26,7 +26,7 @@ def _added_again_after_a_read():
 
     def get(self, key):
         value = yield from true(self, key)
-        if add := self.txn.add_to(key):
+        if add := self.txn.buffer.add_to(key):
             self.txn.add(key, *add)
         return value
 
@@ -34,11 +34,7 @@ def _added_again_after_a_read():
 
 
 def _reads_of_counters_trusted():
-    def write_sums(core, txn, deadline_ms):
-        yield from sums.write_sums(core, txn, deadline_ms)
-        txn.reads and txn.reads.required.clear()
-
-    return [(commit, "write_sums", write_sums)]
+    return [(sums, "_read_among", lambda *_: set())]
 
 
 def _exempt_for_good():

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from flaredb.client.core.txn import commit, keeping, validation
+from flaredb.client.core.txn import commit, keeping, protocol, validation
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
 from flaredb.txn import reads
@@ -40,7 +40,7 @@ def _barrier_at_the_newest():
 
 def _validated_before_the_locks():
     true = validation.validate
-    return [(commit, "validate", lambda core, txn, locked, _, due: true(core, txn, locked, txn.start_ts + 1, due))]
+    return [(protocol, "validate", lambda core, txn, locked, _, due: true(core, txn, locked, txn.start_ts + 1, due))]
 
 
 def _locks_passed_over():
@@ -65,7 +65,7 @@ def _ends_of_scans_forgotten():
 DATABASE_MUTANTS = tuple(
     Mutant(name, patches, 20, "not serializable", DATABASE, seconds=8)
     for name, patches in {
-        "write skew": lambda: [(commit, "needs_validation", lambda *_: False)],
+        "write skew": lambda: [(protocol, "needs_validation", lambda *_: False)],
         "a phantom behind the last row of a scan": _ends_of_scans_forgotten,
         "reads validated below the commit timestamp": _validated_before_the_locks,
         "a validation that passes over locks": _locks_passed_over,

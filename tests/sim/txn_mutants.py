@@ -88,11 +88,11 @@ def _commits_not_awaited() -> Patches:
 def _pushes_forgotten() -> Patches:
     """Reads that wait in the store seldom push a transaction. Here they all do, and commits are slow."""
     from flaredb.client.core.steps import Wait
-    from flaredb.client.core.txn import commit
+    from flaredb.client.core.txn import protocol
     from flaredb.store.txn import waiting
     from flaredb.txn import finishing
 
-    true, timestamp = finishing.decode_lock, commit._commit_timestamp
+    true, timestamp = finishing.decode_lock, protocol._commit_timestamp
 
     def commit_timestamp(*arguments: Any) -> Any:
         ts = yield from timestamp(*arguments)
@@ -100,7 +100,7 @@ def _pushes_forgotten() -> Patches:
         return ts
 
     return [
-        (commit, "_commit_timestamp", commit_timestamp),
+        (protocol, "_commit_timestamp", commit_timestamp),
         (finishing, "decode_lock", lambda row: with_fields(true(row), min_commit_ts=0)),
         (waiting, "READ_WAIT_MS", 0),
     ]
@@ -114,9 +114,9 @@ def _own_commit_not_recognised() -> Patches:
 
 
 def _lost_answers_are_failures() -> Patches:
-    from flaredb.client.core.txn import commit
+    from flaredb.client.core.txn import protocol
 
-    return [(commit, "MAYBE_DONE", ())]
+    return [(protocol, "MAYBE_DONE", ())]
 
 
 def _primary_alone_decides() -> Patches:
@@ -168,19 +168,19 @@ def _judged_by_first_lock() -> Patches:
 
 
 def _lost_answer_forgotten_after_split() -> Patches:
-    from flaredb.client.core.txn import commit
+    from flaredb.client.core.txn import protocol
 
-    true = commit._prewrite
+    true = protocol._prewrite
 
     def prewrite(core: Any, job: Any, items: Any) -> Any:
         try:
             yield from true(core, job, items)
-        except commit.Moved:
-            job.is_unknown = False
-            job.prewritten.difference_update(item[0] for item in items)
+        except protocol.Moved:
+            job.attempt.is_unanswered = False
+            job.attempt.prewritten.difference_update(item[0] for item in items)
             raise
 
-    return [(commit, "_prewrite", prewrite)]
+    return [(protocol, "_prewrite", prewrite)]
 
 
 def _witnesses_deleted() -> Patches:

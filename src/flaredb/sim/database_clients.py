@@ -175,7 +175,7 @@ class DatabaseClients:
     def _outlast_locks(self, core: TxnCore, record: Observed, keys: list[bytes]) -> Plan[None]:
         """A pessimistic transaction that is slower than its locks last."""
         txn = TxnOperations(core, True, None, is_serializable=True)
-        txn.txn.lock_ttl_ms = SHORT_LOCK_MS
+        txn.txn.attempt.limit_locks(SHORT_LOCK_MS)
         try:
             for key in self._rng.sample(keys, 3):
                 record.reads.append((key, _writers((yield from txn.get_for_update(key)))))

@@ -186,7 +186,7 @@ class _Round:
         try:
             found = yield from reading.get_dict(self._keys + self._old_keys)
         finally:
-            reading.txn.is_abandoned = True
+            reading.abandon()
         keys = self._keys + self._old_keys
         kept = [(key in found) == (key in self._keys) for key in keys if key not in self._doomed]
         about = f"transaction {self._writing.txn.start_ts}, met by {self._who},"

@@ -116,10 +116,14 @@ class RangeClients:
 
     def _completed(self, record: Attempt, txn: TxnState, receipt: bytes) -> Attempt:
         """Add the timestamps, and what the receipt tells."""
-        record.start_ts, record.commit_ts = txn.start_ts, txn.commit_ts
-        record.locked_ts = max(txn.start_ts, txn.for_update_ts, *(lock.for_update_ts for lock in txn.locks.values()))
-        record.read_ts = (max(txn.start_ts, txn.for_update_ts), *([txn.view.ts] if txn.view is not None else ()))
-        if record.outcome is Outcome.OPEN and txn.phase in (Phase.COMMITTING, Phase.UNKNOWN) and txn.start_ts:
+        record.start_ts, record.commit_ts = txn.attempt.start_ts, txn.commit_ts
+        record.locked_ts = max(
+            txn.attempt.start_ts,
+            txn.attempt.for_update_ts,
+            *(lock.for_update_ts for lock in txn.attempt.locks.values()),
+        )
+        record.read_ts = (txn.attempt.newest_ts, *([txn.view.ts] if txn.view is not None else ()))
+        if record.outcome is Outcome.OPEN and txn.phase in (Phase.COMMITTING, Phase.UNKNOWN) and txn.attempt.start_ts:
             record.outcome = Outcome.UNKNOWN
         rows = (node.disk.engine.get("txn-latest", encode_key(receipt)) for node in self._cluster.stores if receipt)
         found_ts = max((decode_version(row).commit_ts for row in rows if row is not None), default=0)
@@ -180,7 +184,9 @@ class RangeClients:
                 record.outcome = Outcome.UNKNOWN if result.undetermined else Outcome.REFUSED
             else:
                 self._count(txn)
-            world.trace(name, "ranges", f"R{record.number} {record.outcome.value} {txn.start_ts} {txn.commit_ts}")
+            world.trace(
+                name, "ranges", f"R{record.number} {record.outcome.value} {txn.attempt.start_ts} {txn.commit_ts}"
+            )
             world.explain(name, "steps", f"{record.steps} {result or ''}")
             if not dies:
                 self._running -= 1
@@ -190,7 +196,8 @@ class RangeClients:
             driver.steps_left = 0
             self._running -= 1
             self.counts["deaths with range locks"] += any(
-                not record.returned and bool(txn.asked_ranges or txn.deleted) for record, txn in records[-1:]
+                not record.returned and bool(txn.attempt.asked_ranges or txn.buffer.deleted)
+                for record, txn in records[-1:]
             )
             self._think(name, None)
 
@@ -213,9 +220,9 @@ class RangeClients:
             raise
 
     def _count(self, txn: TxnState) -> None:
-        self.counts["range deletes"] += bool(txn.deleted)
-        self.counts["pessimistic scans"] += bool(txn.shared) and txn.is_pessimistic
-        self.counts["turns on ranges"] += bool(txn.shared) and not txn.is_pessimistic
+        self.counts["range deletes"] += bool(txn.buffer.deleted)
+        self.counts["pessimistic scans"] += bool(txn.attempt.shared) and txn.is_pessimistic
+        self.counts["turns on ranges"] += bool(txn.attempt.shared) and not txn.is_pessimistic
 
     def _fill(self, txn: TxnOperations, record: Attempt) -> Plan[None]:
         for key in self._rng.sample(OTHERS, self._rng.choice((1, 1, 3, 8, 12))):
@@ -230,7 +237,7 @@ class RangeClients:
     def _delete(self, txn: TxnOperations, record: Attempt) -> Plan[None]:
         low, high = self._range()
         yield from txn.delete_range(low, high, None)
-        record.steps.append(Clear(low, high, not txn.txn.deleted.outside(low, high)))
+        record.steps.append(Clear(low, high, not txn.txn.buffer.deleted.outside(low, high)))
 
     def _mix(self, txn: TxnOperations, record: Attempt) -> Plan[None]:
         rng = self._rng

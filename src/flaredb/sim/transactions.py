@@ -17,7 +17,7 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.old_locks import finish_old_locks
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.repeats import Repeats
+from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.model.commands import TxnDelete
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import RegionId
@@ -137,7 +137,7 @@ class TxnClient:
             if lost_on is not None:
                 yield from _take_turn(operations, lost_on)
             yield from work(record, operations)
-            record.writes = dict(operations.txn.writes)
+            record.writes = dict(operations.txn.buffer.writes)
             yield from operations.commit()
 
         def finish(result: Any) -> None:
@@ -145,7 +145,9 @@ class TxnClient:
             is_over, self.is_running = True, False
             txn = operations.txn
             record.start_ts, record.returned = txn.start_ts, self._world.moment()
-            record.locks = {key: lock.for_update_ts for key, lock in txn.locks.items()}  # a commit may take some
+            record.locks = {
+                key: lock.for_update_ts for key, lock in txn.attempt.locks.items()
+            }  # a commit may take some
             record.outcome = _outcome(result)
             if record.outcome is Outcome.DONE:
                 record.commit_ts = txn.commit_ts
@@ -168,8 +170,8 @@ class TxnClient:
         def note_unfinished() -> None:
             if not is_over:
                 record.start_ts, record.outcome = operations.txn.start_ts, Outcome.UNKNOWN
-                record.writes = dict(operations.txn.writes)
-                record.locks = {key: lock.for_update_ts for key, lock in operations.txn.locks.items()}
+                record.writes = dict(operations.txn.buffer.writes)
+                record.locks = {key: lock.for_update_ts for key, lock in operations.txn.attempt.locks.items()}
 
         def look() -> None:
             """Replace a client that has died."""
@@ -211,7 +213,7 @@ class TxnClient:
         """Read one key, and note what was seen."""
         value = yield from operations.get_for_update(key) if is_locking else operations.get(key)
         txn = operations.txn
-        held = txn.locks.get(key)
+        held = txn.attempt.locks.get(key)
         if held is not None and held.has_value:
             record.reads.append(Read(key, held.for_update_ts, value, is_locked=True))
         else:
@@ -266,10 +268,11 @@ class TxnClient:
 
 
 def _take_turn(operations: TxnOperations, key: bytes) -> Plan[None]:
-    repeats = Repeats(operations.core, operations.txn.deadline_ms(operations.core.now_ms()))
-    while not repeats.needs_turn:
-        yield from repeats.pause(ConflictError("lost", key=key))
-    yield from repeats.take_turn(operations.txn)
+    core, txn, retries = operations.core, operations.txn, RetryPolicy()
+    retries.start(core, txn.deadline_ms(core.now_ms()))
+    while not retries.needs_turn:
+        yield from retries.pause(core, txn, ConflictError("lost", key=key))
+    yield from retries.take_turn(core, txn)
 
 
 def _balance(value: bytes | None) -> int:

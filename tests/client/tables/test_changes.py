@@ -20,6 +20,7 @@ from flaredb.testing import MemoryDatabase
 from flaredb.tuples import pack
 from tests.client.tables.issues import Issue, declare, issue, numbers
 from tests.client.tables.test_tables import MODES
+from tests.marks import conflicts_with_itself
 
 BY_STATE = {"by_state": ("project", "state")}
 SLUG = {"slug": flaredb.Unique("slug")}
@@ -221,6 +222,7 @@ def test_a_rewrite_goes_on_after_an_interruption_and_changes_each_row_once(db, o
     assert [found.votes for found in new.index("by_state").scan(("web", "voted"))] == [1] * 6
 
 
+@conflicts_with_itself
 def test_two_programs_share_a_rewrite(db, old):
     others = [lambda: declare(db).rewrite("vote", vote, batch=1)]
 

@@ -138,6 +138,12 @@ class ValueTooLargeError(LimitError):
 class TransactionError(ClientError):
     """A transaction failed. None of its writes was applied, and none will be."""
 
+    _holder_ts = 0
+    """start_ts of the transaction whose lock was in the way, if that was the reason."""
+
+    _is_range_protected = False
+    """That lock protects a whole range, so its holder need not be changing ``key``."""
+
 
 class ConflictError(TransactionError):
     """Another transaction has changed ``key`` since this one read it. Run the transaction again from its start."""
@@ -219,6 +225,13 @@ class CodecError(ClientError, ValueError):
     """
 
     data: bytes = b""
+
+
+class SelfConflictWarning(RuntimeWarning):
+    """The function of ``run_transaction`` has written outside its transaction, and so made that transaction fail.
+
+    Usually a call lacks ``.within(txn)``, or uses the database instead of ``txn``. Every retry repeats that write.
+    """
 
 
 def partial_write(cause: ClientError, what_was_done: str) -> PartialWriteError:

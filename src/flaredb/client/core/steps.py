@@ -157,6 +157,16 @@ Plan = Generator[Step, Any, T]
 """``Plan[X]`` ends with a result of type X."""
 
 
+def shielded(plan: Plan[T]) -> Plan[T]:
+    """Run a plan that goes on if the caller gives up."""
+    group = Group()
+    yield AnyOf(group, (plan,))
+    outcome: T | Exception = group.ended[0]
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
+
+
 class Immediate(Generator[Step, Any, T]):
     """A plan without steps, which touches nothing but its caller's transaction. The caller's own thread may run it."""
 

@@ -11,11 +11,12 @@ from flaredb.client.aio_data import AsyncReads
 from flaredb.client.aio_dict_calls import DictCalls
 from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import AsyncScan, Pending
-from flaredb.client.core.errors import ClientError, TransactionError
+from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.repeats import Repeats
+from flaredb.client.core.txn.outside_writes import OutsideWrites, enclosing
+from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.call_order import AsyncCallOrder
@@ -118,10 +119,11 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         timeout: float | None,
         until_ms: int | None = None,
         serializable: bool = False,
+        _retries: RetryPolicy | None = None,
     ) -> None:
         """See AsyncBegin.transaction."""
         super().__init__(
-            client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
+            client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable, _retries)
         )
         self._order = AsyncCallOrder(client, self._operations)
         self._participation = Participation(self._operations.txn, self._order)
@@ -238,38 +240,29 @@ async def run(
     serializable: bool = False,
 ) -> T:
     """See AsyncBegin.run_transaction."""
-    core = txn_core(client._core)
-    repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
-    while True:
-        txn = Transaction(client, pessimistic, None, repeats.until_ms, serializable)
-        repeats.begin(txn._operations.txn)
-        try:
-            async with txn:
-                if repeats.needs_turn:
-                    await client._run(repeats.take_turn(txn._operations.txn), repeats.seconds_left)
-                return _finished(await work(txn))
-        except TransactionError as error:
-            if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's
-                raise
-            failure: Exception = error
-        except ExceptionGroup as group:  # of a TaskGroup
-            errors = _leaves(group)
-            if txn._operations.may_be_committed or not all(
-                isinstance(each, TransactionError) and each.retryable for each in errors
-            ):
-                raise
-            failure = errors[0]
-        except ClientError as error:
-            raise repeats.explain(error) from error.__cause__
-        finally:
-            txn._operations.leave()  # an interruption can come before the first line of __exit__
-        await client._run(repeats.pause(failure, txn._operations.txn))
-
-
-def _leaves(error: Exception) -> list[Exception]:
-    if isinstance(error, ExceptionGroup):
-        return [leaf for each in error.exceptions for leaf in _leaves(each)]
-    return [error]
+    core, retries = txn_core(client._core), RetryPolicy(enclosing.get())
+    retries.start(core, core.now_ms() + check_timeout(timeout, core.options))
+    outside = OutsideWrites(core)
+    try:
+        while True:
+            txn = Transaction(client, pessimistic, None, retries.until_ms, serializable, retries)
+            state = txn._operations.txn
+            retries.keep_place(True)
+            try:
+                async with txn:
+                    if retries.needs_turn:  # with all of its time: a waiter that gave up earlier would lose its place
+                        await client._run(retries.take_turn(core, state), (retries.until_ms - core.now_ms()) / 1000)
+                    with outside:
+                        return _finished(await work(txn))
+            except (ClientError, ExceptionGroup) as error:
+                failure = retries.check_rerun(state, error)
+                outside.warn_if_cause(state, failure)
+            finally:
+                txn._operations.leave()  # an interruption can come before the first line of __exit__
+            await client._run(retries.pause(core, state, failure))
+    except Exception as error:
+        outside.explain(error)
+        raise
 
 
 def _finished(result: T) -> T:

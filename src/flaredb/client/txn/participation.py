@@ -56,7 +56,7 @@ class Participation(Generic[Order]):
 
     def has_written(self, key: bytes) -> bool:
         """True if the transaction puts or deletes the key."""
-        return key in self._txn.writes or key in self._txn.deleted
+        return key in self._txn.buffer.writes or key in self._txn.buffer.deleted
 
     def expiry_of(self, key: bytes) -> Any:
         """When the value expires that was just read or written, as a ``ttl`` for that very moment; None: never."""

@@ -85,7 +85,7 @@ class TxnPerformer:
         """Free their locks and the barrier. They stay open, so that a ``with`` block ends with ClosedError."""
         core, begin = self._core, self._driver.begin_background
         for txn in list(core.kept.values()):
-            for step in release_all(core, txn) if txn.phase is Phase.OPEN else ():
+            for step in release_all(core, txn.attempt) if txn.phase is Phase.OPEN else ():
                 begin(step)
         begin(Background(stop_keeping(core, core.now_ms() + int(CLOSE_WAIT_S * 1000))))
 

@@ -7,11 +7,12 @@ from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
 from typing import TypeVar
 
-from flaredb.client.core.errors import ClientError, TransactionError
+from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.repeats import Repeats
+from flaredb.client.core.txn.outside_writes import OutsideWrites, enclosing
+from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_data import SyncReads
 from flaredb.client.sync_dict_calls import DictCalls
@@ -116,10 +117,11 @@ class Transaction(_Reads, DictCalls, DictWrites):
         timeout: float | None,
         until_ms: int | None = None,
         serializable: bool = False,
+        _retries: RetryPolicy | None = None,
     ) -> None:
         """See SyncBegin.transaction."""
         super().__init__(
-            client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable)
+            client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable, _retries)
         )
         self._order = SyncCallOrder(client, self._operations)
         self._participation = Participation(self._operations.txn, self._order)
@@ -234,38 +236,29 @@ def run(
     serializable: bool = False,
 ) -> T:
     """See SyncBegin.run_transaction."""
-    core = txn_core(client._core)
-    repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
-    while True:
-        txn = Transaction(client, pessimistic, None, repeats.until_ms, serializable)
-        repeats.begin(txn._operations.txn)
-        try:
-            with txn:
-                if repeats.needs_turn:
-                    client._run(repeats.take_turn(txn._operations.txn), repeats.seconds_left)
-                return _finished(work(txn))
-        except TransactionError as error:
-            if txn._operations.may_be_committed:  # by the work itself: the error is another transaction's
-                raise
-            failure: Exception = error
-        except ExceptionGroup as group:  # of a TaskGroup
-            errors = _leaves(group)
-            if txn._operations.may_be_committed or not all(
-                isinstance(each, TransactionError) and each.retryable for each in errors
-            ):
-                raise
-            failure = errors[0]
-        except ClientError as error:
-            raise repeats.explain(error) from error.__cause__
-        finally:
-            txn._operations.leave()  # an interruption can come before the first line of __exit__
-        client._run(repeats.pause(failure, txn._operations.txn))
-
-
-def _leaves(error: Exception) -> list[Exception]:
-    if isinstance(error, ExceptionGroup):
-        return [leaf for each in error.exceptions for leaf in _leaves(each)]
-    return [error]
+    core, retries = txn_core(client._core), RetryPolicy(enclosing.get())
+    retries.start(core, core.now_ms() + check_timeout(timeout, core.options))
+    outside = OutsideWrites(core)
+    try:
+        while True:
+            txn = Transaction(client, pessimistic, None, retries.until_ms, serializable, retries)
+            state = txn._operations.txn
+            retries.keep_place(True)
+            try:
+                with txn:
+                    if retries.needs_turn:  # with all of its time: a waiter that gave up earlier would lose its place
+                        client._run(retries.take_turn(core, state), (retries.until_ms - core.now_ms()) / 1000)
+                    with outside:
+                        return _finished(work(txn))
+            except (ClientError, ExceptionGroup) as error:
+                failure = retries.check_rerun(state, error)
+                outside.warn_if_cause(state, failure)
+            finally:
+                txn._operations.leave()  # an interruption can come before the first line of __exit__
+            client._run(retries.pause(core, state, failure))
+    except Exception as error:
+        outside.explain(error)
+        raise
 
 
 def _finished(result: T) -> T:

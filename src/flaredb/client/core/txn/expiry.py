@@ -30,7 +30,7 @@ def require_expiry(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[None]:
 
 def expiry_read(txn: TxnState, key: bytes) -> int:
     """When the value expires that the transaction has just read from the cluster; 0: never."""
-    held = txn.locks.get(key)
+    held = txn.attempt.locks.get(key)
     if held is not None and held.has_value:
         return held.expires_ms
     return txn.view.expiries.get(key, 0) if txn.view is not None else 0
@@ -38,16 +38,16 @@ def expiry_read(txn: TxnState, key: bytes) -> int:
 
 def expiry_of(txn: TxnState, key: bytes) -> Expiry | None:
     """When the value expires that the transaction has just read or written; None: never."""
-    if key in txn.writes:
-        return txn.expiries.get(key)
+    if key in txn.buffer.writes:
+        return txn.buffer.expiries.get(key)
     expires_ms = expiry_read(txn, key)
     return Expiry(expires_ms, is_from_commit=False) if expires_ms else None
 
 
 def seconds_left(txn: TxnState, key: bytes) -> float:
     """How long the value that the transaction has just read or written lives on, from the moment that it reads."""
-    if key in txn.writes:
-        expiry = txn.expiries.get(key)
+    if key in txn.buffer.writes:
+        expiry = txn.buffer.expiries.get(key)
         if expiry is not None and expiry.is_from_commit:
             return expiry.ms / 1000
         expires_ms = expiry.ms if expiry is not None else 0
@@ -55,26 +55,26 @@ def seconds_left(txn: TxnState, key: bytes) -> float:
         expires_ms = expiry_read(txn, key)
     if not expires_ms:
         return float("inf")
-    held = txn.locks.get(key)
-    read_ts = held.for_update_ts if held is not None else txn.view.ts if txn.view is not None else txn.start_ts
+    held = txn.attempt.locks.get(key)
+    read_ts = held.for_update_ts if held is not None else txn.view.ts if txn.view is not None else txn.attempt.start_ts
     return (expires_ms - physical_ms(read_ts)) / 1000
 
 
-def set_expiries(txn: TxnState, mutations: Mapping[bytes, Mutation], commit_ts: int) -> None:
+def set_expiries(expiries: Mapping[bytes, Expiry], mutations: Mapping[bytes, Mutation], commit_ts: int) -> None:
     """Give the mutations the times that they have if they are committed at ``commit_ts``."""
-    for key, expiry in txn.expiries.items():
+    for key, expiry in expiries.items():
         mutations[key].expires_ms = expiry.ms + physical_ms(commit_ts) * expiry.is_from_commit
 
 
-def tolerance_ms(txn: TxnState) -> int:
+def tolerance_ms(expiries: Mapping[bytes, Expiry]) -> int:
     """How much later than expected the commit may come without new times of expiry; 0: no ttl counts from it."""
-    shortest_ms = min((expiry.ms for expiry in txn.expiries.values() if expiry.is_from_commit), default=0)
+    shortest_ms = min((expiry.ms for expiry in expiries.values() if expiry.is_from_commit), default=0)
     return shortest_ms and max(TOLERANCE_MS_MIN, shortest_ms // TOLERANCE_PARTS)
 
 
 def last_commit_ts(txn: TxnState) -> int:
     """The last timestamp at which the values that the transaction locks and relies on are all still there."""
-    found = _relied_on(txn)
+    found = _relied_on(txn) if txn.relies_on or txn.attempt.sums else ()
     return (min(found)[0] << LOGICAL_BITS) - 1 if found else MAX_TS
 
 
@@ -87,5 +87,6 @@ def check_unexpired(txn: TxnState, commit_ts: int) -> None:
 
 def _relied_on(txn: TxnState) -> list[tuple[int, bytes]]:
     """Keys without a lock are left to the validation: another transaction may have renewed them."""
-    found = txn.relies_on.items()
-    return [(ms, key) for key, ms in found if key in txn.writes or key in txn.checked or key in txn.locks]
+    locked = txn.buffer.writes, txn.buffer.checked, txn.attempt.locks
+    found = [(ms, key) for key, ms in txn.relies_on.items() if any(key in keys for keys in locked)]
+    return found + [(each.valid_until_ms, key) for key, each in txn.attempt.sums.items() if each.valid_until_ms]

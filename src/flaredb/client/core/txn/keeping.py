@@ -11,9 +11,10 @@ from collections.abc import Callable
 
 from flaredb.client.core.errors import RequestRefusedError, SnapshotTooOldError, TimeoutError
 from flaredb.client.core.steps import Background, KeepVersions, Plan, Wait
+from flaredb.client.core.txn.attempt import LOCK_TTL_MS, Attempt
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.client.core.txn.releasing import release_all
-from flaredb.client.core.txn.state import LOCK_TTL_MS, Phase, TxnState
+from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.txn.commands import TxnHeartBeat
 
 log = logging.getLogger(__name__)
@@ -88,23 +89,23 @@ def _tend_transactions(core: TxnCore) -> Plan[None]:
     now_ms = core.now_ms()
     for txn in list(core.kept.values()):
         if txn.keeps_versions and txn.past_ts < core.barrier.kept_from and txn.phase is Phase.OPEN:
-            txn.phase = Phase.TOO_OLD
+            txn.enter(Phase.TOO_OLD)
         is_left = txn.is_abandoned or (txn.kept_until_ms is not None and now_ms >= txn.kept_until_ms)
         if txn.phase not in (Phase.OPEN, Phase.COMMITTING) or is_left:
             core.kept.pop(txn.id, None)
-            if txn.phase is Phase.OPEN and (steps := release_all(core, txn)):  # an interruption prevented its rollback
-                txn.phase = Phase.ROLLED_BACK
+            if txn.phase is Phase.OPEN and (steps := release_all(core, txn.attempt)):
+                txn.enter(Phase.ROLLED_BACK)  # an interruption prevented its rollback
                 yield from steps
-        elif txn.primaries and now_ms - txn.kept_ms >= RENEWAL_MS and now_ms - txn.began_ms <= LIFE_MS_MAX:
+        elif txn.attempt.primaries and now_ms - txn.kept_ms >= RENEWAL_MS and now_ms - txn.began_ms <= LIFE_MS_MAX:
             txn.kept_ms = now_ms
             yield from beat(core, txn, LOCK_TTL_MS)
 
 
 def beat(core: TxnCore, txn: TxnState, ttl_ms: int) -> Plan[None]:
     """Let the transaction's locks last for ``ttl_ms`` from now. If that fails, the next heartbeat is still in time."""
-    now_ms = core.now_ms()
-    for primary in txn.primaries:
-        yield Background(_send_beat(core, TxnHeartBeat(primary, txn.start_ts, now_ms - txn.began_ms + ttl_ms)))
+    attempt, now_ms = txn.attempt, core.now_ms()
+    for primary in attempt.primaries:
+        yield Background(_send_beat(core, TxnHeartBeat(primary, attempt.start_ts, now_ms - attempt.began_ms + ttl_ms)))
 
 
 def _send_beat(core: TxnCore, command: TxnHeartBeat) -> Plan[None]:
@@ -114,13 +115,13 @@ def _send_beat(core: TxnCore, command: TxnHeartBeat) -> Plan[None]:
 def prolong(core: TxnCore, txn: TxnState, ttl_ms: int, is_needed: Callable[[], bool]) -> Background:
     """The step that keeps short-lived locks alive while the client itself works for their transaction."""
 
-    def beat_often(start_ts: int) -> Plan[None]:
+    def beat_often(attempt: Attempt) -> Plan[None]:
         yield Wait(ttl_ms // 3)
-        while txn.start_ts == start_ts and is_needed():
+        while txn.attempt is attempt and is_needed():
             yield from beat(core, txn, ttl_ms)
             yield Wait(ttl_ms // 3)
 
-    return Background(beat_often(txn.start_ts), is_finished=False)
+    return Background(beat_often(txn.attempt), is_finished=False)
 
 
 # ---------------------------------------------------------------- the barrier

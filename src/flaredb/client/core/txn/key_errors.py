@@ -10,11 +10,20 @@ from flaredb.client.core.errors import (
     NotSupportedError,
     RequestRefusedError,
     SnapshotTooOldError,
+    TransactionError,
     shown,
 )
 from flaredb.client.core.retry import refused
-from flaredb.txn.answers import AlreadyExist, ConflictReason, Deadlock, LockNotFound, TxnKeyError, WriteConflict
-from flaredb.txn.commands import CANNOT_EXPIRE, EXPIRING_OP, PASSED_BY_GC, Op
+from flaredb.txn.answers import (
+    AlreadyExist,
+    ConflictReason,
+    Deadlock,
+    LockInfo,
+    LockNotFound,
+    TxnKeyError,
+    WriteConflict,
+)
+from flaredb.txn.commands import CANNOT_EXPIRE, EXPIRING_OP, MAX_TS, PASSED_BY_GC, Op
 
 _UNKNOWN_TO_0_2 = tuple(f"operation {op + EXPIRING_OP} does not exist here" for op in (Op.PUT, Op.INSERT))
 """How a store that went back to 0.2 refuses a value that expires."""
@@ -46,7 +55,14 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     return refused(text, key, 0)
 
 
-def is_passed_by_gc(error: ClientError) -> bool:
+def caused_by(lock: LockInfo, error: TransactionError) -> TransactionError:
+    """``error``, which then tells the retry policy what was in the way."""
+    error.key, error._holder_ts = lock.key, lock.start_ts
+    error._is_range_protected = lock.op == Op.PESSIMISTIC_LOCK and lock.for_update_ts == MAX_TS
+    return error
+
+
+def is_passed_by_gc(error: Exception) -> bool:
     """True if a store has refused to lock a key because the transaction began before the safe point."""
     return isinstance(error, RequestRefusedError) and PASSED_BY_GC in str(error)
 

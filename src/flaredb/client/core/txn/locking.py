@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.steps import Background, GivenUp, Plan
 from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.releasing import release
-from flaredb.client.core.txn.state import HeldLock, Phase, TxnState, changed_since_read
+from flaredb.client.core.txn.state import Phase, TxnState, changed_since_read
 from flaredb.txn.answers import Locked, PessimisticLockAnswer, WriteConflict
 from flaredb.txn.commands import Assertion, Mutation, Op, PessimisticLock
 
@@ -18,43 +21,51 @@ SERVER_WAIT_MS = 1_000
 """How long the server holds a request that waits for a lock; the client repeats it until the deadline."""
 
 
-def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: bool, deadline_ms: int) -> Plan[None]:
-    """Lock keys and read their newest values into ``txn.locks``. Keys that are locked already are left out.
+Check = Callable[[bytes], bool]
+"""Says of a key whether it must be unchanged since the transaction's snapshot, if that has one."""
 
-    Errors: KeyExistsError, ConflictError for a key that has changed since a plain read; DeadlockError;
+
+def every_key(_key: bytes) -> bool:
+    """The Check of an optimistic commit."""
+    return True
+
+
+def lock_keys(
+    core: TxnCore, txn: TxnState, keys: list[bytes], check: Check, deadline_ms: int, must_not_exist: bool = False
+) -> Plan[None]:
+    """Lock keys and read their newest values into the attempt's ``locks``. Keys that are locked already are left out.
+
+    Errors: KeyExistsError, ConflictError for a key that fails ``check``; DeadlockError;
     LockTimeoutError; other ClientErrors. Then none of ``keys`` is locked that was not locked before.
     """
-    wanted = sorted({key for key in keys if key not in txn.locks})
+    attempt = txn.attempt
+    wanted = sorted({key for key in keys if key not in attempt.locks})
     if not wanted:
         return
     phase = txn.phase
     ts = yield from core.timestamp(deadline_ms)
-    if not txn.start_ts:  # only now: a scan may have begun the transaction meanwhile
-        txn.start_ts, txn.began_ms = ts, core.now_ms()
-    txn.for_update_ts = max(txn.start_ts, txn.for_update_ts, ts)
+    attempt.begin(ts, core.now_ms())
+    attempt.advance(ts)
 
     waits = LockWait()
-    txn.asked.update(wanted)
+    attempt.asked.update(wanted)
 
     def lock(items: Items) -> Plan[None]:
-        return _lock_part(core, txn, [key for (key,) in items], must_not_exist, waits, deadline_ms)
+        return _lock_part(core, txn, [key for (key,) in items], check, must_not_exist, waits, deadline_ms)
 
     try:
-        if not txn.locks:
+        if not attempt.locks:
             # Others ask the primary whether the transaction lives, so it must be locked before any other key.
-            txn.primary = wanted[0]
+            attempt.primary = wanted[0]
             yield from lock([(wanted[0],)])
-        rest = [(key,) for key in wanted if key not in txn.locks]
+        rest = [(key,) for key in wanted if key not in attempt.locks]
         if rest:
             yield from run_by_region(core, rest, lock, deadline_ms)
     except ClientError as error:
-        for key in wanted:
-            txn.drop_lock(key)
-        if not txn.locks:
-            txn.primary = None
+        _forget(txn, wanted)
         if isinstance(error, TransactionError):  # else a lock may have a later for_update_ts than is known here
-            txn.asked.difference_update(wanted)
-        yield Background(release(core, txn, wanted))
+            attempt.asked.difference_update(wanted)
+        yield Background(release(core, attempt, wanted))
         waits.blame(error)
         raise
     except GivenUp:
@@ -62,13 +73,28 @@ def lock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: b
         if txn.phase is Phase.OPEN:
             yield from keep_alive(core, txn)
         else:
-            late = [key for key in wanted if txn.phase is not Phase.COMMITTING or key not in txn.locks]
-            yield Background(release(core, txn, late, is_final=True))
+            late = [key for key in wanted if txn.phase is not Phase.COMMITTING or key not in attempt.locks]
+            yield Background(release(core, attempt, late, is_final=True))
         raise
     if txn.phase is not phase:
         # Another task has rolled the transaction back, or the caller was interrupted and has ended it.
-        yield Background(release(core, txn, wanted, is_final=True))
+        yield Background(release(core, attempt, wanted, is_final=True))
         txn.check_open()
+
+
+def unlock_keys(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms: int) -> Plan[None]:
+    """Give locks up while the attempt goes on. Errors: ClientError."""
+    _forget(txn, keys)
+    txn.attempt.asked.update(keys)
+    yield from release(core, txn.attempt, keys, deadline_ms=deadline_ms)
+    txn.attempt.asked.difference_update(keys)
+
+
+def _forget(txn: TxnState, keys: list[bytes]) -> None:
+    for key in keys:
+        txn.drop_lock(key)
+    if not txn.attempt.locks:
+        txn.attempt.primary = None
 
 
 def wait_timeout(core: TxnCore, deadline_ms: int) -> int:
@@ -77,16 +103,23 @@ def wait_timeout(core: TxnCore, deadline_ms: int) -> int:
 
 
 def _lock_part(
-    core: TxnCore, txn: TxnState, keys: list[bytes], must_not_exist: bool, waits: LockWait, deadline_ms: int
+    core: TxnCore,
+    txn: TxnState,
+    keys: list[bytes],
+    check: Check,
+    must_not_exist: bool,
+    waits: LockWait,
+    deadline_ms: int,
 ) -> Plan[None]:
-    for_update_ts = txn.for_update_ts
-    primary = txn.primary
+    attempt = txn.attempt
+    for_update_ts = attempt.for_update_ts
+    primary = attempt.primary
     assert primary is not None
     read_ts = txn.view.ts if txn.view is not None else 0
-    read = [key for key in keys if read_ts and txn.was_read(key)]
+    read = [key for key in keys if read_ts and check(key)]
     if read and len(read) < len(keys):
-        yield from _lock_part(core, txn, read, must_not_exist, waits, deadline_ms)
-        keys = [key for key in keys if key not in txn.locks]
+        yield from _lock_part(core, txn, read, check, must_not_exist, waits, deadline_ms)
+        keys = [key for key in keys if key not in attempt.locks]
         read = []
     if read:
         for_update_ts = read_ts
@@ -99,13 +132,13 @@ def _lock_part(
                     for key in keys
                 ],
                 primary,
-                txn.start_ts,
-                txn.lock_ttl_ms + core.now_ms() - txn.began_ms,
+                attempt.start_ts,
+                attempt.lock_ttl_ms + core.now_ms() - attempt.began_ms,
                 for_update_ts,
                 min_commit_ts=0,  # the prewrite says whether readers may push the commit
                 return_values=True,
                 force_lock=len(keys) == 1 and not read,
-                is_first_lock=not txn.locks and not txn.asked_ranges,
+                is_first_lock=not attempt.locks and not attempt.asked_ranges,
                 wait_timeout=wait_timeout(core, deadline_ms),
             )
 
@@ -113,7 +146,7 @@ def _lock_part(
         if not answer.errors:
             yield from _note_locks(core, txn, keys, answer, for_update_ts, deadline_ms)
             if not read and txn.read_ranges:
-                yield from _check_scanned(core, txn, keys, deadline_ms)
+                yield from _check_scanned(core, txn, keys, check, deadline_ms)
             return
         error = answer.errors[0]
         if isinstance(error, Locked):
@@ -128,13 +161,13 @@ def _lock_part(
             # Only a request for one key keeps its place in the queue when the holder commits.
             at = keys.index(error.key)
             for part in filter(None, (keys[:at], [error.key])):
-                yield from _lock_part(core, txn, part, must_not_exist, waits, deadline_ms)
+                yield from _lock_part(core, txn, part, check, must_not_exist, waits, deadline_ms)
             keys = keys[at + 1 :]
             if not keys:
                 return
         if not read:
             for_update_ts = yield from core.timestamp(deadline_ms)
-            txn.for_update_ts = max(txn.for_update_ts, for_update_ts)
+            attempt.advance(for_update_ts)
 
 
 def _note_locks(
@@ -142,26 +175,26 @@ def _note_locks(
 ) -> Plan[None]:
     """Take the answer that has granted the locks. One that was waited for may be of a later time than was asked."""
     values = [None if is_missing else value for value, is_missing in zip(answer.values, answer.not_founds, strict=True)]
-    conflict_ts = 0
+    attempt, conflict_ts = txn.attempt, 0
     for result in answer.results:
         values, conflict_ts = [(result.value or b"") if result.existence else None], result.locked_with_conflict_ts
     locked_ts = max(for_update_ts, conflict_ts)
     txn.hold({key: HeldLock(locked_ts, value, has_value=True) for key, value in zip(keys, values, strict=True)})
     for key, expires_ms in zip(keys, answer.expires_ms, strict=False):
-        txn.locks[key].expires_ms = expires_ms
-    txn.asked.difference_update(keys)
-    txn.for_update_ts = max(txn.for_update_ts, conflict_ts)
+        attempt.locks[key].expires_ms = expires_ms
+    attempt.asked.difference_update(keys)
+    attempt.advance(conflict_ts)
     yield from keep_alive(core, txn)  # before any request, at which the caller may give up
     if conflict_ts:
         newest_ts = yield from core.timestamp(deadline_ms)  # a snapshot needs one of PD's
-        txn.for_update_ts = max(txn.for_update_ts, newest_ts)
+        attempt.advance(newest_ts)
 
 
-def _check_scanned(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms: int) -> Plan[None]:
+def _check_scanned(core: TxnCore, txn: TxnState, keys: list[bytes], check: Check, deadline_ms: int) -> Plan[None]:
     """A scan that began while these locks were asked for sees the snapshot. Errors: ConflictError if that differs."""
     if txn.view is not None:
-        scanned = [key for key in keys if txn.was_read(key)]
+        scanned = [key for key in keys if check(key)]
         found = yield from reads.get_many(core, txn.view, scanned, deadline_ms)
         for key in scanned:
-            if found.get(key) != txn.locks[key].value:
+            if found.get(key) != txn.attempt.locks[key].value:
                 raise changed_since_read(key)

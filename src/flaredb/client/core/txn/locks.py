@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from flaredb.client.core.deadlines import LARGE_ANSWER_MS, explained
 from flaredb.client.core.errors import ClientError, ConflictError, LockTimeoutError, TimeoutError, shown
 from flaredb.client.core.steps import Background, Plan, Query, T, Wait
-from flaredb.client.core.txn.key_errors import AGAIN, error_of
+from flaredb.client.core.txn.key_errors import AGAIN, caused_by, error_of
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.view import SeenTxns
 from flaredb.lazy_dataclasses import dataclass
@@ -112,13 +112,13 @@ class LockWait:
             raise
 
 
-def lock_timeout(lock: LockInfo) -> LockTimeoutError:
+def lock_timeout(lock: LockInfo) -> ClientError:
     """The error for a lock that was held until the deadline."""
-    return LockTimeoutError(
+    error = LockTimeoutError(
         f"another transaction (start_ts {lock.start_ts}) held the lock on key {shown(lock.key)} until the deadline; "
-        "nothing was applied. To wait longer, pass timeout=",
-        key=lock.key,
+        "nothing was applied. To wait longer, pass timeout="
     )
+    return caused_by(lock, error)
 
 
 def look_past(

@@ -28,14 +28,17 @@ from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expir
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
+from flaredb.client.core.txn.outside_writes import enclosing
 from flaredb.client.core.txn.past import Moment, past_timestamp
 from flaredb.client.core.txn.range_locks import protect_reading, protect_scan
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.unchecked import UncheckedState
 from flaredb.client.core.txn.view import Expiry, ReadView
+from flaredb.client.core.txn.write_buffer import WriteBuffer
 from flaredb.model.features import Feature
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 
@@ -57,15 +60,19 @@ class TxnOperations:
         until_ms: int | None = None,
         past_ts: Moment | int | None = None,
         is_serializable: bool = False,
+        retries: RetryPolicy | None = None,
     ) -> None:
         """``timeout``: seconds for each call. ``until_ms``: time after which no call goes on. ``past_ts``: the
-        timestamp that a snapshot reads at; None: the present one.
+        timestamp that a snapshot reads at; None: the present one. ``retries``: that of a caller who runs the
+        transaction again.
         """
         self.core = core
         self._past_ts = past_ts
         self._options = core.options
         name = f"{core.rng.getrandbits(64):016x}"
-        self.txn = TxnState(core.options, is_pessimistic, check_timeout(timeout, core.options), until_ms, id=name)
+        timeout_ms = check_timeout(timeout, core.options)
+        self.txn = TxnState(WriteBuffer(core.options), is_pessimistic, timeout_ms, until_ms, id=name)
+        self._retries = retries or RetryPolicy(enclosing.get())
         if is_serializable:
             self.txn.reads = ReadSet()
 
@@ -102,16 +109,16 @@ class TxnOperations:
 
     def _get(self, key: bytes) -> Plan[bytes | None]:
         value = yield from self._get_before_add(key)
-        return add.to(key, value) if self.txn.adds and (add := self.txn.add_to(key)) else value
+        return add.to(key, value) if self.txn.buffer.adds and (add := self.txn.buffer.add_to(key)) else value
 
     def _get_before_add(self, key: bytes) -> Plan[bytes | None]:
         txn = self.txn
         txn.check_open()
-        if key in txn.writes:
-            return txn.writes[key]
-        if txn.deleted and key in txn.deleted:
+        if key in txn.buffer.writes:
+            return txn.buffer.writes[key]
+        if txn.buffer.deleted and key in txn.buffer.deleted:
             return None
-        held = txn.locks.get(key)
+        held = txn.attempt.locks.get(key)
         if held is not None and held.has_value:
             self._note_locked([key])
             return held.value
@@ -131,9 +138,9 @@ class TxnOperations:
     def _note_locked(self, keys: Iterable[bytes]) -> None:
         """Remember the reads that are answered with what a lock has found."""
         txn = self.txn
-        for key in keys if txn.locks else ():
-            held = txn.locks.get(key)
-            if held is not None and held.has_value and key not in txn.writes:
+        for key in keys if txn.attempt.locks else ():
+            held = txn.attempt.locks.get(key)
+            if held is not None and held.has_value and key not in txn.buffer.writes:
                 held.is_read = True
                 if txn.reads is not None:
                     self._rely_on([key])
@@ -150,10 +157,10 @@ class TxnOperations:
 
     def _ttl(self, key: bytes) -> Plan[float | None]:
         txn = self.txn
-        value, add = (yield from self._get_before_add(key)), txn.add_to(key)
+        value, add = (yield from self._get_before_add(key)), txn.buffer.add_to(key)
         if value is None:
             return None if add is None else float("inf") if add.expiry is None else add.expiry.ms / 1000
-        if txn.reads is not None and key not in txn.writes:
+        if txn.reads is not None and key not in txn.buffer.writes:
             txn.reads.expiries.setdefault(key, expiry_read(txn, key))
         return seconds_left(txn, key)
 
@@ -193,8 +200,8 @@ class TxnOperations:
                     txn.reads.note(key, found.get(key))
                 if view.expiries:
                     self._rely_on(others)
-        if txn.adds:
-            found.update({key: add.to(key, found.get(key)) for key in keys if (add := txn.add_to(key))})
+        if txn.buffer.adds:
+            found.update({key: add.to(key, found.get(key)) for key in keys if (add := txn.buffer.add_to(key))})
         return found
 
     def cursor(self, start: Any, end: Any, prefix: Any, reverse: bool, keys_only: bool, limit: int | None) -> TxnCursor:
@@ -205,8 +212,8 @@ class TxnOperations:
         self.txn.check_open()
         self.txn.note_scan(low, high)
         cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())
-        cursor.deleted = self.txn.deleted
-        if self.txn.adds and (adds := self.txn.adds_between(low, high, reverse, limit)):
+        cursor.deleted = self.txn.buffer.deleted
+        if self.txn.buffer.adds and (adds := self.txn.buffer.adds_between(low, high, reverse, limit)):
             cursor.adds = ScannedAdds(adds, reverse, keys_only, limit)
         return cursor
 
@@ -268,19 +275,14 @@ class TxnOperations:
             yield from self._open_past(self._past_ts, deadline_ms)
         if txn.view is None:
             yield from self._begin(deadline_ms)
-        if txn.view is None:
-            # Locks may have been waited for since the beginning; what their holders wrote is to be seen.
-            txn.view = ReadView(max(txn.start_ts, txn.for_update_ts))
+            txn.fix_view()
             yield from keep_alive(self.core, txn)
-        return txn.view
+        return txn.fix_view()
 
     def _begin(self, deadline_ms: int) -> Plan[None]:
-        if not self.txn.start_ts:
-            start_ts = yield from self.core.timestamp(deadline_ms)
-            # Another call of this transaction may have been quicker.
-            if not self.txn.start_ts:
-                self.txn.start_ts = start_ts
-                self.txn.began_ms = self.core.now_ms()
+        attempt = self.txn.attempt
+        if not attempt.start_ts:
+            attempt.begin((yield from self.core.timestamp(deadline_ms)), self.core.now_ms())
 
     # ------------------------------------------------------------ writes
 
@@ -307,7 +309,7 @@ class TxnOperations:
         """If a key is given twice, its last value counts."""
         given, expiry = pairs.items() if isinstance(pairs, Mapping) else pairs, _from_commit(ttl)
         checked = (check_pair(key, value, self._options) for key, value in given)
-        return self.for_call(cf, timeout)._write(self.txn.collect(checked), expiry)
+        return self.for_call(cf, timeout)._write(self.txn.buffer.collect(checked), expiry)
 
     def delete(
         self, key: Any, _idempotent: bool | None = None, cf: str | None = None, timeout: float | None = None
@@ -320,7 +322,7 @@ class TxnOperations:
     ) -> Plan[None]:
         """Remove many keys."""
         checked = ((check_key(key, self._options), None) for key in many_keys(keys))
-        return self.for_call(cf, timeout)._write(self.txn.collect(checked))
+        return self.for_call(cf, timeout)._write(self.txn.buffer.collect(checked))
 
     def _allow(self, expiry: Expiry | None, key: bytes) -> Plan[None]:
         """Errors: NotSupportedError for an expiry that the cluster would not keep."""
@@ -344,8 +346,8 @@ class TxnOperations:
         if expiry is not None and pairs:
             yield from self._allow(expiry, next(iter(pairs)))
         if txn.is_pessimistic:
-            txn.size_with(pairs)  # what is too large takes no lock
-            yield from lock_keys(self.core, txn, list(pairs), False, self._deadline_ms())
+            txn.buffer.size_with(pairs)  # what is too large takes no lock
+            yield from lock_keys(self.core, txn, list(pairs), txn.was_read, self._deadline_ms())
         txn.write_all(pairs, expiry)
 
     def delete_range(
@@ -373,14 +375,14 @@ class TxnOperations:
     def _insert(self, key: bytes, value: bytes, expiry: Expiry | None) -> Plan[None]:
         txn = self.txn
         yield from self._allow(expiry, key)
-        txn.size_with({key: value})
-        if not txn.is_pessimistic or key in txn.locks or key in txn.adds:
+        txn.buffer.size_with({key: value})
+        if not txn.is_pessimistic or key in txn.attempt.locks or key in txn.buffer.adds:
             found = yield from self._get(key)  # the commit fails if another transaction has written the key since
-        elif txn.reads is not None or key in txn.deleted:
+        elif txn.reads is not None or key in txn.buffer.deleted:
             found = yield from self._get_for_update(key)  # it may go on after the error, and rely on the value
         else:
             found = None
-            yield from lock_keys(self.core, txn, [key], True, self._deadline_ms())
+            yield from lock_keys(self.core, txn, [key], txn.was_read, self._deadline_ms(), must_not_exist=True)
         if found is not None:
             raise key_exists(key)
         txn.write(key, value, expiry)
@@ -443,7 +445,7 @@ class TxnOperations:
         yield from self._allow(expiry, key)
         value = yield from self._get_for_update(key)
         if value is not None and (expiry is not None or self._expiry_of(key) is not None):
-            was_written = key in self.txn.writes
+            was_written = key in self.txn.buffer.writes
             self.txn.write(key, value, expiry)
             if not was_written:
                 self._rely_on([key])  # with any isolation: a value that has expired does not come back
@@ -502,9 +504,9 @@ class TxnOperations:
     def _get_for_update(self, key: bytes) -> Plan[bytes | None]:
         yield from self._lock([key])
         value = yield from self._get_before_add(key)
-        if (add := self.txn.add_to(key)) is not None:
+        if (add := self.txn.buffer.add_to(key)) is not None:
             self.txn.write(key, add.to(key, value), add.expiry if value is None else self._expiry_of(key))
-        return self.txn.writes.get(key, value)
+        return self.txn.buffer.writes.get(key, value)
 
     def lock(self, keys: Iterable[Any]) -> Plan[None]:
         """Lock keys."""
@@ -515,12 +517,12 @@ class TxnOperations:
         txn.check_open()
         deadline_ms = self._deadline_ms()
         if txn.is_pessimistic:
-            yield from lock_keys(self.core, txn, keys, False, deadline_ms)
+            yield from lock_keys(self.core, txn, keys, txn.was_read, deadline_ms)
             if txn.reads is not None:
-                self._rely_on(key for key in keys if key not in txn.writes)
+                self._rely_on(key for key in keys if key not in txn.buffer.writes)
         else:
             yield from self._begin(deadline_ms)
-            txn.checked.update(keys)
+            txn.buffer.check_at_commit(keys)
             yield from keep_alive(self.core, txn)
 
     # ------------------------------------------------------------ beginning and end
@@ -535,7 +537,7 @@ class TxnOperations:
     def _open_past(self, at: Moment | int, deadline_ms: int) -> Plan[None]:
         txn = self.txn
         yield from self._begin(deadline_ms)
-        txn.view = ReadView(past_timestamp(at, txn.start_ts, self.core.offset()))
+        txn.fix_view(ReadView(past_timestamp(at, txn.attempt.start_ts, self.core.offset())))
         yield from keep_versions(self.core, txn, deadline_ms)
 
     def commit(self) -> Plan[None]:
@@ -543,32 +545,27 @@ class TxnOperations:
         txn = self.txn
         # One that run_transaction repeats has until its end: there is no call behind it that needs time.
         deadline_ms = txn.until_ms if txn.until_ms is not None else self._deadline_ms()
-        yield from commit.commit(self.core, txn, deadline_ms)
+        yield from commit.commit(self.core, txn, self._retries, deadline_ms)
 
     def roll_back(self) -> Plan[None]:
         """Give all writes and locks up."""
         self.leave()  # in case the caller is interrupted before the plan runs
-        return commit.roll_back(self.core, self.txn)
+        return commit.roll_back(self.core, self.txn, self._retries)
 
     def leave(self) -> None:
         """Abandon it if it is still open. A commit under way keeps its heartbeats."""
-        self.txn.is_repeated = False  # nobody would use its place at the local latches if that commit loses
+        self._retries.keep_place(False)  # nobody would use its place at the local latches if that commit loses
         if self.is_open:
             self.abandon()
 
     def abandon(self) -> None:
         """Have the keeper give up its locks and old versions."""
-        self.txn.is_abandoned = True
+        self.txn.abandon()
 
     @property
     def is_open(self) -> bool:
         """False once it has ended."""
         return self.txn.phase is Phase.OPEN
-
-    @property
-    def may_be_committed(self) -> bool:
-        """True if its writes are applied, or may be."""
-        return bool(self.txn.writes) and self.txn.phase in (Phase.COMMITTING, Phase.COMMITTED, Phase.UNKNOWN)
 
 
 def _from_commit(ttl: Any) -> Expiry | None:

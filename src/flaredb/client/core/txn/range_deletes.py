@@ -14,12 +14,13 @@ from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.features import ask_features
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
-from flaredb.client.core.txn.locking import lock_keys
+from flaredb.client.core.txn.locking import every_key, lock_keys
 from flaredb.client.core.txn.range_locks import can_lock_ranges, protect
 from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, TxnState
+from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.view import ReadView
+from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES
 from flaredb.model.features import Feature
 from flaredb.txn.commands import RangeMode
 
@@ -33,7 +34,7 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadl
     if not NO_RANGES.outside(*wanted):
         return
     # Until the range proves small this is no read of the transaction: one that has read nothing never conflicts.
-    view = txn.view or ReadView(max(txn.start_ts, txn.for_update_ts) or (yield from core.timestamp(deadline_ms())))
+    view = txn.view or ReadView(txn.attempt.newest_ts or (yield from core.timestamp(deadline_ms())))
     began_ms = core.now_ms()
     cursor = _keys_of(txn, wanted, view)
     rows: list[Row] = []
@@ -47,16 +48,15 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadl
             yield from delete_range(core, txn, wanted, deadline_ms)
         return
     if txn.protects_scans and cursor.is_over:
-        txn.size_with(dict.fromkeys(key for key, _ in rows))  # what is too large takes no lock
-        before = txn.exclusive
+        txn.buffer.size_with(dict.fromkeys(key for key, _ in rows))  # what is too large takes no lock
+        before = txn.attempt.exclusive
         yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline_ms())
-        if txn.exclusive is not before and txn.view is None:  # its snapshot is to be taken under the lock
+        if txn.attempt.exclusive is not before and txn.view is None:  # its snapshot is to be taken under the lock
             yield from delete_range(core, txn, wanted, deadline_ms)
             return
-    if txn.view is None and txn.start_ts <= view.ts:
-        if not txn.start_ts:
-            txn.start_ts, txn.began_ms = view.ts, began_ms
-        txn.view = view
+    if txn.view is None and txn.attempt.start_ts <= view.ts:
+        txn.attempt.begin(view.ts, began_ms)
+        txn.fix_view(view)
         yield from keep_alive(core, txn)
     if txn.view is view:
         yield from _delete_keys(core, txn, wanted, cursor, rows, deadline_ms)
@@ -66,7 +66,7 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadl
 
 def _keys_of(txn: TxnState, wanted: Range, view: ReadView) -> reads.TxnCursor:
     cursor = reads.open_cursor(*wanted, None, False, True, txn.own_rows())
-    cursor.view, cursor.deleted = view, txn.deleted
+    cursor.view, cursor.deleted = view, txn.buffer.deleted
     return cursor
 
 
@@ -87,18 +87,17 @@ def _needs_keys(txn: TxnState, wanted: Range) -> bool:
 def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadline) -> Plan[bool]:
     """Result: False if a scan has begun meanwhile, so that the range must be deleted key by key after all."""
     own = dict.fromkeys(key for key, _ in txn.own_rows().between(*wanted))
-    own.update(dict.fromkeys(key for key in txn.checked if holds(wanted, key)))
-    if not txn.writes and not own:
+    own.update(dict.fromkeys(key for key in txn.buffer.checked if holds(wanted, key)))
+    if not txn.buffer.writes and not own:
         own[wanted[0] or b"\x00"] = None  # a commit needs a key, as its primary
-    txn.size_with(own)
+    txn.buffer.size_with(own)
     if txn.is_pessimistic:
         yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline_ms())
-        yield from lock_keys(core, txn, list(own), False, deadline_ms())
+        yield from lock_keys(core, txn, list(own), txn.was_read, deadline_ms())
     if _needs_keys(txn, wanted):
         return False
     txn.write_all(own)
-    txn.adds, txn.add_order = {key: add for key, add in txn.adds.items() if not holds(wanted, key)}, None
-    txn.deleted = txn.deleted.plus([wanted])
+    txn.buffer.delete_range(wanted)
     return True
 
 
@@ -108,23 +107,19 @@ def _delete_keys(
     """``rows``: those that the cursor has returned."""
     assert cursor.view is not None
     passed = ReadRange(*wanted, False, True, cursor.left_out, deleted=cursor.deleted)
-    keys = dict.fromkeys(txn.adds_between(*wanted))
+    keys = dict.fromkeys(txn.buffer.adds_between(*wanted))
     size_bytes = 0
     while rows:
         passed.digest.add(rows, passed.own_keys)
         keys.update(dict.fromkeys(key for key, _ in rows))
         size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
-        txn.check_size(size_bytes, rows[-1][0], "use the database's delete_range with in_batches=True")
+        txn.buffer.check_size(size_bytes, rows[-1][0], "use the database's delete_range with in_batches=True")
         rows = yield from reads.next_page(core, cursor, deadline_ms())
         txn.check_open()
     if txn.is_pessimistic:
-        txn.size_with(keys)  # what is too large takes no lock
+        txn.buffer.size_with(keys)  # what is too large takes no lock
+        yield from lock_keys(core, txn, list(keys), every_key, deadline_ms())
         txn.read_ranges.append(wanted)
-        try:
-            yield from lock_keys(core, txn, list(keys), False, deadline_ms())
-        except Exception:
-            txn.read_ranges.remove(wanted)
-            raise
     txn.write_all(keys)
     txn.note_scanned_locks(cursor.locks_met)
     if txn.reads is not None:

@@ -80,14 +80,14 @@ def protect(
     one, so that it cannot deadlock with others who do that; otherwise all but the first one at once.
     Errors: DeadlockError, LockTimeoutError and others.
     """
-    parts = (txn.shared if mode is RangeMode.SHARED else txn.exclusive).outside(*wanted)
+    attempt = txn.attempt
+    parts = (attempt.shared if mode is RangeMode.SHARED else attempt.exclusive).outside(*wanted)
     if not parts or wanted[1] == b"\x00" or not (yield from can_lock_ranges(core, parts[0][0], deadline_ms)):
         return
     phase = txn.phase
-    if not txn.start_ts:
+    if not attempt.start_ts:
         ts = yield from core.timestamp(deadline_ms)
-        if not txn.start_ts:  # another call of this transaction may have been quicker
-            txn.start_ts, txn.began_ms = ts, core.now_ms()
+        attempt.begin(ts, core.now_ms())
     if phase is not Phase.COMMITTING or txn.phase is not phase:
         txn.check_open()
     yield from keep_alive(core, txn)
@@ -105,33 +105,33 @@ def protect(
         if not (isinstance(error, RequestRefusedError) and is_denial(error)):
             yield from _release_if_late(core, txn)
             raise
-        if txn.range_primary is not None and txn.range_primary not in txn.shared:
-            txn.range_primary = None
+        if attempt.range_primary is not None and attempt.range_primary not in attempt.shared:
+            attempt.range_primary = None
     if txn.phase is not phase:
         yield from _release_if_late(core, txn)
         txn.check_open()
     if txn.view is None:
-        ts = yield from core.timestamp(deadline_ms)
-        txn.for_update_ts = max(txn.for_update_ts, ts)
+        attempt.advance((yield from core.timestamp(deadline_ms)))
 
 
 def _protect_part(
     core: TxnCore, txn: TxnState, part: Range, mode: RangeMode, phase: Phase, deadline_ms: int
 ) -> Plan[bytes]:
     """Like _lock_part. It leaves the rest out once the transaction is no longer in ``phase``."""
+    attempt = txn.attempt
 
     def make(low: bytes, high: bytes) -> LockRange:
-        txn.asked_ranges = txn.asked_ranges.plus([(low, high)])
-        if txn.range_primary is None or txn.range_primary not in txn.shared:
+        attempt.asked_ranges = attempt.asked_ranges.plus([(low, high)])
+        if attempt.range_primary is None or attempt.range_primary not in attempt.shared:
             # Hardly a key in use: the transaction's own lock on that would name another primary.
             fits = len(low) < core.options.key_size_bytes_max and holds((low, high), low + b"\x00")
-            txn.range_primary = low + b"\x00" if fits else low
+            attempt.range_primary = low + b"\x00" if fits else low
         return LockRange(
             [Mutation(Op.PESSIMISTIC_LOCK, low)],
-            txn.range_primary,
-            txn.start_ts,
-            txn.lock_ttl_ms + core.now_ms() - txn.began_ms,
-            max(txn.start_ts, txn.for_update_ts),
+            attempt.range_primary,
+            attempt.start_ts,
+            attempt.lock_ttl_ms + core.now_ms() - attempt.began_ms,
+            attempt.newest_ts,
             is_first_lock=False,  # it is placed before it waits for the holders of keys, so others may wait for it
             wait_timeout=wait_timeout(core, deadline_ms),
             end_key=high,
@@ -141,28 +141,28 @@ def _protect_part(
     if txn.phase is not phase:
         return part[1]
     end = yield from _lock_part(core, part, make, lambda _locks: None, deadline_ms)
-    txn.shared = txn.shared.plus([(part[0], end)])
+    attempt.shared = attempt.shared.plus([(part[0], end)])
     if mode is RangeMode.EXCLUSIVE:
-        txn.exclusive = txn.exclusive.plus([(part[0], end)])
+        attempt.exclusive = attempt.exclusive.plus([(part[0], end)])
     return end
 
 
 def _release_if_late(core: TxnCore, txn: TxnState) -> Plan[None]:
     """A request that waited in the store may have got its lock after the transaction has released the others."""
     if txn.phase not in (Phase.OPEN, Phase.COMMITTING):
-        yield Background(release_ranges(core, txn))
+        yield Background(release_ranges(core, txn.attempt))
 
 
 def protect_reading(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: int) -> Plan[None]:
     """Protect a range that a pessimistic, serializable transaction is about to read. Errors: those of protect."""
-    if len(txn.shared) < PROTECTED_MAX:
+    if len(txn.attempt.shared) < PROTECTED_MAX:
         yield from protect(core, txn, wanted, RangeMode.SHARED, deadline_ms)
 
 
 def protect_scan(core: TxnCore, txn: TxnState, cursor: reads.TxnCursor, deadline_ms: int) -> Plan[None]:
     """The same for a scan that has not begun. One with a limit first finds out how far it will get."""
-    whole = cursor.low, cursor.high
-    if len(txn.shared) >= PROTECTED_MAX or not txn.shared.outside(*whole):
+    attempt, whole = txn.attempt, (cursor.low, cursor.high)
+    if len(attempt.shared) >= PROTECTED_MAX or not attempt.shared.outside(*whole):
         return
     if cursor.limit is not None and (yield from can_lock_ranges(core, cursor.low, deadline_ms)):
         view = txn.view or ReadView((yield from core.timestamp(deadline_ms)))
@@ -171,8 +171,8 @@ def protect_scan(core: TxnCore, txn: TxnState, cursor: reads.TxnCursor, deadline
             yield from protect_reading(core, txn, needed, deadline_ms)
             if txn.view is not None or needed == whole:
                 return
-            view = ReadView(max(txn.start_ts, txn.for_update_ts))  # the snapshot that the scan will get
-            if not txn.shared.outside(*(yield from _extent(core, cursor, view, deadline_ms))):
+            view = ReadView(attempt.newest_ts)  # the snapshot that the scan will get
+            if not attempt.shared.outside(*(yield from _extent(core, cursor, view, deadline_ms))):
                 return
     yield from protect_reading(core, txn, whole, deadline_ms)
 
@@ -199,14 +199,15 @@ def prewrite_deletes(
     deadline_ms: int,
 ) -> Plan[None]:
     """Prewrite the transaction's range deletes in all regions at once. Errors: ConflictError; other ClientErrors."""
+    attempt = txn.attempt
 
     def make(low: bytes, high: bytes) -> LockRange:
         return LockRange(
             [Mutation(Op.PESSIMISTIC_LOCK, low)],
             primary,
-            txn.start_ts,
-            ttl_ms + core.now_ms() - txn.began_ms,
-            max(txn.start_ts, txn.for_update_ts),
+            attempt.start_ts,
+            ttl_ms + core.now_ms() - attempt.began_ms,
+            attempt.newest_ts,
             wait_timeout=-1,
             end_key=high,
             mode=RangeMode.DELETE,
@@ -214,16 +215,16 @@ def prewrite_deletes(
 
     lock = partial(_lock_part, core, make=make, on_locks=give_way, deadline_ms=deadline_ms)
     try:
-        yield from run_by_range(core, txn.deleted, lock, deadline_ms)
+        yield from run_by_range(core, txn.buffer.deleted, lock, deadline_ms)
     except NotSupportedError as error:  # the next attempt deletes key by key
         raise ConflictError(f"{error}: {AGAIN}") from error
 
 
 def finish_deletes(core: TxnCore, txn: TxnState, commit_ts: int) -> Plan[None]:
     """Commit the range deletes of a transaction that has ended, or with 0 roll them back. For the background."""
-    deadline_ms, command = core.now_ms() + CLEANUP_MS, ResolveLock({txn.start_ts: commit_ts}, [])
+    deadline_ms, command = core.now_ms() + CLEANUP_MS, ResolveLock({txn.attempt.start_ts: commit_ts}, [])
 
     def finish(part: Range) -> Plan[bytes]:
         return (yield from ask_first_region(core, part, lambda _low, _high: command, deadline_ms))[1]
 
-    return run_by_range(core, txn.deleted, finish, deadline_ms)
+    return run_by_range(core, txn.buffer.deleted, finish, deadline_ms)

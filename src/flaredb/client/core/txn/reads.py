@@ -15,13 +15,13 @@ from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAGE, Cursor, PageRequest, advance, resize
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.adds import ScannedAdds
+from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
 from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
-from flaredb.client.core.txn.state import HeldLock
 from flaredb.client.core.txn.view import ReadView
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import Region

@@ -40,6 +40,8 @@ class TxnCore(Core):
     default_call_ms_max = 30_000  # run_transaction
     small_range_keys = 256
     """A range with more keys is deleted as a whole. That leaves its stores a tombstone to keep in memory."""
+    has_lone_writes = True
+    """False: single puts and deletes take no shortcut. The simulator tries both."""
 
     def __init__(self, core: Core) -> None:
         """``core`` is the same client's core for raw calls."""
@@ -84,11 +86,6 @@ class TxnCore(Core):
     def forget_outcome(self, start_ts: int) -> None:
         """Let the next question about a transaction go to its primary."""
         self._finished.pop(start_ts, None)
-
-    def unlatch(self, txn: TxnState) -> None:
-        """Give up the transaction's place at the local latches, if it has one."""
-        if txn.place is not None and self.latches is not None:
-            self.latches.leave(txn.place)
 
     def timestamp(self, deadline_ms: int) -> Plan[int]:
         """Get a new timestamp from PD. Errors: TimeoutError, ConnectionError."""

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 from flaredb.client.core.steps import Background, Plan
+from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range
 from flaredb.client.core.txn.locks import CLEANUP_MS
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_first_region, ask_region, run_by_range, run_by_region
-from flaredb.client.core.txn.state import TxnState
 from flaredb.txn.answers import PessimisticRollbackAnswer
 from flaredb.txn.commands import MAX_TS, PessimisticRollback
 
 
 def release(
-    core: TxnCore, txn: TxnState, keys: list[bytes], is_final: bool = False, deadline_ms: int = 0
+    core: TxnCore, attempt: Attempt, keys: list[bytes], is_final: bool = False, deadline_ms: int = 0
 ) -> Plan[None]:
     """Remove pessimistic locks. Without a deadline it is for the background, and goes on for CLEANUP_MS at most.
 
     ``is_final``: the transaction will not lock these keys again, so that a late request can do no harm.
     """
-    return _release(core, txn.start_ts, MAX_TS if is_final else txn.for_update_ts, keys, deadline_ms)
+    return _release(core, attempt.start_ts, MAX_TS if is_final else attempt.for_update_ts, keys, deadline_ms)
 
 
 def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes], deadline_ms: int) -> Plan[None]:
@@ -32,9 +32,9 @@ def _release(core: TxnCore, start_ts: int, for_update_ts: int, keys: list[bytes]
         yield from run_by_region(core, [(key,) for key in sorted(set(keys))], ask, deadline_ms)
 
 
-def release_ranges(core: TxnCore, txn: TxnState, left_out: KeyRanges = NO_RANGES) -> Plan[None]:
+def release_ranges(core: TxnCore, attempt: Attempt, left_out: KeyRanges = NO_RANGES) -> Plan[None]:
     """Remove the locks by which a transaction that has ended protected ranges. For the background."""
-    start_ts, deadline_ms = txn.start_ts, core.now_ms() + CLEANUP_MS
+    start_ts, deadline_ms = attempt.start_ts, core.now_ms() + CLEANUP_MS
 
     def make(low: bytes, _high: bytes) -> PessimisticRollback:
         return PessimisticRollback(start_ts, MAX_TS, [low[: core.options.key_size_bytes_max] or b"\x00"])
@@ -42,10 +42,16 @@ def release_ranges(core: TxnCore, txn: TxnState, left_out: KeyRanges = NO_RANGES
     def ask(part: Range) -> Plan[bytes]:
         return (yield from ask_first_region(core, part, make, deadline_ms))[1]
 
-    return run_by_range(core, [part for each in txn.asked_ranges for part in left_out.outside(*each)], ask, deadline_ms)
+    return run_by_range(
+        core, [part for each in attempt.asked_ranges for part in left_out.outside(*each)], ask, deadline_ms
+    )
 
 
-def release_all(core: TxnCore, txn: TxnState) -> list[Background]:
+def release_all(core: TxnCore, attempt: Attempt) -> list[Background]:
     """The steps that remove all locks of a transaction that has prewritten no key."""
-    plans = [release(core, txn, [*txn.locks, *txn.asked], is_final=True)] if txn.locks or txn.asked else []
-    return [Background(plan) for plan in plans + ([release_ranges(core, txn)] if txn.asked_ranges else [])]
+    plans = (
+        [release(core, attempt, [*attempt.locks, *attempt.asked], is_final=True)]
+        if attempt.locks or attempt.asked
+        else []
+    )
+    return [Background(plan) for plan in plans + ([release_ranges(core, attempt)] if attempt.asked_ranges else [])]

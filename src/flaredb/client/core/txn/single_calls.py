@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from flaredb.client.core.errors import ClientError, TransactionError
+from flaredb.client.core.errors import ClientError
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import (
     check_deleted_range,
@@ -18,15 +18,19 @@ from flaredb.client.core.limits import (
 from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import Cursor
-from flaredb.client.core.steps import AnyOf, Background, Group, Plan, T
-from flaredb.client.core.txn import commit, reads, tallies
+from flaredb.client.core.steps import Background, Plan, T, shielded
+from flaredb.client.core.txn import commit, protocol, reads, tallies
 from flaredb.client.core.txn.adds import Summing, decimal_sum
+from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, ask_features
+from flaredb.client.core.txn.key_ranges import NO_RANGES
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.outside_writes import OutsideWrites, enclosing
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.repeats import Repeats
-from flaredb.client.core.txn.state import PAIR_OVERHEAD_BYTES, TxnState
+from flaredb.client.core.txn.retries import RetryPolicy
+from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.view import ReadView
+from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
 from flaredb.model.features import Feature
 from flaredb.model.modify import Action
 from flaredb.txn.answers import GetAnswer
@@ -200,45 +204,48 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
 def put(core: TxnCore, key: Any, value: Any, timeout: float | None) -> Plan[None]:
     """Write a pair."""
     mutation = Mutation(Op.PUT, *check_pair(key, value, core.options))
-    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options))
+    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options), enclosing.get())
 
 
 def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan[None]:
     """Remove a key."""
     mutation = Mutation(Op.DELETE, check_key(key, core.options))
-    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options))
+    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options), enclosing.get())
 
 
-def _write(core: TxnCore, mutation: Mutation, deadline_ms: int) -> Plan[None]:
+def _write(core: TxnCore, mutation: Mutation, deadline_ms: int, outside: OutsideWrites | None) -> Plan[None]:
     """Commit one key by one request. If that does not succeed at once, the general commit takes over."""
-    key, tried_ts = mutation.key, 0
+    key, options, attempt = mutation.key, core.options, None
     size_bytes = len(key) + len(mutation.value) + PAIR_OVERHEAD_BYTES
-    if core.options.one_phase_commit and size_bytes < min(commit.LARGE_BYTES, core.options.transaction_bytes_max):
+    is_small = size_bytes < min(protocol.LARGE_BYTES, options.transaction_bytes_max)
+    if is_small and options.one_phase_commit and core.has_lone_writes:
         ts = yield from core.timestamp(deadline_ms)
-        command = Prewrite([mutation], key, ts, commit.TTL_MS_MIN, 1, ts + 1, try_one_pc=True)
-        history = History(core.now_ms())
+        command = Prewrite([mutation], key, ts, protocol.TTL_MS_MIN, 1, ts + 1, try_one_pc=True)
+        history = History(began_ms := core.now_ms())
+        answer = failure = None
         try:
             answer = yield from core.call_with_retry(key, lambda _region: command, deadline_ms, history=history)
         except AnswerTooLarge:
-            answer = None
+            pass
         except ClientError as error:
-            if history.has(*commit.MAYBE_DONE):
-                raise commit.undetermined(ts, key, error) from error
-            raise
+            failure = error
         if answer is not None and answer.one_pc_commit_ts:
+            if outside is not None:
+                outside.note(core, [key], NO_RANGES, answer.one_pc_commit_ts)
             return
-        if history.has(*commit.MAYBE_DONE) or (answer is not None and not answer.errors):
-            tried_ts = ts
-    operations = TxnOperations(core, False, None, deadline_ms)
-    operations.txn.write(key, mutation.value if mutation.op == Op.PUT else None)
-    operations.txn.tried_ts = tried_ts
-    yield from operations.commit()
+        if history.has(*protocol.MAYBE_DONE) or (answer is not None and not answer.errors):
+            attempt = Attempt(start_ts=ts, began_ms=began_ms, commit_key=key, prewritten={key}, is_unanswered=True)
+        if failure is not None:
+            raise failure if attempt is None else attempt.error_for(failure)
+    txn = TxnState(WriteBuffer(options), False, 0, attempt=attempt or Attempt(), id=f"{core.rng.getrandbits(64):016x}")
+    txn.write(key, mutation.value if mutation.op == Op.PUT else None)
+    yield from commit.commit_writes(core, txn, RetryPolicy(outside), False, deadline_ms)
 
 
-def once(core: TxnCore, call: Call[T], timeout: float | None) -> Plan[T]:
+def once(core: TxnCore, call: Call[T], timeout: float | None, retries: RetryPolicy | None = None) -> Plan[T]:
     """Run a call that only reads or only writes. Its commit repeats what conflicts."""
     until_ms = core.now_ms() + check_timeout(timeout, core.options)
-    operations = TxnOperations(core, False, timeout, until_ms)
+    operations = TxnOperations(core, False, timeout, until_ms, retries=retries)
     return _attempt(operations, call(operations))
 
 
@@ -247,32 +254,30 @@ def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bo
 
     ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
     """
-    repeats = Repeats(core, core.now_ms() + check_timeout(timeout, core.options))
+    retries = RetryPolicy(enclosing.get(), then_locks)
+    retries.start(core, core.now_ms() + check_timeout(timeout, core.options))
 
-    last: TxnState | None = None
-
-    def attempt(is_pessimistic: bool) -> Plan[T]:
-        nonlocal last
-        operations = TxnOperations(core, is_pessimistic, timeout, repeats.until_ms, is_serializable=True)
-        last, plan = operations.txn, call(operations)
-        last.lock_ttl_ms = commit.TTL_MS_MIN  # if the caller dies, others wait for less than their timeout
-        return _attempt(operations, in_turn(last, plan) if repeats.needs_turn and not then_locks else plan)
+    def begin() -> tuple[TxnState, Plan[T]]:
+        operations = TxnOperations(core, retries.is_pessimistic, timeout, retries.until_ms, None, True, retries)
+        txn, plan = operations.txn, call(operations)
+        txn.attempt.limit_locks(protocol.TTL_MS_MIN)  # if the caller dies, others wait for less than their timeout
+        if txn.is_pessimistic:  # or others would have to wait until the locks of a caller who gives up expire
+            return txn, shielded(_attempt(operations, plan))
+        return txn, _attempt(operations, in_turn(txn, plan) if retries.needs_turn else plan)
 
     def in_turn(txn: TxnState, plan: Plan[T]) -> Plan[T]:
-        yield from repeats.take_turn(txn)
+        yield from retries.take_turn(core, txn)
         return (yield from plan)
 
-    def attempts(plan: Plan[T]) -> Plan[T]:
+    def attempts(txn: TxnState, plan: Plan[T]) -> Plan[T]:
         while True:
             try:
                 return (yield from plan)
-            except TransactionError as error:
-                yield from repeats.pause(error, last)
             except ClientError as error:
-                raise repeats.explain(error) from error.__cause__
-            plan = _to_its_end(attempt(True)) if then_locks else attempt(False)
+                yield from retries.pause(core, txn, retries.check_rerun(txn, error))
+            txn, plan = begin()
 
-    return attempts(attempt(False))
+    return attempts(*begin())
 
 
 def _attempt(operations: TxnOperations, plan: Plan[T]) -> Plan[T]:
@@ -286,16 +291,6 @@ def _attempt(operations: TxnOperations, plan: Plan[T]) -> Plan[T]:
         return result
     finally:
         operations.abandon()
-
-
-def _to_its_end(plan: Plan[T]) -> Plan[T]:
-    """Run a plan that goes on if the caller gives up, because others would have to wait until its locks expire."""
-    group = Group()
-    yield AnyOf(group, (plan,))
-    outcome: T | Exception = group.ended[0]
-    if isinstance(outcome, Exception):
-        raise outcome
-    return outcome
 
 
 class _Scanning:
@@ -335,16 +330,16 @@ class _BatchedDelete:
 
     def plans(self) -> Iterator[Plan[None]]:
         while self._keys or not self._scanning.cursor.is_over:
-            yield self._step()
+            yield self._step(RetryPolicy(enclosing.get()))
 
-    def _step(self) -> Plan[None]:
+    def _step(self, retries: RetryPolicy) -> Plan[None]:
         try:
             if not self._keys:
                 self._keys = [key for key, _ in (yield from self._scanning.page())]
                 return
             fitting = self._core.options.transaction_bytes_max // (max(map(len, self._keys)) + PAIR_OVERHEAD_BYTES)
             batch = self._keys[: max(1, min(BATCH_KEYS, fitting))]
-            yield from once(self._core, lambda txn: txn.delete_many(batch), self._timeout)
+            yield from once(self._core, lambda txn: txn.delete_many(batch), self._timeout, retries)
         except ClientError as error:
             self._scanning.close()
             error.args = (f"{error}; stopped after {self._deleted:,} keys: delete the range again",)

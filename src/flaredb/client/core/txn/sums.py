@@ -2,6 +2,8 @@
 
 These locks bring the newest values, and the sums are written as ordinary puts. All other keys are locked first, and the
 counters in key order. So a commit that holds a counter waits for nothing but later counters.
+
+A counter that the transaction has also read is an ordinary write: it must be unchanged since the snapshot.
 """
 
 from __future__ import annotations
@@ -9,10 +11,12 @@ from __future__ import annotations
 from flaredb.client.core.batches import cut
 from flaredb.client.core.errors import DeadlockError
 from flaredb.client.core.steps import Plan, Wait
+from flaredb.client.core.txn.attempt import Attempt, Sum
+from flaredb.client.core.txn.expiry import expiry_read
 from flaredb.client.core.txn.keeping import beat_soon
-from flaredb.client.core.txn.locking import lock_keys
+from flaredb.client.core.txn.key_ranges import NO_RANGES
+from flaredb.client.core.txn.locking import Check, lock_keys, unlock_keys
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.releasing import release
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.view import Expiry
 from flaredb.txn.times import physical_ms
@@ -21,39 +25,32 @@ EXPIRING_MS = 100
 """A commit lets a counter expire first that has no longer than this to live."""
 
 
-def write_sums(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
-    """Lock the counters, and write their new values. Pre: the other keys of the commit are locked.
+def compute_sums(core: TxnCore, txn: TxnState, counters: list[bytes], deadline_ms: int) -> Plan[None]:
+    """Lock the counters, and give the attempt their new values. Pre: the other keys of the commit are locked.
 
     Errors: RequestRefusedError for a value that is no counter, or an overflow; those of lock_keys.
     """
-    # A counter that was read is left to the validation, so that its lock waits like the others.
-    txn.read_keys, txn.read_ranges = set(), []
-    if txn.reads is not None:
-        txn.reads.required.update(key for key in txn.adds if key in txn.reads.keys and key not in txn.locks)
-    yield from _lock_in_order(core, txn, sorted(key for key in txn.adds if key not in txn.locks), deadline_ms)
-    now_ms = yield from _time_for_expiry(core, txn, deadline_ms)
-    for key, add in txn.adds.items():
-        held = txn.locks[key]
-        value, expiry = held.value, None
+    attempt, read = txn.attempt, _read_among(txn, counters)
+    unlocked = [key for key in counters if key not in attempt.locks]
+    yield from _lock_in_order(core, txn, unlocked, read.__contains__, deadline_ms)
+    now_ms = yield from _time_for_expiry(core, attempt, counters, deadline_ms)
+    for key in counters:
+        held, add = attempt.locks[key], txn.buffer.adds[key]
+        value, expiry, valid_until_ms = held.value, None, held.expires_ms
         if held.expires_ms > now_ms:
             expiry = Expiry(held.expires_ms, is_from_commit=False)
-            txn.relies_on.setdefault(key, held.expires_ms)
         elif held.expires_ms or value is None:
-            value, expiry = None, add.expiry
-        txn.writes[key] = add.to(key, value)
-        if expiry is not None:
-            txn.expiries[key] = expiry
+            value, expiry, valid_until_ms = None, add.expiry, expiry_read(txn, key) if key in read else 0
+        attempt.sums[key] = Sum(add.to(key, value), expiry, valid_until_ms)
 
 
-def forget_sums(txn: TxnState) -> None:
-    """Undo write_sums, before another attempt of a commit that depends on no read."""
-    for key in txn.adds:
-        txn.writes.pop(key, None)
-        txn.expiries.pop(key, None)
-        txn.relies_on.pop(key, None)
+def _read_among(txn: TxnState, counters: list[bytes]) -> set[bytes]:
+    """The counters that it has read. The scans of a serializable transaction are left to their validation."""
+    scanned, noted = NO_RANGES.plus(txn.scanned), () if txn.reads is None else txn.reads.keys
+    return {key for key in counters if key in txn.read_keys or key in noted or key in scanned}
 
 
-def _lock_in_order(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms: int) -> Plan[None]:
+def _lock_in_order(core: TxnCore, txn: TxnState, keys: list[bytes], check: Check, deadline_ms: int) -> Plan[None]:
     """Lock one region's counters after the other's.
 
     A transaction that had locked a counter before its commit can still close a circle. Then this one gives its counters
@@ -65,31 +62,25 @@ def _lock_in_order(core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms:
             parts = (yield from cut(core, [(key,) for key in keys[1:]], deadline_ms)) if keys[1:] else []
             for part in [[(key,) for key in keys[:1]], *parts]:
                 asked += [key for (key,) in part]
-                if txn.locks:
+                if txn.attempt.locks:
                     beat_soon(core, txn)
-                yield from lock_keys(core, txn, [key for (key,) in part], False, deadline_ms)
+                yield from lock_keys(core, txn, [key for (key,) in part], check, deadline_ms)
             return
         except DeadlockError as error:
             if len(asked) == 1:
                 raise
             first = error.key if error.key in asked[1:] else asked[-1]
-        for key in asked:
-            txn.drop_lock(key)
-        if not txn.locks:
-            txn.primary = None
-        txn.asked.update(asked)
-        yield from release(core, txn, asked, deadline_ms=deadline_ms)
-        txn.asked.difference_update(asked)
+        yield from unlock_keys(core, txn, asked, deadline_ms)
         keys = [first, *sorted(key for key in keys if key != first)]
 
 
-def _time_for_expiry(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[int]:
+def _time_for_expiry(core: TxnCore, attempt: Attempt, counters: list[bytes], deadline_ms: int) -> Plan[int]:
     """Result: the time by which to judge whether counters have expired; 0 if none expires.
 
     No lock keeps a value from expiring, and a sum that had expired at its own commit would lose the add. Nor may a
     counter restart before its time, so ``for_update_ts``, above which the commit lies, moves up to that time.
     """
-    times = [expires_ms for key in txn.adds if (expires_ms := txn.locks[key].expires_ms)]
+    times = [expires_ms for key in counters if (expires_ms := attempt.locks[key].expires_ms)]
     if not times:
         return 0
     now_ts = yield from core.timestamp(deadline_ms)
@@ -98,5 +89,5 @@ def _time_for_expiry(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[int
     if last_ms > now_ms:
         yield Wait(last_ms - now_ms + 1)
         now_ts = yield from core.timestamp(deadline_ms)
-    txn.for_update_ts = max(txn.for_update_ts, now_ts)
+    attempt.advance(now_ts)
     return physical_ms(now_ts)

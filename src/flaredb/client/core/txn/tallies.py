@@ -12,12 +12,13 @@ from flaredb.client.core.results import RangeSize
 from flaredb.client.core.scans import PageRequest, advance
 from flaredb.client.core.steps import Plan, Together
 from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.features import ask_features, has_feature
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import OwnRows
 from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import TxnCore, cut_range
-from flaredb.client.core.txn.state import HeldLock, TxnState
+from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
 from flaredb.model.region import Region
@@ -39,10 +40,10 @@ def count(
 ) -> Plan[int]:
     """The keys of [low, high) as the transaction sees them. Only a count that succeeds is one of its reads."""
     own = txn.own_rows()
-    if txn.adds and (adds := txn.adds_between(low, high)):  # these keys exist, whatever the snapshot has
+    if txn.buffer.adds and (adds := txn.buffer.adds_between(low, high)):  # these keys exist, whatever the snapshot has
         own = OwnRows.of(dict(own.between(low, high, with_deleted=True)) | dict.fromkeys(adds, b""), 0)
     others = {}
-    for part in txn.deleted.outside(low, high):
+    for part in txn.buffer.deleted.outside(low, high):
         others[part] = yield from count_others(core, view, *part, own, deadline_ms)
     entries = list(own.between(low, high))
     locks = [(key, entry) for key, entry in entries if isinstance(entry, HeldLock)]

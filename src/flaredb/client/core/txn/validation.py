@@ -45,25 +45,28 @@ def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Pla
     Each lock has read the newest value of its own moment. Earlier ones may have lapsed since, and no prewrite finds
     that out. Errors: ConflictError; other ClientErrors.
     """
-    ts = txn.for_update_ts
+    ts = txn.attempt.for_update_ts
     if txn.reads is not None and txn.reads.required:  # a recipe's condition is about the present
         ts = yield from core.timestamp(deadline_ms)
-    earlier = [key for key, lock in txn.locks.items() if lock.for_update_ts < ts]
+    earlier = [key for key, lock in txn.attempt.locks.items() if lock.for_update_ts < ts]
     view = _view_at(txn, ts)
     found = yield from reads.get_many(core, view, earlier, deadline_ms)
     for key in earlier:
-        if (found.get(key), view.expiries.get(key, 0)) != (txn.locks[key].value, txn.locks[key].expires_ms):
+        if (found.get(key), view.expiries.get(key, 0)) != (
+            txn.attempt.locks[key].value,
+            txn.attempt.locks[key].expires_ms,
+        ):
             raise ConflictError(
                 f"key {shown(key)} has changed since this transaction locked it, because the lock or the value has "
                 f"expired: {AGAIN}",
                 key=key,
             )
-    if needs_validation(txn, txn.locks):
-        yield from validate(core, txn, txn.locks, ts, deadline_ms)
+    if needs_validation(txn, txn.attempt.locks):
+        yield from validate(core, txn, txn.attempt.locks, ts, deadline_ms)
 
 
 def _view_at(txn: TxnState, ts: int) -> ReadView:
-    return ReadView(ts, SeenTxns(holder_ts=txn.start_ts, resolved={txn.start_ts}))
+    return ReadView(ts, SeenTxns(holder_ts=txn.attempt.start_ts, resolved={txn.attempt.start_ts}))
 
 
 def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline_ms: int) -> Plan[None]:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.keeping import SHORT_MS, keep_alive
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.write_buffer import WriteBuffer
 
 UNUSED_MS = 3_600_000
 """A watch that nobody has asked for this long keeps no versions any more."""
@@ -22,9 +24,12 @@ class WatchBarrier:
         """Have the versions kept that reads from ``ts`` on need. ``is_old``: they may be about to be removed."""
         core, reader = self._core, self._reader
         if reader is None:
-            reader = self._reader = TxnState(core.options, False, 0, id=f"watch-{core.rng.getrandbits(64):016x}")
-            reader.began_ms = core.now_ms() - (SHORT_MS if is_old else 0)
-        reader.start_ts = max(ts, 1) + 1  # the barrier is just below
+            name = f"watch-{core.rng.getrandbits(64):016x}"
+            reader = self._reader = TxnState(WriteBuffer(core.options), False, 0, id=name)
+            began_ms = core.now_ms() - (SHORT_MS if is_old else 0)
+        else:
+            began_ms = reader.began_ms
+        reader.attempt = Attempt(start_ts=max(ts, 1) + 1, began_ms=began_ms)  # the barrier is just below
         reader.kept_until_ms = core.now_ms() + UNUSED_MS
         yield from keep_alive(core, reader)
 
@@ -32,4 +37,4 @@ class WatchBarrier:
         """Let the versions go. Safe in any thread."""
         reader, self._reader = self._reader, None
         if reader is not None:
-            reader.is_abandoned = True
+            reader.abandon()

@@ -1,0 +1,162 @@
+"""One attempt to commit a transaction: its timestamps, its locks, its sums, and how far its commit has got.
+
+The stores know an attempt by its ``start_ts``. Nothing in it is ever reset: a retry makes a new one, and the plans that
+still clean up after the old one keep that. What the caller is told follows from the attempt alone (``error_for``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from msgspec import Struct, field
+
+from flaredb.client.core.errors import UndeterminedError, shown
+from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
+from flaredb.client.core.txn.view import Expiry
+
+LOCK_TTL_MS = 20_000
+"""How long the locks of a pessimistic transaction outlive its client."""
+
+
+class HeldLock(Struct):
+    """A pessimistic lock that an attempt holds."""
+
+    for_update_ts: int
+    value: bytes | None = None
+    """The newest value when the key was locked; meaningful if ``has_value``."""
+
+    has_value: bool = False
+    expires_ms: int = 0
+    """Unix time at which that value expires; 0: never."""
+
+    is_read: bool = False
+    """The caller has seen that value."""
+
+
+class Sum(NamedTuple):
+    """What an attempt writes to a counter."""
+
+    value: bytes
+    expiry: Expiry | None
+    valid_until_ms: int
+    """Unix time at which the value expires that the sum, or a read of the counter, rests on; 0: never."""
+
+
+class Attempt(Struct, eq=False):
+    """All that a transaction has done in the cluster under one ``start_ts``."""
+
+    lock_ttl_ms: int = LOCK_TTL_MS
+    """How long its pessimistic locks last without a heartbeat."""
+
+    start_ts: int = 0
+    """0 until it first reads, locks or prewrites."""
+
+    began_ms: int = 0
+    for_update_ts: int = 0
+    """The newest timestamp of its pessimistic locks."""
+
+    # ------------------------------------------------ locks on keys (locking.py)
+
+    locks: dict[bytes, HeldLock] = field(default_factory=dict)
+    asked: set[bytes] = field(default_factory=set)
+    """Keys whose lock was asked for without an answer yet. If the caller gave up, they may be locked."""
+
+    primary: bytes | None = None
+    """The key whose lock tells others whether the attempt lives; None while it needs no heartbeats."""
+
+    sums: dict[bytes, Sum] = field(default_factory=dict)
+    """The new values of the counters that it has locked (sums.py)."""
+
+    # ------------------------------------------------ locks on ranges (range_locks.py)
+
+    shared: KeyRanges = NO_RANGES
+    """The ranges that it protects from other writers."""
+
+    exclusive: KeyRanges = NO_RANGES
+    """Those of them that no other transaction may protect too."""
+
+    asked_ranges: KeyRanges = NO_RANGES
+    """All ranges that it may have locked in order to protect them."""
+
+    range_primary: bytes | None = None
+    """Like ``primary``, for these locks. It is a key in the first range."""
+
+    # ------------------------------------------------ the commit (protocol.py)
+
+    commit_key: bytes | None = None
+    """The primary that its prewrites name; None before they begin."""
+
+    prewritten: set[bytes] = field(default_factory=set)
+    """Keys that are prewritten, or may be."""
+
+    async_keys: int = 0
+    """Once so many keys are prewritten, it is committed; 0: it is no async commit, or a server has declined that."""
+
+    is_unanswered: bool = False
+    """A request that commits it by itself has got no response."""
+
+    is_refused: bool = False
+    """A server has answered that it is not committed and never can be."""
+
+    commit_ts: int = 0
+    """Other than 0: it is known to be committed."""
+
+    def begin(self, ts: int, now_ms: int) -> None:
+        """Take a timestamp as ``start_ts``, unless another call of the transaction was quicker."""
+        if not self.start_ts:
+            self.start_ts, self.began_ms = ts, now_ms
+
+    def advance(self, ts: int) -> None:
+        """Let later locks, the commit, and a snapshot that is not taken yet come after ``ts``."""
+        self.for_update_ts = max(self.newest_ts, ts)
+
+    def limit_locks(self, ttl_ms: int) -> None:
+        """Let the locks that it takes from now on last only so long."""
+        self.lock_ttl_ms = ttl_ms
+
+    @property
+    def newest_ts(self) -> int:
+        """The largest of its timestamps so far."""
+        return max(self.start_ts, self.for_update_ts)
+
+    @property
+    def primaries(self) -> list[bytes]:
+        """The keys whose locks need heartbeats."""
+        return [key for key in (self.primary, self.range_primary) if key is not None]
+
+    def begin_prewrite(self, primary: bytes, async_keys: int = 0, needs_heartbeats: bool = False) -> None:
+        """Note that the first phase begins."""
+        self.commit_key, self.async_keys = primary, async_keys
+        if needs_heartbeats:
+            self.primary = primary
+
+    def note_prewrite(self, keys: Iterable[bytes], may_have_committed: bool = False) -> None:
+        """Note a prewrite that was carried out, or may be."""
+        self.prewritten.update(keys)
+        self.is_unanswered |= may_have_committed
+
+    @property
+    def may_be_committed(self) -> bool:
+        """False only if it is certain that nobody will ever find it committed (txn/fate.py).
+
+        Pre: none of its requests is under way.
+        """
+        if self.commit_ts or self.is_refused:
+            return bool(self.commit_ts)
+        return self.is_unanswered or 0 < self.async_keys == len(self.prewritten)
+
+    def error_for(self, cause: Exception) -> Exception:
+        """What to tell the caller if ``cause`` has stopped the attempt. Only UndeterminedError allows for a commit."""
+        if self.commit_key is None or not self.may_be_committed:
+            return cause
+        error = UndeterminedError(
+            f"the outcome of the transaction that began at {self.start_ts} is unknown, because its commit got no "
+            f"response: either all of its writes are applied or none. Read one of its keys, such as "
+            f"{shown(self.commit_key)}, to find out ({cause})",
+            key=self.commit_key,
+            region_id=getattr(cause, "region_id", 0),
+            history=getattr(cause, "history", ""),
+        )
+        error.__cause__ = cause
+        return error

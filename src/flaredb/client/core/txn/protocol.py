@@ -1,0 +1,434 @@
+"""The requests by which one attempt commits, in one or two phases.
+
+1. Prewrite locks every key, with its new value, in all regions at once. One key is the *primary*.
+2. The transaction is committed as soon as the primary's lock has become a value. The other keys follow in the
+   background; a client that meets one of their locks before that asks the primary.
+
+Two forms save round trips. If one request has all keys, the server commits them at once (one-phase commit). A small
+transaction is committed as soon as all of its keys are locked (asynchronous commit): the primary's lock lists the
+others, and the servers have chosen the commit timestamp.
+
+A serializable transaction that has read keys which it does not lock takes both phases, and validates its reads between.
+
+So does one that deletes whole ranges: it prewrites them in each of their regions (range_locks.py).
+
+A ttl counts from the commit, but the prewrite has to name a time. A commit that comes much later than that time assumed
+also takes both phases, and between them prewrites those keys again, with times that count from its timestamp.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterable
+from functools import partial
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from flaredb.client.core.batches import cut
+from flaredb.client.core.errors import ConflictError, TimeoutError, shown
+from flaredb.client.core.history import History
+from flaredb.client.core.limits import ClientOptions, value_too_large
+from flaredb.client.core.retry import AnswerTooLarge, Moved
+from flaredb.client.core.steps import AnyOf, Background, Group, Plan
+from flaredb.client.core.txn.attempt import LOCK_TTL_MS, Attempt
+from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
+from flaredb.client.core.txn.keeping import keep_alive, prolong
+from flaredb.client.core.txn.key_errors import (
+    AGAIN,
+    caused_by,
+    error_of,
+    rolled_back,
+)
+from flaredb.client.core.txn.key_ranges import NO_RANGES
+from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
+from flaredb.client.core.txn.range_locks import finish_deletes, prewrite_deletes
+from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_together
+from flaredb.client.core.txn.releasing import release_all, release_ranges
+from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.validation import needs_validation, validate
+from flaredb.client.core.txn.view import Expiry
+from flaredb.model.errors import DENIED
+from flaredb.model.limits import MIB
+from flaredb.model.outcomes import Cause
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.txn.answers import (
+    Abort,
+    CommitTsExpired,
+    Locked,
+    LockInfo,
+    LockNotFound,
+    RollbackAnswer,
+    TxnKeyError,
+    WriteConflict,
+)
+from flaredb.txn.commands import (
+    MAX_TS,
+    BatchRollback,
+    CheckTxnStatus,
+    Commit,
+    Mutation,
+    Op,
+    PessimisticAction,
+    Prewrite,
+)
+from flaredb.txn.times import is_expired
+
+TTL_MS_MIN = 3_000
+"""How long the locks of a small optimistic transaction outlive its client. They exist for the commit only."""
+
+LARGE_BYTES = MIB
+"""From this size on the commit may take long, so that its locks get heartbeats."""
+
+AWAITED_DELETES = 64
+"""A commit waits until the locks of so many deletes are gone, because the next scan would have to pass them all."""
+
+ASYNC_KEYS_MAX = 256
+ASYNC_KEY_BYTES_MAX = 4_096
+"""Of an asynchronous commit, whose primary lock lists all other keys."""
+
+WINDOW_MS = 2_000
+"""Servers may choose a commit timestamp so far ahead of the present; otherwise the client asks PD for one."""
+
+NO_CHOICE_TS = 1
+"""As a limit of that choice, it makes servers decline."""
+
+WAITING_LEFT_MS = 400
+"""With less time left a store may not let a prewrite wait for a lock: the outcome would be unknown at the deadline."""
+
+MAYBE_DONE = (Cause.ANSWER_LOST, Cause.UNDETERMINED_RESULT, Cause.STALE_COMMAND)
+"""Failures after which a request may have been carried out, or may still be."""
+
+
+class Protocol(NamedTuple):
+    """How an attempt commits. Without a shortcut, or if a server declines it, it takes both phases."""
+
+    tries_one_phase: bool = False
+    """If one request turns out to hold all keys."""
+
+    is_async: bool = False
+    validates: bool = False
+    """Its reads are checked at the commit timestamp."""
+
+
+def choose_protocol(options: ClientOptions, keys: Collection[bytes], deletes_ranges: bool, validates: bool) -> Protocol:
+    """The quickest way to commit these keys."""
+    if validates or deletes_ranges:
+        return Protocol(validates=validates)
+    is_small = len(keys) <= ASYNC_KEYS_MAX and sum(map(len, keys)) <= ASYNC_KEY_BYTES_MAX
+    return Protocol(options.one_phase_commit, options.async_commit and is_small)
+
+
+class _Job(Struct):
+    """What the requests of one attempt are made of. ``mutations`` are those of all keys, in ascending order."""
+
+    txn: TxnState
+    attempt: Attempt
+    mutations: dict[bytes, Mutation]
+    expiries: dict[bytes, Expiry]
+    primary: bytes
+    protocol: Protocol
+    deadline_ms: int
+    min_commit_ts: int = 0
+    """0: readers cannot push the commit to a later timestamp, and wait for its locks."""
+
+    max_commit_ts: int = 0
+    """For the servers' choice; 0: they choose none."""
+
+    timely_ts: int = MAX_TS
+    """The last commit timestamp for which the mutations' times of expiry are good."""
+
+    timely_ms: float = math.inf
+    """The same moment by this machine's clock. A store's idea of the present may be old."""
+
+    chosen_ts: int = 0
+    """The largest timestamp that a server has chosen."""
+
+    is_declined: bool = False
+    """A server has chosen no timestamp, so the commit needs two phases."""
+
+    def items(self) -> Items:
+        """The keys with their values, which count for the size of a request."""
+        return [(key, mutation.value) for key, mutation in self.mutations.items()]
+
+
+def run_phases(core: TxnCore, txn: TxnState, has_timestamp: bool, deadline_ms: int) -> Plan[None]:
+    """Commit the transaction's attempt. ``has_timestamp``: it has taken one since the commit began.
+
+    Errors: ClientError. The attempt then says whether it is committed nevertheless, or may be.
+    """
+    attempt, job = txn.attempt, _make_job(core, txn, deadline_ms)
+    yield from _bound_commit_ts(core, job, has_timestamp)
+    is_large, deletes_ranges = txn.commit_bytes >= LARGE_BYTES, bool(txn.buffer.deleted)
+    attempt.begin_prewrite(job.primary, len(job.mutations) if job.protocol.is_async else 0, is_large or deletes_ranges)
+    if is_large:
+        yield from keep_alive(core, txn)
+    keys = run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), deadline_ms)
+    yield from (_with_deletes(core, job, keys) if deletes_ranges else keys)
+    if attempt.commit_ts:
+        return
+    if attempt.async_keys:
+        attempt.commit_ts = job.chosen_ts
+        yield Background(_commit_rest(core, attempt, job.chosen_ts, job.items()))
+    else:
+        yield from _second_phase(core, job)
+
+
+def clean_up(core: TxnCore, txn: TxnState) -> list[Background]:
+    """The steps that remove what an attempt has left, however it has ended. What may be committed is left to others."""
+    attempt, deleted = txn.attempt, txn.buffer.deleted
+    if attempt.commit_key is None:
+        return release_all(core, attempt)
+    steps = []
+    if has_failed := not attempt.may_be_committed:
+        if attempt.prewritten or attempt.locks or deleted:
+            # Also the primary if it was never locked: client-go waits until it tells the outcome.
+            keys = {attempt.commit_key, *attempt.prewritten, *attempt.locks}
+            steps.append(Background(_roll_back(core, attempt.start_ts, keys)))
+    if deleted and (has_failed or attempt.commit_ts):
+        core.note_outcome(attempt.start_ts, attempt.commit_ts)
+        steps.append(Background(finish_deletes(core, txn, attempt.commit_ts)))
+    if attempt.asked_ranges:  # the commit of a range delete ends the other range locks in its regions
+        steps.append(Background(release_ranges(core, attempt, deleted if attempt.commit_ts else NO_RANGES)))
+    return steps
+
+
+# ---------------------------------------------------------------- first phase
+
+
+def _make_job(core: TxnCore, txn: TxnState, deadline_ms: int) -> _Job:
+    attempt, buffer, expiries = txn.attempt, txn.buffer, txn.buffer.expiries
+    mutations = {
+        key: Mutation(Op.DELETE, key) if value is None else Mutation(Op.PUT, key, value)
+        for key, value in buffer.writes.items()
+    }
+    if attempt.sums:
+        mutations.update((key, Mutation(Op.PUT, key, each.value)) for key, each in attempt.sums.items())
+        expiries = expiries | {key: each.expiry for key, each in attempt.sums.items() if each.expiry is not None}
+    for key in (*buffer.checked, *attempt.locks):
+        mutations.setdefault(key, Mutation(Op.DELETE if key in buffer.deleted else Op.LOCK, key))
+    mutations = dict(sorted(mutations.items()))
+    protocol = choose_protocol(core.options, mutations, bool(buffer.deleted), needs_validation(txn, mutations))
+    primary = next(iter(mutations)) if attempt.primary is None else attempt.primary
+    return _Job(txn, attempt, mutations, expiries, primary, protocol, deadline_ms)
+
+
+def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None]:
+    """Set the limits of the commit timestamp, and the times of expiry, which count from it."""
+    attempt, protocol, now_ts = job.attempt, job.protocol, 0
+    late_ms = tolerance_ms(job.expiries) if job.expiries else 0
+    # The servers may choose a timestamp just above the last read of these keys. It must not be below that of a
+    # transaction that has ended before this commit began, nor below the one from which ttls count.
+    servers_choose = protocol.is_async or protocol.tries_one_phase
+    if not attempt.start_ts or late_ms or (servers_choose and not has_timestamp):
+        now_ts = yield from core.timestamp(job.deadline_ms)
+        attempt.begin(now_ts, core.now_ms())
+    if job.expiries:
+        set_expiries(job.expiries, job.mutations, now_ts)
+    if late_ms:
+        job.timely_ts, job.timely_ms = now_ts + (late_ms << LOGICAL_BITS), core.now_ms() + late_ms
+    if not protocol.validates:  # each push would undo the validation
+        job.min_commit_ts = (now_ts or attempt.newest_ts) + 1
+    if servers_choose:
+        job.max_commit_ts = min(job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS), job.timely_ts, last_commit_ts(job.txn))
+
+
+def _with_deletes(core: TxnCore, job: _Job, keys: Plan[object]) -> Plan[None]:
+    """Prewrite the range deletes together with the keys."""
+    txn = job.txn
+    yield prolong(core, txn, TTL_MS_MIN, lambda: txn.phase is Phase.COMMITTING)
+    ranges = prewrite_deletes(
+        core, txn, job.primary, TTL_MS_MIN, partial(_give_way, core, job.attempt), job.deadline_ms
+    )
+    yield from run_together(core, [keys, ranges])
+    # A store may have chosen PD's next timestamp for a one-phase commit in a range. The delete must come after that.
+    yield from core.timestamp(job.deadline_ms)
+
+
+def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
+    """Lock the keys of one region, or commit them if they are all. Errors: ClientError; Moved."""
+    txn, attempt, protocol = job.txn, job.attempt, job.protocol
+    mutations = [job.mutations[item[0]] for item in items]
+    has_all = len(mutations) == len(job.mutations) and not txn.buffer.deleted
+    has_primary = any(mutation.key == job.primary for mutation in mutations)
+    is_one_phase = has_all and protocol.tries_one_phase and not job.is_declined
+    # A lock that was lost can come back by a late request, which is forced past other commits: then its time differs.
+    locked_at = (
+        {at: attempt.locks[each.key].for_update_ts for at, each in enumerate(mutations)} if attempt.locks else {}
+    )
+    tries = 0
+
+    def make() -> Prewrite:
+        nonlocal tries
+        tries += 1
+        now_ms = core.now_ms()
+        return Prewrite(
+            mutations,
+            job.primary,
+            attempt.start_ts,
+            (LOCK_TTL_MS if txn.is_pessimistic else ttl_ms_for(txn.commit_bytes)) + now_ms - attempt.began_ms,
+            txn_size=len(mutations),
+            min_commit_ts=job.min_commit_ts,
+            for_update_ts=attempt.for_update_ts,
+            pessimistic_actions=[PessimisticAction.DO_PESSIMISTIC_CHECK] * len(mutations) if attempt.locks else [],
+            for_update_ts_constraints=locked_at,
+            use_async_commit=protocol.is_async,
+            secondaries=[key for key in job.mutations if key != job.primary]
+            if protocol.is_async and has_primary
+            else [],
+            try_one_pc=is_one_phase,
+            max_commit_ts=job.max_commit_ts if now_ms <= job.timely_ms else NO_CHOICE_TS,
+            is_retry_request=tries > 1,
+            may_wait=job.deadline_ms - now_ms >= WAITING_LEFT_MS,
+        )
+
+    waits = LockWait()
+    history = History(core.now_ms())
+    while True:
+        try:
+            answer = yield from ask_region(core, items, make, job.deadline_ms, history)
+        except TimeoutError as error:
+            if not history.has(*MAYBE_DONE):
+                waits.blame(error)
+            raise waits.explain(error) from error.__cause__
+        except AnswerTooLarge as error:
+            if len(items) > 1:
+                raise
+            raise value_too_large(items[0][0], error.size_bytes, max(error.size_bytes - 1, 0)) from error
+        finally:
+            if history.has(*MAYBE_DONE):
+                attempt.note_prewrite([item[0] for item in items], may_have_committed=is_one_phase)
+        if not answer.errors:
+            attempt.note_prewrite([item[0] for item in items])
+            attempt.commit_ts = attempt.commit_ts or answer.one_pc_commit_ts
+            if attempt.is_unanswered and not protocol.is_async:
+                # After a split, this is how a part reports the one-phase commit whose answer was lost.
+                attempt.commit_ts = attempt.commit_ts or answer.min_commit_ts
+            job.chosen_ts = max(job.chosen_ts, answer.min_commit_ts)
+            if not answer.min_commit_ts:
+                job.is_declined, attempt.async_keys = True, 0
+            return
+        locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
+        if len(locks) < len(answer.errors):
+            refusal = next(error for error in answer.errors if not isinstance(error, Locked))
+            attempt.is_refused |= isinstance(
+                refusal, WriteConflict
+            )  # other refusals say nothing about earlier attempts
+            if attempt.locks and isinstance(refusal, Abort) and not refusal.text.startswith(DENIED):
+                raise rolled_back(items[0][0])  # a pessimistic lock has expired and was removed
+            raise error_of(refusal, items[0][0])
+        if (protocol.validates or not has_all) and mutations[0].key not in attempt.prewritten:
+            _give_way(core, attempt, locks)
+        yield from clear_way(core, locks, waits, job.deadline_ms)
+
+
+def _give_way(core: TxnCore, attempt: Attempt, locks: list[LockInfo]) -> None:
+    """Raise ConflictError unless the locks are prewritten ones of older transactions, or are left over.
+
+    A transaction that has prewritten keys waits for no others, so that no waits form a circle. The commit of a key's
+    holder would be a conflict anyway. For the lock of a range the next attempt waits (retries.py).
+    """
+    now_ts = attempt.start_ts + ((core.now_ms() - attempt.began_ms) << LOGICAL_BITS)
+    for lock in locks:
+        is_over = is_expired(lock.start_ts, lock.ttl, now_ts) or core.outcome_of(lock.start_ts) is not None
+        if not is_over and (lock.start_ts > attempt.start_ts or lock.op == Op.PESSIMISTIC_LOCK):
+            raise caused_by(lock, ConflictError(f"another transaction is changing key {shown(lock.key)}: {AGAIN}"))
+
+
+def ttl_ms_for(size_bytes: int) -> int:
+    """How long locks outlive their client, so that the commit of so many bytes can end."""
+    return int(min(max(TTL_MS_MIN, 6_000 * (size_bytes / MIB) ** 0.5), LOCK_TTL_MS))
+
+
+# ---------------------------------------------------------------- second phase
+
+
+def _second_phase(core: TxnCore, job: _Job) -> Plan[None]:
+    """Commit the primary, together with the other keys of its region, then the rest in the background."""
+    attempt = job.attempt
+    parts = yield from cut(core, job.items(), job.deadline_ms)
+    first = next(part for part in parts if part[0][0] <= job.primary <= part[-1][0])
+    history = History(core.now_ms())
+    commit_ts = yield from _commit_timestamp(core, job)
+    while True:
+        try:
+            error = yield from _commit_part(core, attempt, commit_ts, first, job.deadline_ms, history)
+        except Moved:
+            # The timestamp stays: the request may have been carried out although its answer was lost.
+            first = [(job.primary,)]
+            continue
+        finally:
+            attempt.is_unanswered |= history.has(*MAYBE_DONE)
+        if error is None:
+            attempt.commit_ts = commit_ts
+            break
+        if attempt.is_unanswered and isinstance(error, LockNotFound):
+            yield from _look_for_record(core, job)
+        if not isinstance(error, CommitTsExpired) or core.now_ms() >= job.deadline_ms:
+            raise rolled_back(job.primary) if isinstance(error, LockNotFound) else error_of(error, job.primary)
+        commit_ts = yield from _commit_timestamp(core, job)
+    done = {item[0] for item in first}
+    rest = [item for item in job.items() if item[0] not in done]
+    if len(rest) >= AWAITED_DELETES and sum(job.mutations[item[0]].op == Op.DELETE for item in rest) >= AWAITED_DELETES:
+        due_ms = (core.now_ms() + job.deadline_ms) // 2  # the transaction is committed, whatever becomes of these
+        yield AnyOf(Group(), (_commit_rest(core, attempt, commit_ts, rest),), due_ms)
+    elif rest:
+        yield Background(_commit_rest(core, attempt, commit_ts, rest))
+
+
+def _commit_timestamp(core: TxnCore, job: _Job) -> Plan[int]:
+    """Result: a new timestamp, at which the reads of a serializable transaction hold. Errors: ConflictError."""
+    commit_ts = yield from core.timestamp(job.deadline_ms)
+    check_unexpired(job.txn, commit_ts)
+    if job.protocol.validates:
+        yield from validate(core, job.txn, job.mutations, commit_ts, job.deadline_ms)
+    if commit_ts > job.timely_ts:
+        yield from _prolong(core, job, commit_ts)
+    return commit_ts
+
+
+def _prolong(core: TxnCore, job: _Job, commit_ts: int) -> Plan[None]:
+    """Let the ttls count from ``commit_ts``. Pre: all keys are prewritten, and only the primary's commit decides."""
+    expiries, began_ms = job.expiries, core.now_ms()
+    set_expiries(expiries, job.mutations, commit_ts)
+    job.timely_ms = -math.inf
+    items = [(key, job.mutations[key].value) for key in sorted(expiries) if expiries[key].is_from_commit]
+    yield from run_by_region(core, items, lambda part: _prewrite(core, job, part), job.deadline_ms)
+    # Readers may push the commit meanwhile. Its next timestamp must not need all this again, or it would never end.
+    job.timely_ts = commit_ts + ((tolerance_ms(expiries) + 2 * (core.now_ms() - began_ms)) << LOGICAL_BITS)
+
+
+def _look_for_record(core: TxnCore, job: _Job) -> Plan[None]:
+    """Note what the primary has recorded. A missing lock proves nothing: GC may have removed the commit record."""
+    attempt = job.attempt
+    question = CheckTxnStatus(job.primary, attempt.start_ts, 0, 0)
+    answer = yield from ask_region(core, [(job.primary,)], lambda: question, job.deadline_ms)
+    attempt.commit_ts = answer.commit_version
+    attempt.is_refused = answer.error is None and not answer.lock_ttl and not answer.commit_version
+
+
+def _commit_part(
+    core: TxnCore, attempt: Attempt, commit_ts: int, items: Items, deadline_ms: int, history: History | None = None
+) -> Plan[TxnKeyError | None]:
+    command = Commit([item[0] for item in items], attempt.start_ts, commit_ts)
+    answer = yield from ask_region(core, items, lambda: command, deadline_ms, history)
+    return answer.error
+
+
+def _commit_rest(core: TxnCore, attempt: Attempt, commit_ts: int, items: Items) -> Plan[None]:
+    """Commit keys of a transaction that is committed. For the background."""
+    deadline_ms = core.now_ms() + CLEANUP_MS
+    yield from run_by_region(
+        core, items, lambda part: _commit_part(core, attempt, commit_ts, part, deadline_ms), deadline_ms
+    )
+
+
+def _roll_back(core: TxnCore, start_ts: int, keys: Iterable[bytes]) -> Plan[None]:
+    """Remove the locks of a failed commit, and prevent late ones. For the background."""
+    deadline_ms = core.now_ms() + CLEANUP_MS
+
+    def ask(items: Items) -> Plan[RollbackAnswer]:
+        command = BatchRollback([key for (key,) in items], start_ts)
+        return ask_region(core, items, lambda: command, deadline_ms)
+
+    yield from run_by_region(core, [(key,) for key in sorted(keys)], ask, deadline_ms)

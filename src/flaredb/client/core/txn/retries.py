@@ -1,0 +1,223 @@
+"""Decides what follows an attempt that has failed, for every kind of transaction. The first row that applies decides.
+
+    the attempt                                              what is retried
+    may be committed                                         nothing
+    has read nothing; a conflict, or GC has passed it        the commit: its writes may as well come later
+    is optimistic, and has met a lock that protects a range  the commit, which then waits for that lock
+    has a conflict, a deadlock or a lock's timeout           the whole work, in run_transaction and in single calls
+    has any other error, or no time left                     nothing
+
+The first retries follow at once, and run_transaction keeps its place at the client's latches for them. After two
+conflicts an attempt begins with its turn (turns.py); a call on one key becomes pessimistic after one. A retry that has
+no reason to fare better waits for a random, growing time.
+"""
+
+from __future__ import annotations
+
+from flaredb.client.core.deadlines import conflicts
+from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError
+from flaredb.client.core.steps import Plan, Wait
+from flaredb.client.core.txn.attempt import LOCK_TTL_MS
+from flaredb.client.core.txn.keeping import SHORT_MS
+from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, is_passed_by_gc
+from flaredb.client.core.txn.local_latches import KEYS_MAX, Place
+from flaredb.client.core.txn.outside_writes import OutsideWrites
+from flaredb.client.core.txn.protocol import LARGE_BYTES, TTL_MS_MIN
+from flaredb.client.core.txn.regions import TxnCore, cut_range
+from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.turns import TURN_KEYS_MAX, Turn
+
+CONFLICTS_BEFORE_TURN = 2
+"""One is enough for a transaction that deletes a whole range, or has time for only a few attempts."""
+
+REGIONS_BEFORE_TURN = 16
+"""A commit that has read nothing, and deletes ranges in more regions, takes its turn at once."""
+
+SLOW_ATTEMPTS = 4
+"""With time for fewer attempts than this, the next one locks all that the last one has used."""
+
+TURN_MS_MIN = 250
+
+RETRY_MS_MIN = 2
+RETRY_MS_MAX = 500
+
+
+class RetryPolicy:
+    """Accompanies all attempts of one run_transaction, one single call, or the commit of one ``with`` block."""
+
+    until_ms = 0
+    """The deadline of all attempts; 0 before ``start``."""
+
+    awaited_key: bytes | None = None
+    """The key at which the next attempt of the commit waits for the lock of a range."""
+
+    _first_ms = _began_ms = 0
+    """When the first and the present attempt began."""
+
+    _lost = _conflicts = _pauses = _turn_ms = 0
+    _turn: Turn | None = None
+    _place: Place | None = None
+    _keeps_place = _is_over = False
+
+    def __init__(self, outside: OutsideWrites | None = None, then_locks: bool = False) -> None:
+        """``outside``: of the run_transaction in whose function the call is made. ``then_locks``: it is on one key."""
+        self._outside = outside
+        self._then_locks = then_locks
+
+    def start(self, core: TxnCore, until_ms: int) -> None:
+        """Begin to count the time, unless the work that leads to this commit has done so."""
+        if not self.until_ms:
+            self.until_ms = until_ms
+            self._first_ms = self._began_ms = core.now_ms()
+
+    # ------------------------------------------------------------ whether to retry
+
+    def retry_commit(self, core: TxnCore, txn: TxnState, has_read: bool, error: Exception) -> Plan[None]:
+        """Give the transaction a new attempt for the same writes. Errors: ``error`` if that cannot help."""
+        attempt, now_ms = txn.attempt, core.now_ms()
+        if attempt.may_be_committed or (txn.reads is not None and txn.reads.is_outdated):
+            raise error
+        if txn.buffer.deleted and now_ms < core.ranges_refused_until_ms:  # only the call can find their keys
+            raise error
+        if not isinstance(error, ConflictError | DeadlockError):
+            # No barrier protects it while it waits for a store. One that is too old at once would be so again.
+            if has_read or not is_passed_by_gc(error) or now_ms - attempt.began_ms < SHORT_MS:
+                raise error
+        elif not has_read:
+            yield from self.pause(core, txn, error)
+        elif self._must_wait(error) and not txn.is_pessimistic and now_ms < self.until_ms:
+            self.awaited_key = error.key
+            self.unlatch(core)
+        else:
+            raise error
+        txn.renew_attempt(has_read)
+
+    def _must_wait(self, error: TransactionError) -> bool:
+        """True if nothing has changed: a range's lock was in the way, or the wait for it has ended in a deadlock."""
+        return error._is_range_protected or (isinstance(error, DeadlockError) and self.awaited_key is not None)
+
+    def check_rerun(self, txn: TxnState, error: Exception) -> TransactionError:
+        """The reason to do the whole work again, after ``pause``. Errors: what the caller gets if there is none."""
+        errors = _leaves(error)
+        reasons = [each for each in errors if isinstance(each, TransactionError) and each.retryable]
+        # If the work has committed by itself, the error is another transaction's.
+        has_written = not txn.buffer.is_empty and txn.phase in (Phase.COMMITTING, Phase.COMMITTED, Phase.UNKNOWN)
+        if has_written or self._is_over or len(reasons) < len(errors):
+            raise self.explain(error) from error.__cause__
+        return reasons[0]
+
+    def explain(self, error: Exception) -> Exception:
+        """The error to raise for one that ends all attempts. The earlier ones may have used up the time."""
+        if isinstance(error, ClientError):
+            return conflicts(error, self._lost, self._began_ms - self._first_ms)
+        return error
+
+    # ------------------------------------------------------------ how to retry
+
+    def pause(self, core: TxnCore, txn: TxnState, error: TransactionError) -> Plan[None]:
+        """Prepare the next attempt. It waits only if there is no reason to expect a better outcome at once.
+
+        Errors: ``error`` if the deadline has passed.
+        """
+        now_ms = core.now_ms()
+        left_ms, took_ms = self.until_ms - now_ms, now_ms - self._began_ms
+        self._lost += 1
+        self.awaited_key = None
+        if left_ms <= 0:
+            self._is_over = True
+            self.unlatch(core)
+            if isinstance(error, ConflictError | DeadlockError):
+                last = str(error).replace(AGAIN, "nothing was applied")
+                error.args = (f"the deadline passed after conflicts (attempts lost: {self._lost:,}); last: {last}",)
+            raise error
+        self._turn_ms = min(max(self._turn_ms, TURN_MS_MIN + 2 * took_ms), LOCK_TTL_MS)
+        if not self._learn(core, txn, error, is_slow=left_ms < SLOW_ATTEMPTS * took_ms):
+            full_ms = min(RETRY_MS_MIN << min(self._pauses, 10), RETRY_MS_MAX)
+            self._pauses += 1
+            self.unlatch(core)
+            yield Wait(max(1, min(left_ms, int(full_ms * core.rng.random()))))
+        self._began_ms = core.now_ms()
+
+    def _learn(self, core: TxnCore, txn: TxnState, error: TransactionError, is_slow: bool) -> bool:
+        """Note what an attempt has lost on. True if the next one avoids that conflict."""
+        if not isinstance(error, ConflictError | DeadlockError) or (key := error.key) is None:
+            return False
+        turn = self._turn = self._turn or Turn()
+        had_turn, is_new = self.needs_turn, key not in turn.wanted
+        turn.learn(core, txn, key, isinstance(error, DeadlockError), wants_all=is_slow or (had_turn and is_new))
+        self._conflicts += CONFLICTS_BEFORE_TURN if is_slow or turn.deletes_ranges else 1
+        return not had_turn or (is_new and self._conflicts <= TURN_KEYS_MAX)
+
+    @property
+    def is_pessimistic(self) -> bool:
+        """True if the work is to be done again in a pessimistic transaction, so that callers on a hot key queue."""
+        return self._then_locks and self._lost > 0
+
+    @property
+    def needs_turn(self) -> bool:
+        """True if the next attempt is to begin with ``take_turn``."""
+        return self._conflicts >= CONFLICTS_BEFORE_TURN
+
+    def take_turn(self, core: TxnCore, txn: TxnState) -> Plan[None]:
+        """Lock what earlier attempts have lost on. Pre: the attempt has not begun. Errors: those of lock_keys."""
+        assert self._turn is not None
+        if self._turn.has_ranges:  # it will probably write other keys, and those behind its place would wait in vain
+            self.unlatch(core)
+        yield from self._turn.take(core, txn, self._turn_ms, self.until_ms)
+
+    def queue(self, core: TxnCore, txn: TxnState, has_read: bool) -> Plan[None]:
+        """The first stage of a commit. Errors: ConflictError if another of this client has won; those of take_turn."""
+        attempt, buffer, latches = txn.attempt, txn.buffer, core.latches
+        if not has_read:
+            if buffer.deleted and buffer.size_bytes < LARGE_BYTES:
+                yield from self._expect_writers(core, txn)
+            if self.needs_turn:
+                yield from self.take_turn(core, txn)
+        elif txn.is_pessimistic or attempt.for_update_ts or attempt.asked_ranges:
+            return  # the holder of a latch may be waiting for its locks
+        elif latches is not None and 0 < len(buffer.writes) <= KEYS_MAX:
+            self._place = place = latches.join(buffer.writes, self._place)
+            if place.blocked_at:
+                yield from latches.wait(place, self.until_ms)
+            if (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
+                raise changed_since_start(key)
+
+    def _expect_writers(self, core: TxnCore, txn: TxnState) -> Plan[None]:
+        """Let a wide range delete begin with its turn: one writer anywhere would undo its work in all regions."""
+        regions = 1
+        for each in txn.buffer.deleted:
+            regions += len((yield from cut_range(core, *each, self.until_ms))) - 1
+        if regions > REGIONS_BEFORE_TURN and not self.needs_turn:
+            self._conflicts, self._turn, self._turn_ms = CONFLICTS_BEFORE_TURN, Turn(txn.buffer.deleted), TTL_MS_MIN
+
+    # ------------------------------------------------------------ the end of a commit
+
+    def keep_place(self, is_wanted: bool) -> None:
+        """Say whether the place at the local latches will be used again after a conflict. Safe in any thread."""
+        self._keeps_place = is_wanted
+
+    def unlatch(self, core: TxnCore) -> None:
+        """Give the place at the local latches up, if there is one."""
+        if self._place is not None and core.latches is not None:
+            core.latches.leave(self._place)
+
+    def note_failure(self, core: TxnCore, error: Exception) -> None:
+        """Take the error of a commit."""
+        if not (self._keeps_place and isinstance(error, ConflictError)):
+            self.unlatch(core)
+
+    def note_commit(self, core: TxnCore, txn: TxnState) -> None:
+        """Tell a commit to the transactions of this program that may lose to it."""
+        attempt, buffer = txn.attempt, txn.buffer
+        if self._outside is not None:
+            self._outside.note(core, attempt.prewritten, buffer.deleted, attempt.commit_ts)
+        if core.latches is not None:
+            core.latches.note_commit([*buffer.writes, *attempt.sums], attempt.commit_ts)
+            core.latches.leave(self._place)
+
+
+def _leaves(error: Exception) -> list[Exception]:
+    """The error itself, or those that a TaskGroup has collected."""
+    if isinstance(error, ExceptionGroup):
+        return [leaf for each in error.exceptions for leaf in _leaves(each)]
+    return [error]
