@@ -94,6 +94,14 @@ def test_a_safe_point_in_the_future_would_stop_all_reads(driver: Driver) -> None
         assert not isinstance(driver.ask(call((WALL_MS - 60_000) << 18)), PdError)
 
 
+@pytest.mark.parametrize("call", [AdvanceTxnSafePoint, UpdateGcSafePoint, lambda ts: Claim(b"gc_worker", 60, ts)])
+def test_a_safe_point_cannot_make_timestamps_leap(driver: Driver, call) -> None:
+    now = driver.ask(TakeTimestamps(1))
+    assert "in the future" in str(driver.ask(call(now.physical_ms + 1 << 18)))
+    assert driver.ask(TakeTimestamps(1)).physical_ms == now.physical_ms
+    assert not isinstance(driver.ask(call(now.physical_ms << 18 | now.logical)), PdError)
+
+
 def test_clients_that_know_one_safe_point_raise_both(driver: Driver) -> None:
     assert driver.ask(GetGcSafePoint()) == 0
     assert driver.ask(UpdateGcSafePoint(50)) == 50

@@ -142,7 +142,7 @@ class Handlers:
 
         self._schedule_calls = ScheduleCalls(self.scheduling, self._save_max_replicas)
         self.tso = TimestampOracle(state, config.tso_save_interval_ms)
-        self.gc = GcSafePoints(state)
+        self.gc = GcSafePoints(state, self.tso)
         last_ms = self.tso.offset.unix_ms(self.tso.physical_ms) or self.bootstrapped_at_ms or 0
         self.time = Timekeeper(clock, self.stores, self.gc, last_ms, config.is_started_by_clients)
         self.version_gaps = VersionGaps(state)

@@ -15,6 +15,7 @@ from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET
 from flaredb.pd.cluster.messages import AdvancedSafePoint, GcBarrier, GcState, PdError, PdErrorKind
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.cluster.state import GC_KEY, PdState
+from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.wire.pd_states import GcRecord, ServiceClaim
 
 GC_WORKER = b"gc_worker"
@@ -23,8 +24,6 @@ GC_WORKER = b"gc_worker"
 FOREVER_S = 2**63 - 1
 BARRIERS_MAX = 1_024
 NAME_BYTES_MAX = 1_024
-AHEAD_MS_MAX = 10_000
-"""How far a safe point may be ahead of PD's clock. Beyond that, no transaction could read any more."""
 
 INTERVAL_MS_MAX = 10 * 60_000
 """Longest time between two rounds of garbage collection."""
@@ -45,7 +44,8 @@ _DEFAULT_LIFE_MS = ScheduleConfig().gc_life_time_ms
 class GcSafePoints:
     """Both safe points and the barriers. Invariant: neither goes back, and GC never passes txn."""
 
-    def __init__(self, state: PdState) -> None:
+    def __init__(self, state: PdState, tso: TimestampOracle) -> None:
+        self._tso = tso
         self._state = state
         record = state.read(GC_KEY, GcRecord) or GcRecord()
         self._gc = record.safe_point
@@ -79,9 +79,8 @@ class GcSafePoints:
     def advance_txn(self, target: int, wall_ms: int) -> AdvancedSafePoint:
         """Raise the txn safe point to ``target``, or as far as the barriers allow. Removes expired barriers.
 
-        Errors: PdError INVALID_VALUE if it would go back, or into the future.
+        Errors: PdError INVALID_VALUE if it would go back.
         """
-        _check_past(target, self.offset.physical_ms(wall_ms))
         if target < self._txn:
             raise _invalid(f"the txn safe point cannot go back from {self._txn} to {target}")
         old = self._txn
@@ -142,7 +141,9 @@ class GcSafePoints:
 
     def _leave_to_client(self, target: int, wall_ms: int) -> None:
         """Also for a target that the safe point has passed: that client wants to keep more. 0 only asks."""
-        _check_past(target, self.offset.physical_ms(wall_ms))
+        if target >> LOGICAL_BITS > max(self._tso.physical_ms, self.offset.physical_ms(wall_ms)):
+            # Timestamps stay above the safe point, so they would leap, and values would expire early.
+            raise _invalid(f"safe point {target} lies in the future; take it from PD's timestamps")
         if target and self._client_until_ms != wall_ms + CLIENT_TURN_MS:
             self._client_until_ms = wall_ms + CLIENT_TURN_MS
             self._write()
@@ -257,11 +258,6 @@ class GcSafePoints:
 
 def _is_within(since_ms: int | None, duration_ms: int, now_ms: int) -> bool:
     return since_ms is not None and now_ms - since_ms < duration_ms
-
-
-def _check_past(target: int, wall_ms: int) -> None:
-    if target > (wall_ms + AHEAD_MS_MAX) << LOGICAL_BITS:
-        raise _invalid(f"safe point {target} lies in the future; take it from PD's timestamps")
 
 
 def _invalid(text: str) -> PdError:
