@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +51,19 @@ def test_a_transaction_over_several_regions_commits_as_a_whole(client: Any) -> N
     assert sorted(after.batch_get([b"z", b"a", b"none"])) == [(b"a", b"first"), (b"z", b"first")]
     found = after.scan(b"a", end=b"zz", limit=1_000, include_start=True, include_end=False)
     assert [key for key, _ in found] == [b"a", *KEYS, b"z"], "no row twice, none missing, whatever the regions' bounds"
+
+
+def test_a_reader_with_a_fast_clock_hides_no_commit(cluster: Cluster, client: Any) -> None:
+    with flaredb.open(f"flaredb://{cluster.pd_address}", timeout=HANG_S) as db:
+        for ahead_ms in (2, 200, 9_000, 3_600_000):
+            ahead = client.snapshot(client.current_timestamp() + (ahead_ms << 18), pessimistic=False)
+            with suppress(Exception):  # it is served if PD's time has caught up
+                ahead.get(b"fast")
+            db.put(b"fast", b"%d" % ahead_ms)
+            assert snapshot(client).get(b"fast") == b"%d" % ahead_ms
+    for read in (lambda: ahead.get(b"fast"), lambda: ahead.batch_get([b"fast"]), lambda: ahead.scan(b"f", b"g", 9)):
+        with pytest.raises(Exception, match="ahead of PD's newest"):
+            read()
 
 
 def test_the_second_of_two_conflicting_transactions_fails(client: Any) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.cluster import SplitIds
-from flaredb.model.commands import PUT, Command, Get, Request, Scan, Split, Write
+from flaredb.model.commands import PUT, Command, Get, Request, Scan, Split, TxnRead, TxnWrite, Write
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.orders import (
     ChangeKind,
@@ -20,6 +20,7 @@ from flaredb.model.orders import (
     TransferLeader,
 )
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
+from flaredb.model.signed_timestamps import sign
 from flaredb.sim.snapshots import KeptSnapshots
 from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.hibernated import Hibernated
@@ -57,6 +58,7 @@ from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 
 TICK_MS = 50
+SIGNING_KEY = b"the key of PD's leader"
 CONFIG = StoreConfig().changed(
     raft_base_tick_interval_ms=TICK_MS,
     raft_election_timeout_ticks=10,
@@ -147,6 +149,8 @@ class Cluster:
         """False: PD does not answer AskSplit; the test does."""
         self.grants_timestamps = True
         """False: PD does not answer AskTimestamp."""
+        self.signs = True
+        """Commands carry PD's newest signed timestamp, as those of FlareDB's client do."""
         self._last_ts = 0
         self.safe_point = 0
         """PD's GC safe point."""
@@ -213,7 +217,7 @@ class Cluster:
             node.inbox.append(RegionChecked(effect.region_id, known, successor if known is None else None))
         elif isinstance(effect, AskTimestamp):
             if self.grants_timestamps:
-                node.inbox.append(TimestampGranted(effect.number, self.take_ts(), self.safe_point))
+                node.inbox.append(TimestampGranted(effect.number, self.take_ts(), self.safe_point, SIGNING_KEY))
         elif isinstance(effect, PurgeRange):
             node.engine.purge(effect.cf, effect.start, effect.end)
             node.inbox.append(RangePurged(effect.region_id, effect.cf))
@@ -310,6 +314,8 @@ class Cluster:
 
     def send(self, node: Node, region: Region, command: Command, **fields: Any) -> Any:
         """Hand a request to a node and return its token."""
+        if self.signs and isinstance(command, TxnRead | TxnWrite):
+            command.signed_ts = sign(self._last_ts, SIGNING_KEY)
         request = self.request(node, region, command, **fields)
         node.inbox.append(RequestsReceived([request]))
         return request.token

@@ -86,6 +86,17 @@ OWN = {
     "pdpb.Timestamp 1002 offset_since_ms int64",
     "pdpb.StoreHeartbeatRequest 1001 clock bytes",
     "pdpb.StoreHeartbeatResponse 1001 clock bytes",
+    "pdpb.TsoResponse 1001 signed_ts bytes",
+    "pdpb.GetMinTSResponse 1001 signing_key bytes",
+    "pdpb.GetMinTSResponse 1002 gc_safe_point uint64",
+    *(
+        f"kvrpcpb.{name}Request 1100 signed_ts bytes"
+        for name in (
+            *("Get", "BatchGet", "Scan", "ScanLock", "RawCoprocessor", "Prewrite", "Commit", "BatchRollback"),
+            *("Cleanup", "CheckTxnStatus", "CheckSecondaryLocks", "ResolveLock", "TxnHeartBeat"),
+            *("PessimisticLock", "PessimisticRollback"),
+        )
+    ),
 }
 """FlareDB's own fields, which others skip."""
 

@@ -204,6 +204,9 @@ class TxnRead:
     awaits_question: int = 0
     """Of a read at MAX_TS: the number of the question to PD whose answer tells what has expired; 0: none."""
 
+    signed_ts: bytes = b""
+    """The client's proof of how far PD's timestamps have got (signed_timestamps.py), if it has sent one."""
+
 
 @dataclass(slots=True)
 class TxnWrite:
@@ -224,6 +227,9 @@ class TxnWrite:
 
     access: Access | None = None
     """The rights of its sender, unless that has all (txn/confined.py)."""
+
+    signed_ts: bytes = b""
+    """As in TxnRead."""
 
 
 @dataclass(slots=True)

@@ -299,6 +299,12 @@ class PdClient:
         """A new timestamp, above all that PD gave before the call."""
         return self.read_timestamp((await self._call("GetMinTS")).timestamp)
 
+    async def store_timestamp(self) -> tuple[int, int, bytes]:
+        """A new timestamp, the GC safe point, and the key that verifies signed timestamps. PD has none before 0.5."""
+        response = await self._call("GetMinTS")
+        safe_point = response.gc_safe_point if response.signing_key else await self.gc_safe_point()
+        return self.read_timestamp(response.timestamp), safe_point, response.signing_key
+
     def read_timestamp(self, message: pdpb.Timestamp) -> int:
         """The timestamp in a response of PD. Takes note of its ``offset``."""
         self.offset = Offset(message.offset_ms, message.offset_since_ms) if message.offset_ms else NO_OFFSET

@@ -64,6 +64,9 @@ class Timestamps:
         self._requests: dict[int, bytes] = {}
         """Encoded, by their count."""
 
+        self.signed_ts = b""
+        """The newest timestamp with PD's MAC, which saves stores a call to PD (ADR 79). TiKV's PD sends none."""
+
     def ask(self, callback: Callable[[Any], None], timeout_ms: int) -> None:
         """Call ``callback`` with a new timestamp, or with NotSent if none comes within ``timeout_ms``."""
         self._waiting.append((callback, self._loop.time() + timeout_ms / 1000))
@@ -147,6 +150,7 @@ class Timestamps:
             return
         # The answer has the last of ``count`` consecutive timestamps.
         timestamp = self._pd.read_timestamp(response.timestamp) - self._count
+        self.signed_ts = response.signed_ts
         asked, self._asked, self._count = self._asked, [], 0
         for callback, _ in asked:
             timestamp += 1

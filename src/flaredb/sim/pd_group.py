@@ -82,6 +82,11 @@ class PdGroup:
         leading = (node.member for node in self.nodes if node.member is not None and node.member.term == term)
         return next((member.core for member in leading), None)
 
+    @property
+    def signing_key(self) -> bytes:
+        """The key that signs timestamps. Each leader has another."""
+        return b"%d" % self.failovers
+
     def die(self, keep: Callable[[], Keep], why: str) -> None:
         """End all processes."""
         for node in self.nodes:

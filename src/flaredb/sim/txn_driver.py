@@ -11,6 +11,7 @@ from flaredb.client.plan_driver import PlanRun
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.keys import encode_memcomparable, plain_key_from
 from flaredb.model.outcomes import Cause, NotSent
+from flaredb.model.signed_timestamps import sign
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.messages import (
     Call,
@@ -54,6 +55,8 @@ class TxnDriver(Driver):
     follows_rule = True
     """False: stores take the client for one of TiKV's."""
 
+    signed_ts = b""
+
     sets_barriers = False
     """Without them, as for official clients, garbage collection meets transactions that are still open."""
 
@@ -64,7 +67,7 @@ class TxnDriver(Driver):
         """After so many steps the client is dead: none of its plans goes on, those in the background included."""
 
     def _encode(self, step: AskStore) -> tuple[RawMethod, bytes, RawCall]:
-        method, data = encode_txn_request(step.command, context_of(step.route), self.follows_rule)
+        method, data = encode_txn_request(step.command, context_of(step.route), self.follows_rule, self.signed_ts)
         return method, data, DATA_CALLS[method.name]
 
     def _ask_pd(self, step: AskPd, done: Finish) -> None:
@@ -93,7 +96,9 @@ class TxnDriver(Driver):
 
         def answered(found: Any) -> None:
             if isinstance(found, Timestamps):
-                run.answered(found.physical_ms << LOGICAL_BITS | found.logical)
+                ts = found.physical_ms << LOGICAL_BITS | found.logical
+                self.signed_ts = sign(ts, self._cluster.pd.signing_key) if self.follows_rule else b""
+                run.answered(ts)
             else:
                 run.answered(found if isinstance(found, int) else _unreachable(found))
 

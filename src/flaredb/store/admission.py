@@ -36,13 +36,13 @@ from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.conf_change import propose_change
 from flaredb.store.state import StoreState, undetermined
-from flaredb.store.txn.admission import answer_as_read, collect_deletion, collect_txn, future_read, take_late_txns
+from flaredb.store.txn.admission import answer_as_read, collect_deletion, collect_txn, take_late_txns
 from flaredb.store.txn.deadlocks import waits_ended
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.watches.gap_times import date_gaps
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import check_room, collect_write
-from flaredb.txn.decide import ts_read
+from flaredb.txn.issued import REQUIRED_TS, refuse_ahead
 
 
 def take_request(store: StoreState, request: Request) -> None:
@@ -78,13 +78,15 @@ def take_request(store: StoreState, request: Request) -> None:
 
 
 def _is_early(store: StoreState, command: TxnRead | TxnWrite) -> bool:
-    return not store.read_times.accepts(ts_read(command.command), store.now_ms)
+    """True if PD is not known to have issued the command's timestamps."""
+    asked = command.command
+    return not store.read_times.is_issued(REQUIRED_TS[type(asked)](asked), command.signed_ts)
 
 
 def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
-    """Go on with the requests that waited for a timestamp of PD. Reads at times that PD cannot have given yet fail."""
+    """Go on with the requests that waited for a timestamp of PD. Those that are still ahead of it fail."""
     pd_time = store.pd_time
-    store.read_times.learn(granted.ts, store.now_ms)
+    store.read_times.learn(granted.ts, store.now_ms, granted.signing_key)
     store.read_times.learn_safe_point(granted.safe_point)
     pd_time.note_answer(granted.number)
     store.single_gets.drop_answered()
@@ -96,14 +98,13 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
             store.touched.add(region_id)
     for request, number in pd_time.take_held():
         command = request.command
-        is_early = isinstance(command, (TxnRead, TxnWrite)) and _is_early(store, command)
-        if is_early and not pd_time.answered(number):
-            pd_time.hold(request, number)
-        elif is_early and isinstance(command, TxnRead):
-            store.answer(request, future_read(command.command, granted.ts))
-        else:
+        if not isinstance(command, (TxnRead, TxnWrite)) or not _is_early(store, command):
             request.deadline_ms = 0
             admit(store, request)
+        elif pd_time.answered(number):
+            store.answer(request, refuse_ahead(command.command, store.read_times.issued_ts))
+        else:
+            pd_time.hold(request, number)
 
 
 def expire_held(store: StoreState) -> None:

@@ -8,6 +8,7 @@ returned by the step that receives SyncDone.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import field
 from typing import Any, Protocol
 
 from flaredb.engine.base import EngineError
@@ -209,6 +210,9 @@ class TimestampGranted:
 
     safe_point: int = 0
     """PD's GC safe point at that time."""
+
+    signing_key: bytes = field(default=b"", repr=False)
+    """Verifies the timestamps that this leader of PD signs. Empty if it signs none."""
 
 
 @dataclass(frozen=True, slots=True)

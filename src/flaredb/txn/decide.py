@@ -105,7 +105,7 @@ _CHECKS_EXISTENCE = (Op.INSERT, Op.CHECK_NOT_EXISTS)
 def ts_read(command: ReadCommand | WriteCommand) -> int:
     """The timestamp up to which the command reads; 0: it reads nothing that a later commit could contradict.
 
-    The store raises its ``max_ts`` to it before it reads or decides. It comes from the client: check it against PD's.
+    The store raises its ``max_ts`` to it before it reads or decides.
     """
     if isinstance(command, (KvGet, KvBatchGet, KvScan)):
         return command.version if command.version != MAX_TS else 0

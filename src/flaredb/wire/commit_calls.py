@@ -59,7 +59,8 @@ def read_commits(request: Any, _rules: object) -> TxnRead:
     if MAX_TS in (asked.ts, asked.after[0]):
         raise InvalidRequest(f"{COMMITS_PLUGIN}: {MAX_TS} is not one of PD's timestamps")
     size_bytes = min(asked.size_bytes_max, SIZE_BYTES_MAX)
-    return TxnRead(ReadCommits(asked.ts, start, end, 0, asked.after, asked.with_old, size_bytes, asked.pushed))
+    command = ReadCommits(asked.ts, start, end, 0, asked.after, asked.with_old, size_bytes, asked.pushed)
+    return TxnRead(command, signed_ts=request.signed_ts)
 
 
 def encode_commits(found: Commits) -> bytes:

@@ -211,13 +211,17 @@ _UNLOCK = _method(
 # ---------------------------------------------------------------- requests
 
 
-def encode_txn_request(command: Any, context: bytes, follows_rule: bool = True) -> tuple[RawMethod, bytes]:
+def encode_txn_request(
+    command: Any, context: bytes, follows_rule: bool = True, signed_ts: bytes = b""
+) -> tuple[RawMethod, bytes]:
     """The call for a command of the transactional protocol, and the encoded request. ``context`` is made by
     raw_client.encode_context. Without ``follows_rule`` stores check a rollback as they do for TiKV's clients.
     """
     method, request, more = _ENCODERS[type(command)](command)
     if more is not None and (follows_rule or more is not _BY_RULE):
         context = extend_context(context, more)
+    if method is not _DELETE_RANGE:
+        request.signed_ts = signed_ts
     return method, context + request.SerializeToString()
 
 

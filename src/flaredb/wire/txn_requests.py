@@ -90,7 +90,8 @@ def read_get(request: pb.GetRequest, _rules: RequestRules) -> TxnRead:
             request.need_commit_ts,
             0,
             request.asks_expiry,
-        )
+        ),
+        signed_ts=request.signed_ts,
     )
 
 
@@ -108,7 +109,8 @@ def read_batch_get(request: pb.BatchGetRequest, _rules: RequestRules) -> TxnRead
             context.committed_locks,
             context.isolation,
             request.need_commit_ts,
-        )
+        ),
+        signed_ts=request.signed_ts,
     )
 
 
@@ -136,13 +138,16 @@ def read_scan(request: pb.ScanRequest, _rules: RequestRules) -> TxnRead | Immedi
             context.isolation,
             tally=request.tally,
             left_out=frozenset(request.left_out if request.tally else ()),
-        )
+        ),
+        signed_ts=request.signed_ts,
     )
 
 
 def read_scan_lock(request: pb.ScanLockRequest, _rules: RequestRules) -> TxnRead:
     """A ScanLock."""
-    return TxnRead(c.ScanLock(request.max_version, request.start_key, request.end_key, request.limit))
+    return TxnRead(
+        c.ScanLock(request.max_version, request.start_key, request.end_key, request.limit), signed_ts=request.signed_ts
+    )
 
 
 # ---------------------------------------------------------------- prewrite, locks
@@ -176,7 +181,7 @@ def read_prewrite(request: pb.PrewriteRequest, rules: RequestRules) -> TxnWrite 
     )
     _check_primary(command.primary)
     rules.check_keys((command.primary, *command.secondaries))
-    return TxnWrite(command, size_bytes + sum(map(len, command.secondaries)))
+    return TxnWrite(command, size_bytes + sum(map(len, command.secondaries)), signed_ts=request.signed_ts)
 
 
 def _check_primary(primary: bytes) -> None:
@@ -235,7 +240,7 @@ def read_pessimistic_lock(request: pb.PessimisticLockRequest, rules: RequestRule
         request.is_first_lock,
         request.wait_timeout,
     )
-    return TxnWrite(command, size_bytes)
+    return TxnWrite(command, size_bytes, signed_ts=request.signed_ts)
 
 
 def _read_lock_range(request: pb.PessimisticLockRequest) -> TxnWrite:
@@ -255,19 +260,21 @@ def _read_lock_range(request: pb.PessimisticLockRequest) -> TxnWrite:
         end_key=end,
         mode=_number(c.RangeMode, request.mutations[0].op - c.RANGE_OP, "mode of a range lock"),
     )
-    return TxnWrite(command, len(start) + len(end))
+    return TxnWrite(command, len(start) + len(end), signed_ts=request.signed_ts)
 
 
 def read_pessimistic_rollback(request: pb.PessimisticRollbackRequest, _rules: RequestRules) -> TxnWrite:
     """A PessimisticRollback, of the whole region if it names no keys."""
     keys = list(request.keys)
-    return _write(c.PessimisticRollback(request.start_version, request.for_update_ts, keys), keys)
+    return _write(request, c.PessimisticRollback(request.start_version, request.for_update_ts, keys), keys)
 
 
 def read_heart_beat(request: pb.TxnHeartBeatRequest, _rules: RequestRules) -> TxnWrite:
     """A TxnHeartBeat."""
     key = request.primary_lock
-    return _write(c.TxnHeartBeat(key, request.start_version, request.advise_lock_ttl, request.min_commit_ts), [key])
+    return _write(
+        request, c.TxnHeartBeat(key, request.start_version, request.advise_lock_ttl, request.min_commit_ts), [key]
+    )
 
 
 # ---------------------------------------------------------------- ends of transactions
@@ -278,7 +285,7 @@ def read_commit(request: pb.CommitRequest, _rules: RequestRules) -> TxnWrite | I
     keys = list(request.keys)
     if not keys:
         return Immediate(a.CommitAnswer(request.commit_version))
-    return _write(c.Commit(keys, request.start_version, request.commit_version), keys)
+    return _write(request, c.Commit(keys, request.start_version, request.commit_version), keys)
 
 
 def read_batch_rollback(request: pb.BatchRollbackRequest, rules: RequestRules) -> TxnWrite | Immediate:
@@ -293,7 +300,7 @@ def read_batch_rollback(request: pb.BatchRollbackRequest, rules: RequestRules) -
 def read_cleanup(request: pb.CleanupRequest, _rules: RequestRules) -> TxnWrite:
     """A Cleanup."""
     _check_asked((request.key,))
-    return _ending(request, c.Cleanup(request.key, request.start_version, request.current_ts), [request.key])
+    return _ending(request, c.Cleanup(request.key, request.start_version, _current_ts(request)), [request.key])
 
 
 def read_check_txn_status(request: pb.CheckTxnStatusRequest, _rules: RequestRules) -> TxnWrite:
@@ -303,7 +310,7 @@ def read_check_txn_status(request: pb.CheckTxnStatusRequest, _rules: RequestRule
         request.primary_key,
         request.lock_ts,
         request.caller_start_ts,
-        request.current_ts,
+        _current_ts(request),
         request.rollback_if_not_exist,
         request.force_sync_commit,
         request.resolving_pessimistic_lock,
@@ -312,13 +319,18 @@ def read_check_txn_status(request: pb.CheckTxnStatusRequest, _rules: RequestRule
     return _ending(request, command, [request.primary_key])
 
 
+def _current_ts(request: pb.CleanupRequest | pb.CheckTxnStatusRequest) -> int:
+    """The Java client has no unsigned numbers, and sends its largest one for MAX_TS."""
+    return c.MAX_TS if request.current_ts == (1 << 63) - 1 else request.current_ts
+
+
 def read_check_secondary_locks(request: pb.CheckSecondaryLocksRequest, _rules: RequestRules) -> TxnWrite | Immediate:
     """A CheckSecondaryLocks."""
     keys = list(request.keys)
     _check_asked(keys)
     if not keys:
         return Immediate(a.SecondaryLocksAnswer())
-    return _write(c.CheckSecondaryLocks(keys, request.start_version), keys)
+    return _write(request, c.CheckSecondaryLocks(keys, request.start_version), keys)
 
 
 def read_resolve_lock(request: pb.ResolveLockRequest, _rules: RequestRules) -> TxnWrite:
@@ -347,8 +359,13 @@ def read_delete_range(request: pb.DeleteRangeRequest, _rules: RequestRules) -> T
 
 def _ending(request: Any, command: c.WriteCommand, keys: Sequence[bytes]) -> TxnWrite:
     """A command that can roll locks back."""
-    return TxnWrite(command, sum(map(len, keys)), is_guarded=not read_context(request.context).follows_rule)
+    return TxnWrite(
+        command,
+        sum(map(len, keys)),
+        is_guarded=not read_context(request.context).follows_rule,
+        signed_ts=request.signed_ts,
+    )
 
 
-def _write(command: c.WriteCommand, keys: Sequence[bytes]) -> TxnWrite:
-    return TxnWrite(command, sum(map(len, keys)))
+def _write(request: Any, command: c.WriteCommand, keys: Sequence[bytes]) -> TxnWrite:
+    return TxnWrite(command, sum(map(len, keys)), signed_ts=request.signed_ts)

@@ -206,7 +206,7 @@ def test_waiting_commands_go_to_the_new_leader() -> None:
 
 def test_a_one_phase_commit_is_above_every_read() -> None:
     rig = Rig()
-    start, read = rig.take_ts(), rig.take_ts() + 1_000
+    start, read = rig.take_ts(), rig.take_ts()
     assert rig.read(ts=read) is None
     commit_ts = rig.do(prewrite(start, KEY, try_one_pc=True)).one_pc_commit_ts
     assert commit_ts > read

@@ -49,7 +49,7 @@ class TxnPerformer:
         if type(step) is AskTxnStore:
             route = step.route
             context = route.context or context_of(route, self._pd.cluster_id)
-            run.method, run.request = encode_txn_request(step.command, context)
+            run.method, run.request = encode_txn_request(step.command, context, signed_ts=self._timestamps.signed_ts)
             run.step, run.due_ms = step, step.due_ms
             self._links.send(route.store_id, run)
         elif type(step) is AskTimestamp:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -12,6 +13,7 @@ from typing import Any
 
 from flaredb.model.cluster import NO_PROCESS, StoreMeta, StoreProcess
 from flaredb.model.ids import ClusterId, StoreId
+from flaredb.model.signed_timestamps import KEY_BYTES
 from flaredb.pd.cluster import messages as m
 from flaredb.pd.cluster.messages import PdError
 from flaredb.pd_member.messages import NotLeading
@@ -31,6 +33,7 @@ from flaredb.server.pd.scheduling_service import WAIT_MS_MAX, SchedulingCalls, w
 from flaredb.server.pd.store_survey import StoreSurvey
 from flaredb.server.pd.timestamp_stream import TimestampStream, put_timestamp
 from flaredb.server.peers.identify import identify
+from flaredb.server.rights.at_pd import caller_of
 from flaredb.wire import pd_convert
 from flaredb.wire.clocks import decode_clock, encode_clock
 from flaredb.wire.convert import region_from_pb, store_from_pb, store_to_pb
@@ -60,6 +63,7 @@ class PdService:
     def __init__(self, loop: PdLoop, wake_gc: Callable[[], Awaitable[None]], tls: Tls = NO_TLS) -> None:
         self._loop = loop
         self._tls = tls
+        self._signing_key = os.urandom(KEY_BYTES)
         self.survey = StoreSurvey(lambda: (record.meta for record in loop.core.stores), tls)
         self.bounds = ClientBounds(self.survey)
         self._lookups = LookupCalls(loop, self.bounds)
@@ -103,7 +107,7 @@ class PdService:
     def _route(self, method: Method, coroutines: Coroutines) -> Route:
         name = method.name
         if name == "Tso":
-            return Route("stream", partial(TimestampStream, self._loop, self._admit_timestamps))
+            return Route("stream", partial(TimestampStream, self._loop, self._signing_key, self._admit_timestamps))
         if name in self._streams:
             return coroutines.stream(self._streams[name], method.request)
         if name in self._unary:
@@ -263,6 +267,9 @@ class PdService:
         self.bounds.note_timestamp(stream)
         response = pdpb_pb2.GetMinTSResponse()
         put_timestamp(response.timestamp, await self._loop.call(m.TakeTimestamps(1, time.time_ns() // 1_000)))
+        if not caller_of(stream).is_client:
+            response.signing_key = self._signing_key
+            response.gc_safe_point = await self._loop.call(m.GetGcSafePoint())
         return response
 
     def _admit_timestamps(self, request: pdpb_pb2.TsoRequest, stream: Stream) -> None:

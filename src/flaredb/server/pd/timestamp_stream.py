@@ -11,6 +11,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from flaredb.model.signed_timestamps import sign
+from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.messages import PdError, TakeTimestamps, Timestamps
 from flaredb.pd_member.messages import NotLeading
 from flaredb.server.grpc.call import Status
@@ -29,9 +31,10 @@ from flaredb.wire.pb import pdpb_pb2
 class TimestampStream:
     """The StreamHandler of one Tso stream. Requests are answered in their order, so PD has one at a time."""
 
-    def __init__(self, loop: PdLoop, admit: Callable[[Any, Stream], None], stream: Stream) -> None:
+    def __init__(self, loop: PdLoop, signing_key: bytes, admit: Callable[[Any, Stream], None], stream: Stream) -> None:
         """``admit`` gets each request first, and raises CallFailed to end the stream."""
         self._loop, self._admit, self._stream = loop, admit, stream
+        self._signing_key = signing_key
         self._waiting: deque[bytes] = deque()
         self._is_asking = False
         """PD has not answered the last request yet."""
@@ -94,6 +97,7 @@ class TimestampStream:
             response = pdpb_pb2.TsoResponse(count=result.count)
             response.header.cluster_id = self._loop.cluster_id
             put_timestamp(response.timestamp, result)
+            response.signed_ts = sign(result.physical_ms << LOGICAL_BITS | result.logical, self._signing_key)
             self._stream.send(response.SerializeToString())
 
 

@@ -31,7 +31,7 @@ def passed_on_for(stream: Stream) -> tuple[tuple[str, str], ...]:
     return ((FOR_CLIENT, f"{caller.host} {caller.name.encode().hex()}"),) if caller.is_client else ()
 
 
-def _caller_of(stream: Stream) -> Caller:
+def caller_of(stream: Stream) -> Caller:
     caller = stream.connection.caller
     named = None if caller.is_client else dict(stream.head.metadata).get(FOR_CLIENT)
     if named is None:
@@ -64,7 +64,7 @@ class PdRights:
 
     def own_barriers(self, stream: Stream) -> bytes:
         """What the stored names of the caller's barriers begin with; b"" if it may use all. Errors: CallFailed."""
-        caller = _caller_of(stream)
+        caller = caller_of(stream)
         if not caller.is_client:
             return b""
         if self._is_unsure():
@@ -77,12 +77,12 @@ class PdRights:
         if name == GC_WORKER:
             self.check_collector(stream)
         prefix = self.own_barriers(stream)
-        if prefix and (access := self._table.access_of(_caller_of(stream))) is not None and not access.readable.all:
+        if prefix and (access := self._table.access_of(caller_of(stream))) is not None and not access.readable.all:
             self._refuse(stream, "have barriers")
         return name and prefix + name
 
     def _refuse(self, stream: Stream, what: str) -> None:
-        caller = _caller_of(stream)
+        caller = caller_of(stream)
         access = self._table.access_of(caller)
         assert access is not None
         raise CallFailed(Status.PERMISSION_DENIED, str(self._table.note(caller, access.denied(what))))

@@ -34,7 +34,7 @@ async def ask(pd: Pd, question: Question, submit: Callable[[Input], None]) -> No
         elif isinstance(question, CheckRegion):
             submit(await _checked(pd, question))
         elif isinstance(question, AskTimestamp):
-            submit(TimestampGranted(question.number, await pd.min_ts(), await pd.gc_safe_point()))
+            submit(TimestampGranted(question.number, *await pd.store_timestamp()))
         else:
             await pd.report_batch_split(question.regions)  # if this fails, region heartbeats report the same
 

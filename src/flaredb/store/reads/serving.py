@@ -103,7 +103,7 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
     if type(command) is TxnRead:
         if not _can_see_versions(store, peer, request, command.command):
             return
-        store.read_times.note(ts_read(command.command), store.now_ms)
+        store.read_times.note(ts_read(command.command))
         if not isinstance(command.command, ScanLock) and command.command.version == MAX_TS:
             store.expiring.set_present(command)
             if type(command.command) is KvGet and not _may_get(store, peer, request, command.command):

@@ -6,8 +6,6 @@ from flaredb.model.commands import Request, TxnWrite
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.txn.answers import Abort, GetAnswer, PairsAnswer, ReadAnswer, ScanLockAnswer
-from flaredb.txn.commands import KvGet, ReadCommand, ScanLock
 from flaredb.txn.decide import keys_of, range_of
 
 
@@ -46,15 +44,6 @@ def answer_as_read(peer: Peer, request: Request, deadline_ms: int) -> None:
     led."""
     request.deadline_ms = deadline_ms
     peer.reads.add(request)
-
-
-def future_read(command: ReadCommand, newest_ts: int) -> ReadAnswer:
-    """Refuse a read at a timestamp that PD cannot have given yet: later writes could still change what it sees."""
-    version = command.max_version if isinstance(command, ScanLock) else command.version
-    error = Abort(f"cannot read at timestamp {version}: it is ahead of PD's newest, {newest_ts}. Take one from PD")
-    if isinstance(command, KvGet):
-        return GetAnswer(error=error)
-    return ScanLockAnswer([], error) if isinstance(command, ScanLock) else PairsAnswer([], error=error)
 
 
 def take_late_txns(txns: RegionTxns, now_ms: int) -> tuple[list[Request], list[Request]]:

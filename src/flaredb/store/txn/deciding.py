@@ -122,8 +122,7 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
             store.answer(pending.request, ServerIsBusy("these keys are being restored", BUSY_BACKOFF_MS))
         return 0
     if _must_await_pd(store, peer, pending):
-        txns.await_timestamp(pending)
-        store.pd_time.hold_region(peer.region.id)
+        _await_pd(store, peer, txns, pending)
         return 0
     if isinstance(command, PessimisticRollback):
         # The client no longer waits for the lock. If it were still granted, nobody would release it.
@@ -133,7 +132,7 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     pending.spans = peer.spans
     if refers(store, peer.region, txns, pending):
         return 0
-    store.read_times.note(ts_read(command), store.now_ms)
+    store.read_times.note(ts_read(command))
     pending.max_ts = store.read_times.max_ts
     if pending.awaited_since_ms:
         add_waited_time(store, pending)
@@ -160,6 +159,12 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
             txns.drop(pending)  # its locks went meanwhile
         elif txns.drop_request(pending):
             _answer(store, peer, pending.request, decision.answer)
+        return 0
+    if decision.blocks_reads_from > store.read_times.issued_ts + 1:
+        # It follows a version that is itself one above PD's newest. A chain of such commits would creep ahead.
+        pending.under_decision = None
+        store.pd_time.request()
+        _await_pd(store, peer, txns, pending)
         return 0
     size_bytes = _entry_size_bytes(decision.operations)
     size_bytes_max = store.config.raftstore.raft_entry_max_size_bytes
@@ -206,6 +211,11 @@ def _must_await_pd(store: StoreState, peer: Peer, pending: Pending) -> bool:
         store.pd_time.request()
         return True
     return not store.pd_time.answered(store.pd_time.request_once(peer))
+
+
+def _await_pd(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> None:
+    txns.await_timestamp(pending)
+    store.pd_time.hold_region(peer.region.id)
 
 
 def _chooses_timestamp(command: object) -> bool:

@@ -8,9 +8,11 @@ PD and reads again. Clocks only decide whether to ask.
 from __future__ import annotations
 
 from flaredb.model.commands import Request, TxnRead
-from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.store.txn.pd_time import TimestampRequests
-from flaredb.store.txn.read_times import AHEAD_MS_MAX, ReadTimes
+from flaredb.store.txn.read_times import ReadTimes
+
+DOUBT_MS = 10_000
+"""PD is asked about a value that expires within this time, by the store's clock or its estimate of PD's."""
 
 _ANSWERED = -1
 
@@ -34,7 +36,7 @@ class Expiring:
         """True if a value that a read at MAX_TS has found may have expired before the read arrived."""
         if read.awaits_question == _ANSWERED:
             return False
-        return expires_ms <= wall_ms + AHEAD_MS_MAX or self._times.accepts(expires_ms << LOGICAL_BITS, now_ms)
+        return expires_ms <= max(wall_ms, self._times.estimate_ms(now_ms)) + DOUBT_MS
 
     def hold(self, request: Request) -> None:
         """Let a read wait for a timestamp that PD gives after the read arrived."""

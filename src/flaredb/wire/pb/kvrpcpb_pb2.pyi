@@ -536,18 +536,20 @@ class RawChecksumResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[str] = ..., checksum: _Optional[int] = ..., total_kvs: _Optional[int] = ..., total_bytes: _Optional[int] = ...) -> None: ...
 
 class RawCoprocessorRequest(_message.Message):
-    __slots__ = ("context", "copr_name", "copr_version_req", "ranges", "data")
+    __slots__ = ("context", "copr_name", "copr_version_req", "ranges", "data", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     COPR_NAME_FIELD_NUMBER: _ClassVar[int]
     COPR_VERSION_REQ_FIELD_NUMBER: _ClassVar[int]
     RANGES_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     copr_name: str
     copr_version_req: str
     ranges: _containers.RepeatedCompositeFieldContainer[KeyRange]
     data: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., copr_name: _Optional[str] = ..., copr_version_req: _Optional[str] = ..., ranges: _Optional[_Iterable[_Union[KeyRange, _Mapping]]] = ..., data: _Optional[bytes] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., copr_name: _Optional[str] = ..., copr_version_req: _Optional[str] = ..., ranges: _Optional[_Iterable[_Union[KeyRange, _Mapping]]] = ..., data: _Optional[bytes] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class RawCoprocessorResponse(_message.Message):
     __slots__ = ("region_error", "error", "data")
@@ -762,18 +764,20 @@ class LockInfo(_message.Message):
     def __init__(self, primary_lock: _Optional[bytes] = ..., lock_version: _Optional[int] = ..., key: _Optional[bytes] = ..., lock_ttl: _Optional[int] = ..., txn_size: _Optional[int] = ..., lock_type: _Optional[_Union[Op, str]] = ..., lock_for_update_ts: _Optional[int] = ..., use_async_commit: bool = ..., min_commit_ts: _Optional[int] = ..., secondaries: _Optional[_Iterable[bytes]] = ..., duration_to_last_update_ms: _Optional[int] = ..., shared_lock_infos: _Optional[_Iterable[_Union[LockInfo, _Mapping]]] = ..., is_txn_file: bool = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ("context", "key", "version", "need_commit_ts", "asks_expiry")
+    __slots__ = ("context", "key", "version", "need_commit_ts", "asks_expiry", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     NEED_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
     ASKS_EXPIRY_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     key: bytes
     version: int
     need_commit_ts: bool
     asks_expiry: bool
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., asks_expiry: bool = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., asks_expiry: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class GetResponse(_message.Message):
     __slots__ = ("region_error", "error", "value", "not_found", "commit_ts", "expires_ms", "can_expire", "cluster_version")
@@ -796,7 +800,7 @@ class GetResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out")
+    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -807,6 +811,7 @@ class ScanRequest(_message.Message):
     SAMPLE_STEP_FIELD_NUMBER: _ClassVar[int]
     TALLY_FIELD_NUMBER: _ClassVar[int]
     LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_key: bytes
     limit: int
@@ -817,7 +822,8 @@ class ScanRequest(_message.Message):
     sample_step: int
     tally: int
     left_out: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class ScanResponse(_message.Message):
     __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest")
@@ -838,16 +844,18 @@ class ScanResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class BatchGetRequest(_message.Message):
-    __slots__ = ("context", "keys", "version", "need_commit_ts")
+    __slots__ = ("context", "keys", "version", "need_commit_ts", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     NEED_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     version: int
     need_commit_ts: bool
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class BatchGetResponse(_message.Message):
     __slots__ = ("region_error", "pairs", "error")
@@ -882,7 +890,7 @@ class ForUpdateTSConstraint(_message.Message):
     def __init__(self, index: _Optional[int] = ..., expected_for_update_ts: _Optional[int] = ...) -> None: ...
 
 class PrewriteRequest(_message.Message):
-    __slots__ = ("context", "mutations", "primary_lock", "start_version", "lock_ttl", "skip_constraint_check", "pessimistic_actions", "txn_size", "for_update_ts", "min_commit_ts", "use_async_commit", "secondaries", "try_one_pc", "max_commit_ts", "assertion_level", "for_update_ts_constraints")
+    __slots__ = ("context", "mutations", "primary_lock", "start_version", "lock_ttl", "skip_constraint_check", "pessimistic_actions", "txn_size", "for_update_ts", "min_commit_ts", "use_async_commit", "secondaries", "try_one_pc", "max_commit_ts", "assertion_level", "for_update_ts_constraints", "signed_ts")
     class PessimisticAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         SKIP_PESSIMISTIC_CHECK: _ClassVar[PrewriteRequest.PessimisticAction]
@@ -907,6 +915,7 @@ class PrewriteRequest(_message.Message):
     MAX_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
     ASSERTION_LEVEL_FIELD_NUMBER: _ClassVar[int]
     FOR_UPDATE_TS_CONSTRAINTS_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
     primary_lock: bytes
@@ -923,7 +932,8 @@ class PrewriteRequest(_message.Message):
     max_commit_ts: int
     assertion_level: AssertionLevel
     for_update_ts_constraints: _containers.RepeatedCompositeFieldContainer[ForUpdateTSConstraint]
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., skip_constraint_check: bool = ..., pessimistic_actions: _Optional[_Iterable[_Union[PrewriteRequest.PessimisticAction, str]]] = ..., txn_size: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., min_commit_ts: _Optional[int] = ..., use_async_commit: bool = ..., secondaries: _Optional[_Iterable[bytes]] = ..., try_one_pc: bool = ..., max_commit_ts: _Optional[int] = ..., assertion_level: _Optional[_Union[AssertionLevel, str]] = ..., for_update_ts_constraints: _Optional[_Iterable[_Union[ForUpdateTSConstraint, _Mapping]]] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., skip_constraint_check: bool = ..., pessimistic_actions: _Optional[_Iterable[_Union[PrewriteRequest.PessimisticAction, str]]] = ..., txn_size: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., min_commit_ts: _Optional[int] = ..., use_async_commit: bool = ..., secondaries: _Optional[_Iterable[bytes]] = ..., try_one_pc: bool = ..., max_commit_ts: _Optional[int] = ..., assertion_level: _Optional[_Union[AssertionLevel, str]] = ..., for_update_ts_constraints: _Optional[_Iterable[_Union[ForUpdateTSConstraint, _Mapping]]] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class PrewriteResponse(_message.Message):
     __slots__ = ("region_error", "errors", "min_commit_ts", "one_pc_commit_ts")
@@ -938,7 +948,7 @@ class PrewriteResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., errors: _Optional[_Iterable[_Union[KeyError, _Mapping]]] = ..., min_commit_ts: _Optional[int] = ..., one_pc_commit_ts: _Optional[int] = ...) -> None: ...
 
 class CommitRequest(_message.Message):
-    __slots__ = ("context", "start_version", "keys", "commit_version", "commit_role", "primary_key", "use_async_commit")
+    __slots__ = ("context", "start_version", "keys", "commit_version", "commit_role", "primary_key", "use_async_commit", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_VERSION_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
@@ -946,6 +956,7 @@ class CommitRequest(_message.Message):
     COMMIT_ROLE_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_KEY_FIELD_NUMBER: _ClassVar[int]
     USE_ASYNC_COMMIT_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_version: int
     keys: _containers.RepeatedScalarFieldContainer[bytes]
@@ -953,7 +964,8 @@ class CommitRequest(_message.Message):
     commit_role: CommitRole
     primary_key: bytes
     use_async_commit: bool
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_version: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., commit_version: _Optional[int] = ..., commit_role: _Optional[_Union[CommitRole, str]] = ..., primary_key: _Optional[bytes] = ..., use_async_commit: bool = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_version: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., commit_version: _Optional[int] = ..., commit_role: _Optional[_Union[CommitRole, str]] = ..., primary_key: _Optional[bytes] = ..., use_async_commit: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class CommitResponse(_message.Message):
     __slots__ = ("region_error", "error", "commit_version")
@@ -966,7 +978,7 @@ class CommitResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., commit_version: _Optional[int] = ...) -> None: ...
 
 class PessimisticLockRequest(_message.Message):
-    __slots__ = ("context", "mutations", "primary_lock", "start_version", "lock_ttl", "for_update_ts", "is_first_lock", "wait_timeout", "force", "return_values", "min_commit_ts", "check_existence", "lock_only_if_exists", "wake_up_mode")
+    __slots__ = ("context", "mutations", "primary_lock", "start_version", "lock_ttl", "for_update_ts", "is_first_lock", "wait_timeout", "force", "return_values", "min_commit_ts", "check_existence", "lock_only_if_exists", "wake_up_mode", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     MUTATIONS_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_LOCK_FIELD_NUMBER: _ClassVar[int]
@@ -981,6 +993,7 @@ class PessimisticLockRequest(_message.Message):
     CHECK_EXISTENCE_FIELD_NUMBER: _ClassVar[int]
     LOCK_ONLY_IF_EXISTS_FIELD_NUMBER: _ClassVar[int]
     WAKE_UP_MODE_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
     primary_lock: bytes
@@ -995,7 +1008,8 @@ class PessimisticLockRequest(_message.Message):
     check_existence: bool
     lock_only_if_exists: bool
     wake_up_mode: PessimisticLockWakeUpMode
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., is_first_lock: bool = ..., wait_timeout: _Optional[int] = ..., force: bool = ..., return_values: bool = ..., min_commit_ts: _Optional[int] = ..., check_existence: bool = ..., lock_only_if_exists: bool = ..., wake_up_mode: _Optional[_Union[PessimisticLockWakeUpMode, str]] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., is_first_lock: bool = ..., wait_timeout: _Optional[int] = ..., force: bool = ..., return_values: bool = ..., min_commit_ts: _Optional[int] = ..., check_existence: bool = ..., lock_only_if_exists: bool = ..., wake_up_mode: _Optional[_Union[PessimisticLockWakeUpMode, str]] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class PessimisticLockResponse(_message.Message):
     __slots__ = ("region_error", "errors", "commit_ts", "value", "values", "not_founds", "results", "expires_ms")
@@ -1032,16 +1046,18 @@ class PessimisticLockKeyResult(_message.Message):
     def __init__(self, type: _Optional[_Union[PessimisticLockKeyResultType, str]] = ..., value: _Optional[bytes] = ..., existence: bool = ..., locked_with_conflict_ts: _Optional[int] = ..., skip_resolving_lock: bool = ...) -> None: ...
 
 class PessimisticRollbackRequest(_message.Message):
-    __slots__ = ("context", "start_version", "for_update_ts", "keys")
+    __slots__ = ("context", "start_version", "for_update_ts", "keys", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_VERSION_FIELD_NUMBER: _ClassVar[int]
     FOR_UPDATE_TS_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_version: int
     for_update_ts: int
     keys: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_version: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_version: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class PessimisticRollbackResponse(_message.Message):
     __slots__ = ("region_error", "errors")
@@ -1052,18 +1068,20 @@ class PessimisticRollbackResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., errors: _Optional[_Iterable[_Union[KeyError, _Mapping]]] = ...) -> None: ...
 
 class TxnHeartBeatRequest(_message.Message):
-    __slots__ = ("context", "primary_lock", "start_version", "advise_lock_ttl", "min_commit_ts")
+    __slots__ = ("context", "primary_lock", "start_version", "advise_lock_ttl", "min_commit_ts", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_LOCK_FIELD_NUMBER: _ClassVar[int]
     START_VERSION_FIELD_NUMBER: _ClassVar[int]
     ADVISE_LOCK_TTL_FIELD_NUMBER: _ClassVar[int]
     MIN_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     primary_lock: bytes
     start_version: int
     advise_lock_ttl: int
     min_commit_ts: int
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., advise_lock_ttl: _Optional[int] = ..., min_commit_ts: _Optional[int] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., advise_lock_ttl: _Optional[int] = ..., min_commit_ts: _Optional[int] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class TxnHeartBeatResponse(_message.Message):
     __slots__ = ("region_error", "error", "lock_ttl")
@@ -1076,7 +1094,7 @@ class TxnHeartBeatResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., lock_ttl: _Optional[int] = ...) -> None: ...
 
 class CheckTxnStatusRequest(_message.Message):
-    __slots__ = ("context", "primary_key", "lock_ts", "caller_start_ts", "current_ts", "rollback_if_not_exist", "force_sync_commit", "resolving_pessimistic_lock", "verify_is_primary")
+    __slots__ = ("context", "primary_key", "lock_ts", "caller_start_ts", "current_ts", "rollback_if_not_exist", "force_sync_commit", "resolving_pessimistic_lock", "verify_is_primary", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_KEY_FIELD_NUMBER: _ClassVar[int]
     LOCK_TS_FIELD_NUMBER: _ClassVar[int]
@@ -1086,6 +1104,7 @@ class CheckTxnStatusRequest(_message.Message):
     FORCE_SYNC_COMMIT_FIELD_NUMBER: _ClassVar[int]
     RESOLVING_PESSIMISTIC_LOCK_FIELD_NUMBER: _ClassVar[int]
     VERIFY_IS_PRIMARY_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     primary_key: bytes
     lock_ts: int
@@ -1095,7 +1114,8 @@ class CheckTxnStatusRequest(_message.Message):
     force_sync_commit: bool
     resolving_pessimistic_lock: bool
     verify_is_primary: bool
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., lock_ts: _Optional[int] = ..., caller_start_ts: _Optional[int] = ..., current_ts: _Optional[int] = ..., rollback_if_not_exist: bool = ..., force_sync_commit: bool = ..., resolving_pessimistic_lock: bool = ..., verify_is_primary: bool = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., lock_ts: _Optional[int] = ..., caller_start_ts: _Optional[int] = ..., current_ts: _Optional[int] = ..., rollback_if_not_exist: bool = ..., force_sync_commit: bool = ..., resolving_pessimistic_lock: bool = ..., verify_is_primary: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class CheckTxnStatusResponse(_message.Message):
     __slots__ = ("region_error", "error", "lock_ttl", "commit_version", "action", "lock_info")
@@ -1114,14 +1134,16 @@ class CheckTxnStatusResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., lock_ttl: _Optional[int] = ..., commit_version: _Optional[int] = ..., action: _Optional[_Union[Action, str]] = ..., lock_info: _Optional[_Union[LockInfo, _Mapping]] = ...) -> None: ...
 
 class CheckSecondaryLocksRequest(_message.Message):
-    __slots__ = ("context", "keys", "start_version")
+    __slots__ = ("context", "keys", "start_version", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     START_VERSION_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     start_version: int
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., start_version: _Optional[int] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., start_version: _Optional[int] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class CheckSecondaryLocksResponse(_message.Message):
     __slots__ = ("region_error", "error", "locks", "commit_ts")
@@ -1136,16 +1158,18 @@ class CheckSecondaryLocksResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., locks: _Optional[_Iterable[_Union[LockInfo, _Mapping]]] = ..., commit_ts: _Optional[int] = ...) -> None: ...
 
 class CleanupRequest(_message.Message):
-    __slots__ = ("context", "key", "start_version", "current_ts")
+    __slots__ = ("context", "key", "start_version", "current_ts", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     START_VERSION_FIELD_NUMBER: _ClassVar[int]
     CURRENT_TS_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     key: bytes
     start_version: int
     current_ts: int
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., start_version: _Optional[int] = ..., current_ts: _Optional[int] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., start_version: _Optional[int] = ..., current_ts: _Optional[int] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class CleanupResponse(_message.Message):
     __slots__ = ("region_error", "error", "commit_version")
@@ -1158,14 +1182,16 @@ class CleanupResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., commit_version: _Optional[int] = ...) -> None: ...
 
 class BatchRollbackRequest(_message.Message):
-    __slots__ = ("context", "start_version", "keys")
+    __slots__ = ("context", "start_version", "keys", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_VERSION_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_version: int
     keys: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_version: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_version: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class BatchRollbackResponse(_message.Message):
     __slots__ = ("region_error", "error")
@@ -1176,18 +1202,20 @@ class BatchRollbackResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ...) -> None: ...
 
 class ScanLockRequest(_message.Message):
-    __slots__ = ("context", "max_version", "start_key", "limit", "end_key")
+    __slots__ = ("context", "max_version", "start_key", "limit", "end_key", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     MAX_VERSION_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     max_version: int
     start_key: bytes
     limit: int
     end_key: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., max_version: _Optional[int] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., end_key: _Optional[bytes] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., max_version: _Optional[int] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., end_key: _Optional[bytes] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class ScanLockResponse(_message.Message):
     __slots__ = ("region_error", "error", "locks")
@@ -1208,20 +1236,22 @@ class TxnInfo(_message.Message):
     def __init__(self, txn: _Optional[int] = ..., status: _Optional[int] = ...) -> None: ...
 
 class ResolveLockRequest(_message.Message):
-    __slots__ = ("context", "start_version", "commit_version", "txn_infos", "keys", "is_async")
+    __slots__ = ("context", "start_version", "commit_version", "txn_infos", "keys", "is_async", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_VERSION_FIELD_NUMBER: _ClassVar[int]
     COMMIT_VERSION_FIELD_NUMBER: _ClassVar[int]
     TXN_INFOS_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     IS_ASYNC_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_version: int
     commit_version: int
     txn_infos: _containers.RepeatedCompositeFieldContainer[TxnInfo]
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     is_async: bool
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_version: _Optional[int] = ..., commit_version: _Optional[int] = ..., txn_infos: _Optional[_Iterable[_Union[TxnInfo, _Mapping]]] = ..., keys: _Optional[_Iterable[bytes]] = ..., is_async: bool = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_version: _Optional[int] = ..., commit_version: _Optional[int] = ..., txn_infos: _Optional[_Iterable[_Union[TxnInfo, _Mapping]]] = ..., keys: _Optional[_Iterable[bytes]] = ..., is_async: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class ResolveLockResponse(_message.Message):
     __slots__ = ("region_error", "error")

@@ -340,14 +340,16 @@ class TsoRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[RequestHeader, _Mapping]] = ..., count: _Optional[int] = ..., dc_location: _Optional[str] = ...) -> None: ...
 
 class TsoResponse(_message.Message):
-    __slots__ = ("header", "count", "timestamp")
+    __slots__ = ("header", "count", "timestamp", "signed_ts")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     TIMESTAMP_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     header: ResponseHeader
     count: int
     timestamp: Timestamp
-    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., count: _Optional[int] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ...) -> None: ...
+    signed_ts: bytes
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., count: _Optional[int] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class Timestamp(_message.Message):
     __slots__ = ("physical", "logical", "suffix_bits", "offset_ms", "offset_since_ms")
@@ -370,12 +372,16 @@ class GetMinTSRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[RequestHeader, _Mapping]] = ...) -> None: ...
 
 class GetMinTSResponse(_message.Message):
-    __slots__ = ("header", "timestamp")
+    __slots__ = ("header", "timestamp", "signing_key", "gc_safe_point")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TIMESTAMP_FIELD_NUMBER: _ClassVar[int]
+    SIGNING_KEY_FIELD_NUMBER: _ClassVar[int]
+    GC_SAFE_POINT_FIELD_NUMBER: _ClassVar[int]
     header: ResponseHeader
     timestamp: Timestamp
-    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ...) -> None: ...
+    signing_key: bytes
+    gc_safe_point: int
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ..., signing_key: _Optional[bytes] = ..., gc_safe_point: _Optional[int] = ...) -> None: ...
 
 class GetRegionRequest(_message.Message):
     __slots__ = ("header", "region_key", "need_buckets")

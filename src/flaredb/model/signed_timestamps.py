@@ -1,0 +1,20 @@
+"""Timestamps with a MAC, by which a client proves to a store that PD has issued them (ADR 79)."""
+
+from __future__ import annotations
+
+from hashlib import blake2s
+from hmac import compare_digest
+
+KEY_BYTES = 32
+
+
+def sign(ts: int, key: bytes) -> bytes:
+    """The timestamp in 8 bytes, followed by its MAC."""
+    data = ts.to_bytes(8)
+    return data + blake2s(data, key=key).digest()[:16]
+
+
+def verify(signed_ts: bytes, key: bytes) -> int:
+    """The timestamp if it was signed with this key, otherwise 0. An empty key verifies nothing."""
+    ts = int.from_bytes(signed_ts[:8])
+    return ts if key and compare_digest(signed_ts, sign(ts, key)) else 0
