@@ -30,6 +30,7 @@ CALM = _few_accounts(with_faults())
 READERS = _few_accounts(with_faults(), transactional=24, think_ms=5)
 DEATHS = _few_accounts(with_faults(crash_ms=4_000, partition_ms=4_000), client_deaths=0.15)
 ELECTIONS = _few_accounts(with_faults(order_ms=200, admin_ms=300, partition_ms=1_500, crash_ms=2_000))
+FAST_CLOCKS = _few_accounts(with_faults(), transactional=4, fast_clocks=2)
 MEETINGS = _few_accounts(with_faults(), transactional=0, think_ms=200, meetings=6)
 MOVING_MEETINGS = _few_accounts(with_faults(order_ms=100, crash_ms=3_000), transactional=0, think_ms=200, meetings=6)
 
@@ -65,6 +66,25 @@ def _reads_not_noted() -> Patches:
     from flaredb.store.txn.read_times import ReadTimes
 
     return [(ReadTimes, "note", lambda *_: None)]
+
+
+def _reads_ahead_believed() -> Patches:
+    """The client with the fast clock only reads, so that the checks of the others must notice."""
+    from flaredb.sim.fast_clocks import FastClock
+    from flaredb.store.txn import read_times
+
+    return [(read_times, "verify", lambda signed, _: int.from_bytes(signed[:8])), (FastClock, "write", FastClock.read)]
+
+
+def _writes_ahead_believed() -> Patches:
+    from flaredb.sim.fast_clocks import FastClock
+    from flaredb.store.txn.read_times import ReadTimes
+
+    def is_issued(self: Any, ts: int, _signed_ts: bytes) -> bool:
+        self.issued_ts = max(self.issued_ts, ts)
+        return True
+
+    return [(ReadTimes, "is_issued", is_issued), (FastClock, "read", FastClock.write)]
 
 
 def _newest_version_read() -> Patches:
@@ -235,6 +255,10 @@ TXN_MUTANTS = (
     Mutant("a read that does not see locks", _locks_not_seen, 3, "", CALM, seconds=10),
     Mutant("a rollback without a record", _no_rollback_records, 40, "", DEATHS, seconds=10, is_slow=True),
     Mutant("a commit below a read", _reads_not_noted, 10, "", READERS, seconds=10),
+    Mutant(
+        "a read ahead of PD with a false signature", _reads_ahead_believed, 5, "began after", FAST_CLOCKS, seconds=5
+    ),
+    Mutant("a commit ahead of PD", _writes_ahead_believed, 3, "is hidden", FAST_CLOCKS, seconds=5),
     Mutant("a read of a version newer than its snapshot", _newest_version_read, 5, "", CALM, seconds=10),
     Mutant("a decision on rows that are not there yet", _decided_too_early, 20, "", ELECTIONS, seconds=10),
     Mutant("a read beside the commit that it should see", _commits_not_awaited, 5, "", CALM, seconds=10),

@@ -15,6 +15,7 @@ from flaredb.sim.database_clients import DatabaseClients
 from flaredb.sim.database_watchers import DatabaseWatchers
 from flaredb.sim.drift import Drift
 from flaredb.sim.expiring import ExpiringClient, ExpiryHistory
+from flaredb.sim.fast_clocks import FastClock
 from flaredb.sim.gc_worker import SimGcWorker
 from flaredb.sim.history import History
 from flaredb.sim.invariants import Invariants
@@ -144,6 +145,8 @@ class SimCluster:
         self.range_clients.start()
         for number in range(workload.meetings):
             Meetings(self, f"m{number}").start()
+        for number in range(workload.fast_clocks):
+            FastClock(self, f"fast{number}").start()
         if workload.collects_garbage:
             self.gc.start()
         self.watchers += [SimWatcher(self, f"w{number}") for number in range(workload.watchers)]

@@ -185,6 +185,9 @@ class Workload:
     meetings: int = 0
     """Clients that abandon commits for TiKV's clients, GC and range deletes to meet (meetings.py)."""
 
+    fast_clocks: int = 0
+    """Clients that send timestamps ahead of PD's (fast_clocks.py)."""
+
     serializable: int = 0
     """Clients of a database, with serializable transactions and single calls (database_clients.py)."""
 
@@ -405,7 +408,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.transactional = rng.choice((3, 6, 12))
         workload.accounts = rng.choice((3, 8, 20))
         workload.client_deaths = rng.choice((0.0, 0.02, 0.1))
-        workload.meetings = 1
+        workload.meetings = workload.fast_clocks = 1
         workload.serializable = rng.choice((3, 6))
         workload.database_watchers = rng.choice((0, 1, 2))
         workload.long_lived = rng.random() < 0.5
