@@ -12,7 +12,7 @@ from tests.patience import HANG_S
 pytestmark = pytest.mark.process
 
 PRELUDE = """
-import os, random, signal, socket, sys, time
+import gc, os, random, signal, socket, sys, time
 import flaredb
 from flaredb.client.core.txn import protocol
 from flaredb.recipes import Lock, Queue
@@ -67,6 +67,22 @@ for worker in [green.spawn(work, call) for call in (pessimistic, locked) * 2] + 
 assert not any(lock.holder() is not None for lock in locks)
 with db.transaction(pessimistic=True) as txn:
     txn.lock(*keys)
+
+class Garbage:
+    def __del__(self):
+        other = green.spawn(db.increment, new_key())
+        finalized.extend((other.get() if green.__name__ == "gevent" else other.wait(), db.increment(new_key())))
+
+def collect():
+    cycle = [Garbage()]
+    cycle.append(cycle)
+    del cycle
+    return gc.collect()
+    yield
+
+finalized = []
+db._client._run(collect())
+assert finalized == [1, 1]
 
 def handler(*_):  # the hub runs it
     db.put(key, b"1")
@@ -132,7 +148,8 @@ with db.transaction(pessimistic=True) as txn:
         db._client._run(plan())
     except KeyboardInterrupt:
         use(db)
-    assert txn._operations.txn.id in db._client._runner._first._core.txn.kept, "it still has heartbeats"
+    assert txn._operations.txn.id in db._client._core.txn.kept
+    assert db._client._runner._thread.locals[db._client._core.txn]["is_keeping"], "it still has heartbeats"
 assert db.get(key) == b"1"
 db.close()
 """

@@ -22,6 +22,7 @@ from flaredb.errors import ClosedError
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Lock, Semaphore, lease
 from flaredb.txn.commands import PessimisticLock, Prewrite
+from tests.client.test_reentrance import blocked
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
@@ -99,6 +100,15 @@ def test_a_lock_that_is_granted_after_the_rollback_is_released(db, key, monkeypa
 def test_an_interrupted_commit_goes_on(db, key, monkeypatch):
     with interrupted_at(Prewrite, monkeypatch) as held, pytest.raises(Interrupt), begin(db) as txn:
         txn.put(key, b"1")
+    held[0]()
+    assert is_free(db, key)
+    assert db.get(key) == b"1"
+
+
+def test_a_commit_that_is_interrupted_in_the_fallback_goes_on(db, key, monkeypatch):
+    with blocked(db), interrupted_at(Prewrite, monkeypatch) as held, pytest.raises(Interrupt), begin(db) as txn:
+        txn.put(key, b"1")
+    db.ping()
     held[0]()
     assert is_free(db, key)
     assert db.get(key) == b"1"

@@ -5,6 +5,7 @@ import logging
 import re
 import secrets
 import signal
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -14,8 +15,9 @@ from pathlib import Path
 import pytest
 
 import flaredb
-from flaredb.client import poll_loop, runner, thread_context
+from flaredb.client import collector, io_thread, poll_loop, runner, thread_context
 from flaredb.client.core.steps import Background, Wait
+from flaredb.client.core.txn import keeping
 from flaredb.errors import ClosedError, ConnectionError, TimeoutError, UndeterminedError, WrongLoopError
 from flaredb.local.waiting import wait_until
 from flaredb.model.timestamps import Offset
@@ -86,7 +88,7 @@ def in_signal_handler(db, work):
 
 @contextmanager
 def blocked(db):
-    """Keep the first I/O thread in a finalizer."""
+    """Keep the I/O thread in a finalizer."""
     has_begun, may_end = threading.Event(), threading.Event()
     with ThreadPoolExecutor(1) as pool:
         ended = pool.submit(in_finalizer, db, lambda: (has_begun.set(), may_end.wait(HANG_S)))
@@ -149,21 +151,117 @@ def test_the_collector_closes_the_descriptors_of_a_loop():
         assert reader.recv(1) == b""
 
 
-def test_the_threads_share_no_core(db):
+def running(work):
+    """A plan that returns the result of ``work``."""
+    return work()
+    yield
+
+
+def thread_of_a_call(db):
+    return db._client._run(running(thread_context.current.get))
+
+
+@pytest.mark.parametrize("missing", [30, 200])
+def test_a_call_goes_on_during_the_finalizers_of_a_collection_that_was_nearly_due(missing, db, key):
+    """On the I/O thread they would hold it up for all their calls together, which can be longer than its timeout."""
+    has_begun, has_ended, threads = threading.Event(), threading.Event(), []
+
+    class Ticket:
+        def __del__(self):
+            has_begun.set()
+            db.delete(key)
+            if (thread := thread_context.current.get()) is None:
+                assert has_ended.wait(HANG_S)
+            threads.append(thread)
+
     def plan():
-        return db._client._core.cache
-        yield
+        objects = [set() for _ in range(40)]
+        while not has_begun.is_set():
+            yield Wait(100)
+            objects.append(set())
+        has_ended.set()
 
-    first = db._client._first_core.cache
+    db.delete(key)
+    gc.collect()
+    tickets = [Ticket() for _ in range(20)]
+    tickets.append(tickets)
+    del tickets
+    call = io_thread.Call(plan(), threading.Lock())
+    _ballast = [set() for _ in range(gc.get_threshold()[0] - gc.get_count()[0] - missing)]
+    db._client._runner._offer(call, False)
+    assert call.lock.acquire(timeout=HANG_S)
+    assert wait_until(lambda: len(threads) == 20, HANG_S)
+    assert threads == [None] * 20
+
+
+def test_a_collection_runs_no_python_code_that_could_swallow_ctrl_c():
+    (callback,) = [each for each in gc.callbacks if collector.__name__ in repr(each)]
+    events = []
+    sys.setprofile(lambda _frame, event, _argument: events.append(event))
+    callback("start", {})
+    callback("stop", {})
+    sys.setprofile(None)
+    assert "call" not in events
+
+
+def test_a_busy_thread_keeps_its_calls(db, monkeypatch):
+    checks, reacts, thread = [], runner._reacts, thread_of_a_call(db)
+    monkeypatch.setattr(runner, "_reacts", lambda *given: checks.append(None) or reacts(*given))
+    busy = db._client._begin(running(lambda: wait_until(lambda: len(checks) > 10, HANG_S)))
+    assert thread_of_a_call(db) is thread
+    assert busy.result()
+
+
+def test_calls_share_one_fallback_which_ends_with_the_finalizer(db):
+    thread = thread_of_a_call(db)
+    (fallback,) = in_finalizer(db, lambda: {thread_of_a_call(db), in_thread(lambda: thread_of_a_call(db))})
+    assert fallback is not thread
+    assert wait_until(lambda: fallback.has_ended, HANG_S)
+    assert thread_of_a_call(db) is thread
+
+
+def test_a_finalizer_outside_a_collection_may_call_and_wait_too(db, key, monkeypatch):
+    monkeypatch.setattr(runner, "MISSED_FOR_FALLBACK", 3)
+    for work in (lambda: in_thread(lambda: use(db, key)), lambda: use(db, key)):
+        assert db._client._runner.run(running(work), None, is_pinned=True) == [b"2"]
+
+
+def test_the_fallback_shares_only_what_changes_in_a_single_step(db, key):
+    def state():
+        db.put(key, b"1")
+        cores = (db._client._core, db._client._core.txn)
+        return db._client._run(running(lambda: [(name, getattr(core, name)) for core in cores for name in vars(core)]))
+
+    own = state()
     with blocked(db):
-        assert db._client._run(plan()) is not first
-    assert wait_until(lambda: db._client._run(plan()) is first, HANG_S), "calls return to the first thread"
+        shared = [(name, value) for (name, value), (_, other) in zip(own, state(), strict=True) if value is other]
+    names = {name for name, value in shared if not (value is None or isinstance(value, int) or callable(value))}
+    assert names == {"options", "rng", "txn", "kept", "features"}
 
 
-def test_the_second_thread_knows_how_far_timestamps_are_ahead(db, key):
+def test_a_transaction_of_the_fallback_has_heartbeats_and_a_barrier_there_and_afterwards(db, key, monkeypatch):
+    senders = {"_send_beat": set(), "_set_barrier": set()}
+
+    def record(name):
+        send = getattr(keeping, name)
+        monkeypatch.setattr(keeping, name, lambda *a: senders[name].add(thread_context.current.get()) or send(*a))
+
+    for name in senders:
+        record(name)
+    monkeypatch.setattr(keeping, "RENEWAL_MS", 500)
+    thread = thread_of_a_call(db)
+    with db.transaction(pessimistic=True) as txn:
+        with blocked(db):
+            txn.put(key, b"1")
+            assert wait_until(lambda: all(senders.values()), HANG_S)
+        assert wait_until(lambda: all(thread in each for each in senders.values()), HANG_S)
+    assert db.get(key) == b"1"
+
+
+def test_the_fallback_knows_how_far_timestamps_are_ahead(db, key):
     db.put(key, b"1", ttl=3_600)
     with db.snapshot() as snapshot:
-        db._client._runner._first._driver.pd.offset = Offset(60_000, int(time.time() * 1000))
+        db._client._runner._thread._driver.pd.offset = Offset(60_000, int(time.time() * 1000))
         rows = list(snapshot.scan_with_expiry(prefix=key))
         with blocked(db):
             assert list(snapshot.scan_with_expiry(prefix=key)) == rows

@@ -88,6 +88,10 @@ class Driver(PlanDriver):
         """See PlanDriver."""
         self.loop.call_later(delay_ms / 1000, callback, None)
 
+    def is_idle(self) -> bool:
+        """True if no plan is under way but the one that looks after open transactions."""
+        return self._under_way <= getattr(self.core.txn, "is_keeping", False)
+
     def learn_from(self, other: Driver) -> None:
         """Keep to the cluster that another driver of the same client has found."""
         self._last_addresses = dict(other._last_addresses)
@@ -180,6 +184,6 @@ def no_copy_error() -> TypeError:
     return TypeError("a client cannot be pickled or copied: pass the address, and connect in the other process")
 
 
-def make_core(options: ClientOptions) -> Core:
+def make_core(options: ClientOptions, kind: type[Core] = Core) -> Core:
     """A core on this machine's clock."""
-    return Core(options, now_ms, random.Random())
+    return kind(options, now_ms, random.Random())

@@ -8,17 +8,21 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable
 from typing import Any
 
 from flaredb.client import thread_context
+from flaredb.client.collector import collect_if_due_within
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
-from flaredb.client.driver import Driver, make_core, transaction_code
+from flaredb.client.driver import Driver
 from flaredb.client.poll_loop import DescriptorsClosedError, PollLoop
 
 CLOSE_DEADLINE_S = 10.0
+
+CALL_OBJECTS = 64
+"""About as many objects as the thread allocates to begin a small call."""
 
 
 class Call:
@@ -65,21 +69,20 @@ class Call:
 
 
 class IoThread:
-    """The state of one I/O thread. ``offer``, ``wake`` and ``close`` are safe anywhere."""
+    """The state of the I/O thread, or of a fallback. All methods but ``serve`` and ``is_idle`` are safe anywhere."""
 
-    def __init__(
-        self, clients_core: Core, has_own_core: bool, sibling: IoThread | None, on_end: Any, blocks_hub: bool = False
-    ) -> None:
-        """``sibling``: an earlier thread of the client. This one keeps to its cluster, and takes over its open
-        transactions if it has ended. ``on_end``: a new lock. It is held until the thread ends.
+    def __init__(self, core: Core, sibling: IoThread | None, on_end: Any, is_first: bool = False) -> None:
+        """``sibling``: the thread that this one stands in for or replaces, and to whose cluster it keeps. ``on_end``: a
+        new lock. It is held until the thread ends.
         """
-        self._clients_core = clients_core
-        self._core = make_core(clients_core.options) if has_own_core else clients_core
-        self.own_core: Callable[[Core], Core] | None = self._own_core if has_own_core else None
+        self._core = core
+        self.locals: dict[Core, dict[str, Any]] | None = None if is_first else defaultdict(dict)
+        """Its values of the cores' ``loop_local`` attributes. Those of the first thread are in the cores."""
+
         self._sibling = sibling
         self._pid = os.getpid()
         self._queue: deque[Call] = deque()
-        self._loop = PollLoop(self._take_calls, blocks_hub)  # type: ignore[abstract]
+        self._loop = PollLoop(self._take_calls)  # type: ignore[abstract]
         self._driver: Driver | None = None
         self._is_closing = False
         self._closing: asyncio.Task[None] | None = None
@@ -87,21 +90,24 @@ class IoThread:
         """How often it has looked at its queue."""
 
         self._woken_at = -1
-        self.blocked_at = -1
-        """``wakes`` when a caller last found it blocked."""
-
         self.has_ended = False
         self.on_end = on_end
         on_end.acquire()
 
     def offer(self, call: Call) -> None:
-        """Have the call run, unless another thread takes it first."""
+        """Have the call run, unless another thread takes it first.
+
+        The caller takes on a collection that is nearly due, because its finalizers would hold up all calls there. It
+        does so after the wake, while its own call goes on, unless the thread might then get to it first.
+        """
         call.offered_to = self
         self._queue.append(call)
+        collect_if_due_within(CALL_OBJECTS)
         wakes = self.wakes
         if self._woken_at != wakes:
             self._loop.wake()
             self._woken_at = wakes  # only now: the caller may be interrupted before
+        collect_if_due_within(4 * CALL_OBJECTS)
 
     def wake(self) -> None:
         """Have it count a wake, unless it is blocked."""
@@ -112,8 +118,17 @@ class IoThread:
         self._is_closing = True
         self._loop.wake()
 
-    def serve(self, only: Call | None = None) -> None:
-        """The thread's work, until it is closed, or until the call ``only`` and what it leaves behind have ended."""
+    def keep_transactions(self) -> None:
+        """Have it look after the transactions that a fallback has left open."""
+        if getattr(self._core.txn, "kept", None):
+            self._loop.call_soon_threadsafe(lambda: (self._driver or self._connect()).transactional().take_over(False))
+
+    def is_idle(self) -> bool:
+        """True if closing would cut nothing short."""
+        return not self._queue and (self._driver is None or self._driver.is_idle())
+
+    def serve(self, is_done: Callable[[], bool] | None = None) -> None:
+        """The thread's work, until it is closed or done."""
         thread_context.current.set(self)
         loop = self._loop
         try:
@@ -122,18 +137,18 @@ class IoThread:
                 if self._pid != os.getpid():  # a greenlet survives a fork
                     return
                 loop.run_once(events)
-                if only is not None and only.is_over and not self._is_closing:
-                    self.close()
+                if self._closing is None and (self._is_closing or (is_done is not None and is_done())):
+                    self._closing = loop.create_task(self._close())
         except DescriptorsClosedError:
             pass
         finally:
-            if self._pid == os.getpid() and (only is not None or not sys.is_finalizing()):
+            if self._pid == os.getpid() and (is_done is not None or not sys.is_finalizing()):
                 self._end()
 
     def _take_calls(self) -> None:
         self.wakes += 1  # before the queue is read: a caller that has seen the former count is in it
         queue = self._queue
-        for _ in range(len(queue)):
+        for _ in range(len(queue) if self._closing is None else 0):  # the others are offered anew after the end
             call = queue.popleft()
             if (plan := call.take()) is not None:
                 call.taken_by = self
@@ -143,8 +158,6 @@ class IoThread:
                     call.set_exception(error)
                 else:
                     driver.start(plan, call)
-        if self._is_closing and self._closing is None:
-            self._closing = self._loop.create_task(self._close())
 
     def _connect(self) -> Driver:
         """Errors: ConfigError."""
@@ -154,19 +167,11 @@ class IoThread:
             sibling = sibling._sibling
         if sibling is not None and sibling._driver is not None:
             driver.learn_from(sibling._driver)
-            if sibling.has_ended and sibling._core.txn is not None:
-                driver.transactional().take_over_from(sibling._core)
+        if getattr(self._core.txn, "kept", None):
+            driver.transactional().take_over(sibling is not None and sibling.has_ended)
         return driver
 
-    def _own_core(self, core: Core) -> Core:
-        if core is self._clients_core:
-            return self._core
-        if core is self._clients_core.txn:
-            return self._core.txn or transaction_code().txn_core(self._core)
-        return core  # another client's, or that of the parent process
-
     async def _close(self) -> None:
-        self._core.is_closing = self._clients_core.is_closing
         if self._driver is not None:
             async with asyncio.timeout(CLOSE_DEADLINE_S):
                 await self._driver.close()

@@ -104,16 +104,14 @@ class _Waker:
 class PollLoop(asyncio.AbstractEventLoop):
     """As much of an event loop as tasks, futures and rpc/ need. One thread runs it."""
 
-    def __init__(self, on_woken: Callable[[], None], blocks_hub: bool) -> None:
-        """``on_woken`` is called on the loop after ``wake``, once for any number of them. ``blocks_hub``: it is
-        run by the hub of gevent or eventlet.
-        """
+    def __init__(self, on_woken: Callable[[], None]) -> None:
+        """``on_woken`` is called on the loop after ``wake``, once for any number of them."""
         self.time = now_s  # type: ignore[method-assign]
         self._on_woken = on_woken
         self._ready: deque[_Handle] = deque()
         self._gathered: deque[Callable[[], None]] = deque()
         self.before_waiting = self._gathered.append
-        self._poll: Any = blocking_poll() if blocks_hub else getattr(select, "poll", _Select)()
+        self._poll: Any = blocking_poll() if is_in_hub() else getattr(select, "poll", _Select)()
         self._masks: dict[int, int] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._readers: dict[int, Callable[[], object]] = {}

@@ -1,10 +1,10 @@
-"""Runs the plans of one synchronous client: a caller hands its plan to an I/O thread, and waits (ADR 54).
+"""Runs the plans of one synchronous client: a caller hands its plan to the I/O thread, and waits (ADR 54).
 
 Signal handlers never run on that thread, and a caller holds nothing that others need. So a caller may be interrupted
 anywhere and for any time: that only gives up its own call, as a cancellation does with asyncio.
 
-Finalizers do run there, whenever the garbage collector happens to, and may wait for anything. Calls then go to a second
-thread. The collector works in one thread at a time, so two are enough.
+Finalizers can run there, and may wait for anything. New calls then go to a fallback: another event loop, with
+connections of its own, which ends when it is no longer needed.
 """
 
 from __future__ import annotations
@@ -12,11 +12,13 @@ from __future__ import annotations
 import os
 import sys
 import threading
+from collections.abc import Callable
 from contextvars import Context
 from typing import Any, Generic, TypeVar
 
 from flaredb.client import green_threads, thread_context
 from flaredb.client.clock import now_s
+from flaredb.client.collector import collecting
 from flaredb.client.core.errors import ClosedError, TimeoutError, UndeterminedError, WrongLoopError
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
@@ -34,10 +36,11 @@ the time, because a pause of the whole process says nothing about one thread."""
 MISSED_MAX = 30
 """After so many in a row a call ends at its deadline, although its plan has not."""
 
+MISSED_FOR_FALLBACK = 100
+"""After so many a call that has not begun leaves the thread: a finalizer that reference counting runs gives no sign."""
+
 WAIT_S = 1.0
 """Longest wait without a look at whether the process has forked, or the thread has ended."""
-
-FIRST, SECOND = 0, 1
 
 _BLOCKED = "the deadline passed while the client's I/O thread was blocked, probably by a __del__ method that runs there"
 _ENDED = "the program has closed the client's descriptors, or an exception has ended its I/O thread"
@@ -45,7 +48,7 @@ _UNKNOWN = "the outcome of this call is unknown"
 
 
 class Runner:
-    """The I/O threads of one synchronous client in one process. The second one starts when it is first needed."""
+    """The I/O thread of one synchronous client in one process, and its fallback."""
 
     def __init__(self, core: Core) -> None:
         """Errors: ClosedError if the interpreter has begun to free its modules."""
@@ -56,17 +59,20 @@ class Runner:
         self._core = core
         self._new_lock = threading.Lock  # of the same kind as the thread, even if gevent patches both later
         self._is_green = bool(green_threads.library())
-        self._threads: dict[int | IoThread, IoThread] = {}
-        """By FIRST or SECOND, or by the ended thread that each replaces. Callers agree by ``setdefault``."""
+        self._threads: dict[IoThread | None, IoThread] = {}
+        """By the ended thread that each replaces. Callers agree by ``setdefault``."""
 
-        self._first: IoThread | None = None
+        self._thread: IoThread | None = None
+        self._fallbacks: dict[IoThread, Callable[[], bool]] = {}
+        """Those that have not ended, each with a function that tells whether it takes new calls."""
+
         self._is_closed = False
 
     def run(self, plan: Plan[T], timeout: float | None, is_pinned: bool = False) -> T:
         """Run a plan, and return its result. Errors: the plan's.
 
         The plan keeps its own deadline. ``timeout`` is the same in seconds, for the case that its thread is blocked;
-        None: the client's. ``is_pinned``: it goes on with plans that earlier calls have left on the first thread.
+        None: the client's. ``is_pinned``: it goes on with plans that earlier calls have left on the I/O thread.
         """
         call = Call(plan, self._new_lock())
         try:
@@ -93,7 +99,7 @@ class Runner:
     def close(self) -> None:
         """Close the connections, and wait for that unless a thread is this one or is blocked."""
         self.begin_close()
-        for thread in list(self._threads.values()):
+        for thread in (*self._threads.copy().values(), *self._fallbacks.copy()):
             due_s, missed = now_s() + CLOSE_DEADLINE_S, 0
             if thread is thread_context.current.get() or self._is_alone():
                 continue
@@ -103,7 +109,7 @@ class Runner:
     def begin_close(self) -> None:
         """Start to close."""
         self._is_closed = True
-        for thread in list(self._threads.values()):
+        for thread in (*self._threads.copy().values(), *self._fallbacks.copy()):
             thread.close()
 
     def wait(self, call: Call, timeout: float | None, is_pinned: bool = False) -> None:
@@ -122,6 +128,9 @@ class Runner:
                     call.set_exception(
                         UndeterminedError(f"{closed_error() if self._is_closed else _ENDED}; {_UNKNOWN}")
                     )
+            elif call.unstarted and not is_pinned and (thread is collecting[0] or missed >= MISSED_FOR_FALLBACK):
+                self._offer(call, False, thread)
+                missed = 0
             elif not call.unstarted and (spare_s := due_s - MISSED_MAX * CHECK_S - now_s()) > 0:
                 call.lock.acquire(True, min(spare_s, WAIT_S))
             elif _reacts(thread, call.lock):
@@ -132,25 +141,23 @@ class Runner:
                     if call.take() is None:
                         raise UndeterminedError(f"{_BLOCKED}; {_UNKNOWN}")
                     call.set_exception(TimeoutError(_BLOCKED))
-                elif call.unstarted and not is_pinned:
-                    thread.blocked_at = thread.wakes
-                    self._offer(call, False)
 
-    def _offer(self, call: Call, is_pinned: bool) -> None:
-        thread, here = self._first, thread_context.current.get()
+    def _offer(self, call: Call, is_pinned: bool, blocked: IoThread | None = None) -> None:
+        thread, here = self._thread, thread_context.current.get()
         if thread is None or thread.has_ended or self._is_alone():
-            thread = self._first = self._thread(FIRST)
+            thread = self._running_thread()
         if is_pinned and (thread is None or thread is here):
             raise WrongLoopError(
                 "the thread that serves the client's watches cannot run while this call waits: a watch cannot be used "
                 "in a __del__ method on that thread, in the hub of gevent or eventlet, or at the end of the process"
             )
-        if thread is not None and not is_pinned and (thread is here or thread.blocked_at == thread.wakes):
-            second = self._thread(SECOND)
-            if thread is here or (second is not None and second is not here and second.blocked_at != second.wakes):
-                thread = second
-        if thread is None:
-            self._run_without_thread(call)
+        if self._fallbacks and thread is not None and not is_pinned:
+            for fallback, is_needed in self._fallbacks.copy().items():
+                if is_needed() and fallback not in (here, blocked):
+                    fallback.offer(call)
+                    return
+        if thread is None or thread is here or thread is blocked:
+            self._fall_back(call, thread)
         else:
             thread.offer(call)
 
@@ -158,32 +165,53 @@ class Runner:
         """True where no other thread runs while this one waits: at the end of the process, and in a hub."""
         return sys.is_finalizing() or (self._is_green and green_threads.is_in_hub())
 
-    def _thread(self, place: int) -> IoThread | None:
-        """The thread in that place, which is started if need be. None if there are none to be had."""
+    def _running_thread(self) -> IoThread | None:
+        """The I/O thread, which is started if need be. None if there are no threads to be had."""
         if self._is_closed:
             raise closed_error()
         if self._is_alone():
             return None
-        key: int | IoThread = place
-        while (thread := self._threads.get(key)) is not None and thread.has_ended:
-            key = thread
-        if thread is not None:
-            return thread
-        sibling = key if isinstance(key, IoThread) else self._threads.get(FIRST)
-        made = IoThread(self._core, key != FIRST, sibling, self._new_lock())
-        try:
-            if start_thread(made.serve):
-                thread = self._threads.setdefault(key, made)
-        finally:
-            if self._threads.get(key) is not made or self._is_closed:
-                made.close()
+        ended = None
+        while (thread := self._threads.get(ended)) is not None and thread.has_ended:
+            ended = thread
+        if thread is None:
+            made = IoThread(self._core, ended, self._new_lock(), is_first=ended is None)
+            try:
+                if start_thread(made.serve):
+                    thread = self._threads.setdefault(ended, made)
+            finally:
+                if self._threads.get(ended) is not made or self._is_closed:
+                    made.close()
+        self._thread = thread
         return thread
 
-    def _run_without_thread(self, call: Call) -> None:
-        """Let a call do its own I/O, on connections that end with it."""
-        thread = IoThread(self._core, True, self._threads.get(FIRST), self._new_lock(), green_threads.is_in_hub())
-        thread.offer(call)
-        Context().run(thread.serve, call)
+    def _fall_back(self, call: Call, blocked: IoThread | None) -> None:
+        """Run a call on a new fallback. Later calls share it until the blocked thread reads its queue again."""
+        if self._is_closed:
+            raise closed_error()
+        fallback = IoThread(self._core, self._thread, self._new_lock())
+        wakes = blocked and blocked.wakes
+
+        def is_needed() -> bool:
+            return blocked is not None and blocked.wakes == wakes and not (blocked.has_ended or self._is_closed)
+
+        def serve_all() -> None:
+            self._fallbacks[fallback] = is_needed
+            serve(lambda: self._is_closed or (not is_needed() and fallback.is_idle()))
+
+        def serve(is_done: Callable[[], bool]) -> None:
+            try:
+                Context().run(fallback.serve, is_done)
+            finally:
+                self._fallbacks.pop(fallback, None)
+                if self._thread is not None:
+                    self._thread.keep_transactions()
+
+        fallback.offer(call)
+        if blocked is not None and start_thread(serve_all):  # a caller could be interrupted in the middle of a commit
+            blocked.wake()
+        else:
+            serve(lambda: call.is_over or call.taken_by is not fallback)
 
 
 class Pending(Generic[T]):

@@ -21,7 +21,7 @@ from flaredb.client.pending import SyncPending
 from flaredb.client.plan_driver import closed_error
 from flaredb.client.runner import Runner
 from flaredb.client.sync_calls import SyncCalls
-from flaredb.client.thread_context import proxy_of
+from flaredb.client.thread_context import SyncCore
 
 if TYPE_CHECKING:
     from flaredb.client.sync_typed import TypedClient
@@ -69,8 +69,7 @@ class Client(MappingCalls):
         Errors: ConfigError for addresses or options that cannot work.
         """
         self.options = client_options(addresses, timeout, cf, idempotent, options, ca, cert, key)
-        self._first_core = make_core(self.options)
-        self._core = proxy_of(self._first_core)
+        self._core = make_core(self.options, SyncCore)
         self._operations = Operations(self._core)
         self._runner: Runner | None = None
         self._runners: dict[int, Runner] = {}
@@ -81,7 +80,7 @@ class Client(MappingCalls):
     def close(self) -> None:
         """Close all connections. Calls in progress and later calls fail. Closing again does nothing."""
         forks.notice()
-        self._closed = self._first_core.is_closing = True
+        self._closed = self._core.is_closing = True
         self._runner = None
         runner = self._runners.pop(forks.pid, None)
         if runner is not None:
@@ -124,13 +123,13 @@ class Client(MappingCalls):
 
     def _after_fork(self) -> None:
         runners, self._runners, self._runner = self._runners, {}, None
-        forks.leave_behind(self._first_core, runners)
+        forks.leave_behind(self._core, runners)
 
     def _connected(self) -> Runner:
         forks.notice()
         runner = self._runners.get(forks.pid)
         if runner is None and not self._closed:
-            runner = self._runners.setdefault(forks.pid, Runner(self._first_core))
+            runner = self._runners.setdefault(forks.pid, Runner(self._core))
         self._runner = runner
         if runner is None or self._closed:
             self.close()  # another thread may have closed it meanwhile

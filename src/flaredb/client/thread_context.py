@@ -1,4 +1,4 @@
-"""What differs for code that runs on an I/O thread of a synchronous client: its core, and its logging (ADR 54)."""
+"""What differs for code that runs on an I/O thread of a synchronous client: its state, and its logging (ADR 54)."""
 
 from __future__ import annotations
 
@@ -6,13 +6,11 @@ import logging
 from collections.abc import Callable
 from contextvars import ContextVar
 from functools import partial
-from types import MethodType
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol
 
+from flaredb.client.core.region_cache import RegionCache
 from flaredb.client.core.retry import Core
 from flaredb.client.poll_loop import start_thread
-
-C = TypeVar("C", bound=Core)
 
 LOGGERS = (
     "flaredb.client.core.txn.keeping",
@@ -28,53 +26,36 @@ LOGGERS = (
 HPACK_LOGGERS = ("hpack.hpack", "hpack.table")
 
 
-class CoreOwner(Protocol):
-    """An I/O thread."""
+class LoopOwner(Protocol):
+    """The I/O thread, or a fallback."""
 
-    own_core: Callable[[Core], Core] | None
-    """Returns what it has in place of a client's core; None if it uses the client's."""
+    locals: dict[Core, dict[str, Any]] | None
 
 
-current: ContextVar[CoreOwner | None] = ContextVar("flaredb_io_thread", default=None)
+current: ContextVar[LoopOwner | None] = ContextVar("flaredb_io_thread", default=None)
 """The I/O thread that runs this code; None on the program's threads."""
 
 
-class CoreProxy:
-    """Stands for the core of the thread that uses it.
+def loop_local(name: str, make: Callable[[], object]) -> Any:
+    """An attribute of a core that a fallback has for itself, because the I/O thread may be changing its own."""
 
-    A plan gets its core before it is known which I/O thread will run it, and a core is for one thread only.
-    """
+    def values(core: Core) -> dict[str, Any]:
+        thread = current.get()
+        return core.__dict__ if thread is None or thread.locals is None else thread.locals[core]
 
-    __slots__ = ("core",)
+    def get(core: Core) -> Any:
+        found = values(core)
+        return found[name] if name in found else found.setdefault(name, make())
 
-    def __getattribute__(self, name: str) -> Any:
-        thread, core = current.get(), behind(self)
-        if thread is not None and thread.own_core is not None:
-            core = thread.own_core(core)
-        found = getattr(core, name)
-        if type(found) is MethodType and found.__self__ is core:
-            return MethodType(found.__func__, self)  # it may return a plan
-        return found
-
-    def __setattr__(self, name: str, value: object) -> None:
-        thread, core = current.get(), behind(self)
-        setattr(core if thread is None or thread.own_core is None else thread.own_core(core), name, value)
+    return property(get, lambda core, value: values(core).__setitem__(name, value))
 
 
-behind: Callable[[object], Core] = vars(CoreProxy)["core"].__get__
-"""Returns the core that a proxy was made for."""
+class SyncCore(Core):
+    """The core of a synchronous client. Its other attributes are shared, so each must change in a single step."""
 
-
-def is_proxy(core: object) -> bool:
-    """``isinstance`` would ask the core behind it."""
-    return type(core) is CoreProxy
-
-
-def proxy_of(core: C) -> C:
-    """A proxy that is ``core``, except on I/O threads that have one of their own."""
-    proxy = CoreProxy()
-    object.__setattr__(proxy, "core", core)
-    return cast("C", proxy)
+    cache = loop_local("cache", RegionCache)
+    swapped = loop_local("swapped", dict)
+    on_drop_store = loop_local("on_drop_store", lambda: lambda _store_id: None)
 
 
 def keep_handlers_off_io_threads() -> None:

@@ -5,10 +5,26 @@ from __future__ import annotations
 from datetime import datetime
 
 from flaredb.client import forks
+from flaredb.client.core.region_cache import RegionCache
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.past import Moment
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.thread_context import behind, is_proxy, proxy_of
+from flaredb.client.core.txn.state import Barrier
+from flaredb.client.thread_context import SyncCore, loop_local
+from flaredb.model.timestamps import NO_OFFSET
+
+
+class SyncTxnCore(TxnCore):
+    """Like SyncCore. ``kept`` is shared, so that a transaction has heartbeats wherever it began."""
+
+    cache = loop_local("cache", RegionCache)
+    swapped = loop_local("swapped", dict)
+    _finished = loop_local("_finished", dict)
+    latches = loop_local("latches", lambda: None)
+    is_keeping = loop_local("is_keeping", bool)
+    barrier = loop_local("barrier", Barrier)
+    commits = loop_local("commits", int)
+    offset = loop_local("offset", lambda: lambda: NO_OFFSET)
 
 
 def timestamp_at(at: datetime | int | None) -> Moment | int | None:
@@ -25,11 +41,9 @@ def timestamp_at(at: datetime | int | None) -> Moment | int | None:
 
 def txn_core(core: Core) -> TxnCore:
     """The TxnCore of the client whose core is ``core``. Safe in any thread."""
-    if is_proxy(core):
-        return proxy_of(txn_core(behind(core)))
     forks.notice()
     if core.txn is None:
-        vars(core).setdefault("txn", TxnCore(core))  # atomic
+        vars(core).setdefault("txn", (SyncTxnCore if isinstance(core, SyncCore) else TxnCore)(core))  # atomic
     found = core.txn
     assert isinstance(found, TxnCore)
     return found

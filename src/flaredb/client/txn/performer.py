@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
 from flaredb.client.core.txn.keeping import keep_all, stop_keeping
 from flaredb.client.core.txn.local_latches import LocalLatches
@@ -62,10 +61,11 @@ class TxnPerformer:
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    def take_over_from(self, former: Core) -> None:
-        """Look after the open transactions of a core whose driver has ended. Its commits' locks expire."""
-        kept = list(txn_core(former).kept.values())
-        self._core.kept.update((txn.id, txn) for txn in kept if txn.phase is Phase.OPEN)
+    def take_over(self, has_lost_commits: bool) -> None:
+        """Look after the transactions that began on another driver. The locks of commits that ended with it expire."""
+        for txn in list(self._core.kept.values()):
+            if has_lost_commits and txn.phase is not Phase.OPEN:
+                self._core.kept.pop(txn.id, None)
         self._driver.begin_background(Background(keep_all(self._core), is_finished=False))
 
     async def close(self) -> None:

@@ -80,7 +80,7 @@ class LocalLatches:
 
     def leave(self, place: Place | None) -> None:
         """Give a place up, and let those go on that waited only for it."""
-        if place is None or place.latches is not self:  # one of the client's other I/O thread is passed in time
+        if place is None or place.latches is not self:  # one of the client's other event loop is passed in time
             return
         keys, place.keys, place.blocked_at = place.keys, frozenset(), 0
         for key in keys:
