@@ -47,6 +47,7 @@ from flaredb.store.snapshots.install import SnapshotInstaller
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.expiring import Expiring
 from flaredb.store.txn.pd_time import TimestampRequests
+from flaredb.store.txn.pushes import PushedCommits
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.single_gets import SingleGets
 from flaredb.store.txn.wait_graph import WaitGraph
@@ -152,6 +153,7 @@ class StoreState:
         self.followed = Followed(Moment(engine, DELETED_MAX), start_id)
         self.read_times = ReadTimes()
         self.expiring = Expiring(self.read_times, self.pd_time)
+        self.pushed_commits = PushedCommits()
         self.single_gets = SingleGets(self.pd_time)
         self.waits = WaitGraph()
         """All transactions' waits for locks, while this store leads the first region."""

@@ -36,7 +36,15 @@ from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_wa
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
 from flaredb.txn.answers import PessimisticRollbackAnswer, ResolveLockAnswer
-from flaredb.txn.commands import LockRange, PessimisticLock, PessimisticRollback, Prewrite, RangeCommand, ResolveLock
+from flaredb.txn.commands import (
+    CheckTxnStatus,
+    LockRange,
+    PessimisticLock,
+    PessimisticRollback,
+    Prewrite,
+    RangeCommand,
+    ResolveLock,
+)
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.parts import InParts
 from flaredb.txn.ranges import next_slice
@@ -138,6 +146,8 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         add_waited_time(store, pending)
     if type(command) is LockRange:
         command.is_behind_others = txns.has_older_waiter(command)
+    elif type(command) is CheckTxnStatus:
+        store.pushed_commits.restrain(command, store.now_ms)
     view = store.engine if peer.spans is None else SpanView(store.engine, peer.spans)
     if len(pending.keys) > KEYS_PER_STEP:
         if pending.under_decision is None:
@@ -155,6 +165,7 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         if command_waits(store, txns, pending, lock):
             return 0
     if not decision.operations:
+        store.pushed_commits.note(decision.answer, store.now_ms)
         if pending.walk is not None and decision.answer == _WALKED[type(command)]():
             txns.drop(pending)  # its locks went meanwhile
         elif txns.drop_request(pending):
