@@ -37,6 +37,11 @@ def _reads_of_counters_trusted():
     return [(sums, "_read_among", lambda *_: set())]
 
 
+def _trusted_with_snapshot_isolation():
+    true = sums._read_among
+    return [(sums, "_read_among", lambda txn, keys: set() if txn.reads is None else true(txn, keys))]
+
+
 def _exempt_for_good():
     true = TxnOperations.unchecked
 
@@ -53,6 +58,7 @@ ADD_MUTANTS = tuple(
         ("an add to a value from before the lock", _sum_of_an_older_value, "was reported as"),
         ("an add that a read doubles", _added_again_after_a_read, "was reported as"),
         ("a counter that was read and is not checked", _reads_of_counters_trusted, "not serializable"),
+        ("a counter that only serializable reads check", _trusted_with_snapshot_isolation, "not serializable"),
         ("an unchecked read that exempts the others", _exempt_for_good, "not serializable"),
     ]
 )

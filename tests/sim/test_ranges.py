@@ -62,6 +62,7 @@ def test_all_that_can_happen_to_a_range_does(monkeypatch):
     missing = {
         "range deletes",
         "turns on ranges",
+        "waits for range locks",
         "pessimistic scans",
         "deaths with range locks",
         "splits with spans",

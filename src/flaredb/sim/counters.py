@@ -43,6 +43,20 @@ def count(txn: TxnOperations, record: Observed, rng: Random, more: Callable[[], 
         raise
 
 
+def read_and_add(record: Observed, rng: Random) -> Callable[[TxnOperations], Plan[None]]:
+    """Work that reads a counter and adds to it. It uses no other key, so it is serializable in any isolation."""
+    group, place = divmod(record.number, TRANSACTIONS_OF_A_GROUP)
+    key = b"%b%04d/%d" % (rng.choice(PREFIXES), group, rng.randrange(COUNTERS_OF_A_PREFIX))
+    record.adds = [key]
+
+    def work(txn: TxnOperations) -> Plan[None]:
+        found = yield from (_scan(txn, key) if rng.random() < 0.4 else txn.get_dict([key]))
+        record.sums = [(key, _adders(key, int(found.get(key, 0))))]
+        yield from txn.add(key, 4**place)
+
+    return work
+
+
 def _read(txn: TxnOperations, record: Observed, key: bytes, rng: Random) -> Plan[None]:
     own = 4 ** (record.number % TRANSACTIONS_OF_A_GROUP)
     if rng.random() < 0.4:

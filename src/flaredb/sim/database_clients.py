@@ -5,6 +5,7 @@ They use a few keys in the first and the last region at a time, and go on to new
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import ClientError
@@ -19,6 +20,7 @@ from flaredb.sim import counters
 from flaredb.sim.expiring_versions import ExpiringVersions
 from flaredb.sim.history import Outcome
 from flaredb.sim.leases import Leases
+from flaredb.sim.reruns import run_transaction
 from flaredb.sim.serializability import Observed, Writers, violations
 from flaredb.sim.transactions import SETTLE_SECONDS, STEPS_TO_DEATH
 from flaredb.sim.txn_driver import NEVER, TxnDriver
@@ -136,20 +138,34 @@ class DatabaseClients:
                 yield from single_calls.once(core, lambda txn: txn.put_many(pairs), None)
         elif dice < 0.4:
             yield from self._outlast_locks(core, record, keys)
+        elif dice < 0.47:
+            work = counters.read_and_add(record, rng)
+            yield from run_transaction(core, work, rng.random() < 0.25, is_serializable=False)
         else:
+            record.appends = rng.sample(keys, rng.choice((0, 1, 1, 1, 2)))
+            work = partial(self._read_and_append, record=record, stems=stems, keys=keys)
+            if rng.random() < 0.4:
+                yield from run_transaction(core, work, rng.random() < 0.25, is_serializable=True)
+                return
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
             try:
-                if rng.random() < 0.2:
-                    yield from self._read_unchecked(txn, stems, keys)
-                for _ in range(rng.randint(1, 2)):
-                    yield from self._read(txn, record, stems, keys)
-                record.appends = rng.sample(keys, rng.choice((0, 1, 1, 1, 2)))
-                for key in record.appends:
-                    yield from txn.change(Action.APPEND, key, mark)
+                yield from work(txn)
                 yield from txn.commit()
             except ClientError:
                 yield from txn.roll_back()
                 raise
+
+    def _read_and_append(
+        self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]
+    ) -> Plan[None]:
+        """Only the reads of the last run count. Every run appends to the same keys, so a second commit would show."""
+        record.reads, record.scans = [], []
+        if not txn.txn.start_ts and self._rng.random() < 0.2:  # a turn has taken the snapshot earlier
+            yield from self._read_unchecked(txn, stems, keys)
+        for _ in range(self._rng.randint(1, 2)):
+            yield from self._read(txn, record, stems, keys)
+        for key in record.appends:
+            yield from txn.change(Action.APPEND, key, b"%d," % record.number)
 
     def _beside_adds(self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]) -> Plan[None]:
         """What else a transaction that counts does: perhaps a read, and perhaps a put or an append."""

@@ -20,6 +20,7 @@ from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.sim.history import Outcome
 from flaredb.sim.replay import Add, Attempt, Clear, Put, Replay, Seen
+from flaredb.sim.reruns import run_transaction
 from flaredb.sim.transactions import REGION_MS, SETTLE_SECONDS
 from flaredb.sim.txn_driver import NEVER, TxnDriver
 from flaredb.sim.world import MS, SECOND, Violation
@@ -208,7 +209,11 @@ class RangeClients:
 
     def _run(self, core: TxnCore, call: single_calls.Call[None]) -> Plan[None]:
         """The inner plans are made after this one: Python closes a dead client's generators oldest first."""
-        if self._rng.random() >= 0.25:
+        dice = self._rng.random()
+        if dice >= 0.6:
+            yield from run_transaction(core, call, self._rng.random() < 0.15, is_serializable=True)
+            return
+        if dice >= 0.25:
             yield from single_calls.repeated(core, call, None, then_locks=self._rng.random() < 0.2)
             return
         txn = TxnOperations(core, True, None, is_serializable=True)
@@ -221,6 +226,7 @@ class RangeClients:
 
     def _count(self, txn: TxnState) -> None:
         self.counts["range deletes"] += bool(txn.buffer.deleted)
+        self.counts["waits for range locks"] += txn.reader is not None
         self.counts["pessimistic scans"] += bool(txn.attempt.shared) and txn.is_pessimistic
         self.counts["turns on ranges"] += bool(txn.attempt.shared) and not txn.is_pessimistic
 

@@ -25,10 +25,11 @@ LOOK_S = 1.0
 class AsyncCallOrder:
     """Calls take effect in the order in which they began. Reads that follow each other run together."""
 
-    __slots__ = ("_client", "_lock", "_owner", "_reads", "_reads_ended")
+    __slots__ = ("_client", "_current_task", "_lock", "_owner", "_reads", "_reads_ended")
 
     def __init__(self, client: AsyncRunner, _operations: TxnOperations) -> None:
         self._client = client
+        self._current_task = getattr(client, "_current_task", asyncio.current_task)  # the simulator has no event loop
         self._lock = asyncio.Lock()
         self._owner: asyncio.Task[Any] | None = None
         """The task that is inside ``alone``."""
@@ -63,14 +64,14 @@ class AsyncCallOrder:
         async with self._lock:
             if self._reads:
                 await self._await_reads()
-            self._owner = asyncio.current_task()
+            self._owner = self._current_task()
             try:
                 yield
             finally:
                 self._owner = None
 
     def _is_owner(self) -> bool:
-        return self._owner is not None and self._owner is asyncio.current_task()
+        return self._owner is not None and self._owner is self._current_task()
 
     async def _await_reads(self) -> None:
         self._reads_ended = asyncio.Event()
