@@ -357,3 +357,41 @@ def test_a_scan_with_a_limit_takes_only_the_adds_that_it_can_reach(db, reverse):
         txn.delete(second)
         assert list(txn.scan(prefix=b"c/", limit=2, reverse=reverse)) == [(first, b"5"), (third, b"1")]
         assert list(txn._operations.txn.buffer.adds_between(b"c/", b"", reverse, 2)) == [first, third]
+
+
+@both_kinds
+@pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
+@pytest.mark.parametrize("read", READS)
+@pytest.mark.parametrize("reads_first", [True, False])
+def test_a_counter_that_was_read_is_checked_in_every_isolation(db, pessimistic, isolation, read, reads_first):
+    db.put(b"n", b"1")
+    txn = db.transaction(pessimistic=pessimistic, isolation=isolation)
+    txn.get(b"fixes the snapshot")
+    db.add(b"n", -1)
+    assert not reads_first or READS[read](txn) == b"1"
+    txn.add(b"n", -1)
+    assert reads_first or READS[read](txn) == b"0"
+    assert conflicts(txn)
+    assert db[b"n"] == b"0"
+
+
+@both_kinds
+@pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
+def test_a_counter_that_was_read_and_has_expired_does_not_begin_again(pessimistic, isolation):
+    with MemoryDatabase(MemoryStore(clock := Clock())) as db:
+        db.put(b"n", b"1", ttl=2)
+        txn = db.transaction(pessimistic=pessimistic, isolation=isolation)
+        assert txn[b"n"] == b"1"
+        txn.add(b"n", -1)
+        clock.now += 3
+        assert conflicts(txn)
+        assert db.get(b"n") is None
+
+
+def test_a_counter_is_checked_after_more_reads_than_are_remembered(db, monkeypatch):
+    monkeypatch.setattr("flaredb.client.core.txn.state.READ_KEYS_MAX", 2)
+    txn = db.transaction(isolation="snapshot")
+    txn.get_many([b"n", b"o", b"p"])
+    txn.add(b"n")
+    db.add(b"n")
+    assert conflicts(txn)

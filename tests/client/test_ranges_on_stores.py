@@ -10,9 +10,14 @@ from itertools import count
 import pytest
 
 import flaredb
+from flaredb.client.core.txn import protocol
+from flaredb.client.core.txn.locks import status_of
 from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster
+from flaredb.txn.answers import LockInfo
+from flaredb.txn.commands import Op
 from tests.client.test_journey import split
+from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.thorough
@@ -128,6 +133,7 @@ def test_no_worker_of_a_queue_starves(db, pessimistic):
 
 
 @pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
+@conflicts_with_itself
 def test_a_turn_on_the_head_of_a_range_leaves_later_regions_alone(db, isolation):
     attempts = []
 
@@ -142,3 +148,36 @@ def test_a_turn_on_the_head_of_a_range_leaves_later_regions_alone(db, isolation)
 
     db.run_transaction(take, isolation=isolation, timeout=HANG_S)
     assert attempts == KEYS[:3]
+
+
+@pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
+def test_writers_and_deleters_wait_for_a_stream_of_shared_locks(db, cluster, isolation):
+    def report(_number):
+        other.run_transaction(lambda txn: txn.count(b"1", b"5"), pessimistic=True, timeout=HANG_S)
+
+    with flaredb.open(cluster.url, timeout=HANG_S) as other, beside(report, report, report):
+        for number in range(10):
+            with db.transaction(isolation=isolation) as txn:
+                txn.get(b"5/price")
+                txn.put_many({b"%d/order/%d" % (region, number): b"" for region in (0, 2, 4)})
+        with db.transaction(isolation=isolation) as txn:
+            txn.get(b"5/price")
+            txn.delete_range(b"1", b"5")
+    assert db.count() == 10
+
+
+@pytest.mark.parametrize("delete", [lambda db: db.delete_range(b"1", b"5"), lambda db: db.delete_many(KEYS)])
+def test_a_reader_before_each_try_of_a_commit_does_not_starve_it(db, monkeypatch, delete):
+    true, tries = protocol._commit_timestamp, []
+
+    def read_meanwhile(core, job):
+        tries.append((yield from true(core, job)))
+        assert len(tries) < 10
+        lock = LockInfo(job.primary, job.primary, job.attempt.start_ts, 1, 1, Op.DELETE)
+        yield from status_of(core, lock, (yield from core.timestamp(job.deadline_ms)), job.deadline_ms)
+        return tries[-1]
+
+    monkeypatch.setattr(protocol, "_commit_timestamp", read_meanwhile)
+    delete(db)
+    assert len(tries) >= 2
+    assert not db.count()

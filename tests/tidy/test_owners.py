@@ -1,4 +1,4 @@
-"""Each part of a store's state has one owner (docs/adr/0052).
+"""Each part of the state of a store, and of a client's transaction, has one owner (docs/adr/0052 and 0080).
 
 A write is an assignment, a deletion, or a call of a container's changing method. Fields are recognised by their names;
 a container that is changed through a local variable is not seen.
@@ -9,6 +9,8 @@ from __future__ import annotations
 import ast
 from collections import defaultdict
 from functools import cache
+
+import pytest
 
 from tests.tidy.sources import PACKAGE, of_rooms, parsed, place
 
@@ -42,6 +44,19 @@ WRITERS = {
     "writes/write.py": "expiring_proposal",
 }
 """module -> the fields that it writes although another module declares them."""
+
+TXN_WRITERS = {
+    "keeping.py": "keeps_versions kept_ms past_ts",
+    "locking.py": "asked primary",
+    "operations.py": "reads relies_on",
+    "protocol.py": "async_keys commit_ts is_refused is_unanswered",
+    "range_deletes.py": "read_ranges",
+    "range_locks.py": "asked_ranges exclusive range_primary shared",
+    "state.py": "locks",
+    "sums.py": "sums",
+    "watch_barrier.py": "attempt kept_until_ms",
+}
+"""The same for TxnState and Attempt in client/core/txn. Nobody writes a field of WriteBuffer."""
 
 SHARED = {
     "touched": "the step's work list: whoever gives a region something to do adds it",
@@ -151,8 +166,19 @@ def test_fields_are_written_by_their_owners_only():
     assert not allowed - found.keys(), "not written there any more"
 
 
-def test_no_field_has_two_writers_beside_its_class():
-    fields = " ".join(WRITERS.values()).split()
+def test_fields_of_a_transaction_are_written_by_their_owners_only():
+    found = {
+        (file.name, written.attr)
+        for file in (PACKAGE / "client" / "core" / "txn").glob("*.py")
+        for written in _writes(parsed(file))
+        if ast.unparse(written.value).rpartition(".")[2] in ("txn", "reader", "attempt", "buffer")
+    }
+    assert found == {(module, field) for module, fields in TXN_WRITERS.items() for field in fields.split()}
+
+
+@pytest.mark.parametrize("writers", [WRITERS, TXN_WRITERS], ids=["store", "transaction"])
+def test_no_field_has_two_writers_beside_its_class(writers):
+    fields = " ".join(writers.values()).split()
     assert not {field for field in fields if fields.count(field) > 1}
 
 
