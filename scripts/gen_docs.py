@@ -282,6 +282,9 @@ These errors are in `flaredb.errors`. All are subclasses of `ClientError`, and h
 
 If the servers of a directory cannot start, `open` raises `ConnectionError`.
 
+`flaredb.errors.SelfConflictWarning` is a warning: the function of `run_transaction` has
+[written outside its transaction](transactions.md#transactions), and so made that transaction fail.
+
 ## What stores answer
 
 A store returns a *region error* if a request has reached the wrong replica, or came at a bad moment. The Python client
