@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from random import Random
 from typing import Any
 from unittest.mock import patch
 
+from flaredb.sim.optimisations import OPTIMISATIONS
 from flaredb.sim.options import SimOptions, draw
 
 from .shapes import (
@@ -62,8 +64,13 @@ class Mutant:
     """Where the search begins. A seed that finds the bug now saves time; after other changes, it may be a later one."""
 
     def options(self, seed: int) -> SimOptions:
-        """The options of a seed that looks for this bug."""
-        options = draw(seed, self.seconds)
+        """The options of a seed that looks for this bug. Most optimisations are on, because many bugs are in them."""
+        varied = {
+            "lease_reads": seed % 4 > 0,
+            "hibernation": seed % 5 > 0,
+            "early_acks": Random(f"{seed}/promises").random() < 0.5,
+        }
+        options = draw(seed, self.seconds, dict.fromkeys(OPTIMISATIONS, True) | varied)
         options.faults.fill_ms, options.disk_spread, options.full_disks = 0, 1, False
         options.workload.continuous_backup = False
         return self.shape(replace(options, zones=0, zone_outage=False))

@@ -130,12 +130,12 @@ def with_leases(faults: Shape, weather: Weather) -> Shape:
 
     def shape(options: SimOptions) -> SimOptions:
         store = options.store.changed(
-            read_mode="lease",
             raft_base_tick_interval_ms=100,
             raft_election_timeout_ticks=10,
             raft_max_election_timeout_ticks=12,
         )
-        return replace(faults(options), store=store, weather=weather)
+        optimisations = options.optimisations | {"lease_reads": True}
+        return replace(faults(options), store=store, weather=weather, optimisations=optimisations)
 
     return shape
 

@@ -24,7 +24,7 @@ def _calm(seed: int) -> SimOptions:
         stores=stores,
         replicas=3,
         pd=replace(options.pd, initial_stores=stores, replication=ReplicationConfig(max_replicas=3)),
-        store=options.store.changed(read_mode="lease"),
+        optimisations=options.optimisations | {"lease_reads": True},
         weather=Weather(),
         faults=Faults(),
         clock_drift_max=0.5,
@@ -55,7 +55,7 @@ def test_a_store_whose_clock_is_slow_trusts_no_lease_after_a_few_beats(seed: int
 
 
 def test_a_sixth_of_the_seeds_with_leases_has_such_clocks_and_most_reads_are_checked() -> None:
-    drawn = [options for options in map(draw, range(400)) if options.store.raftstore.reads_by_lease]
+    drawn = [options for options in map(draw, range(400)) if options.optimisations["lease_reads"]]
     beyond = [options for options in drawn if options.clock_drift_max > CLOCK_DRIFT_MAX]
     assert 0.1 < len(beyond) / len(drawn) < 0.25
     reports = [run(replace(options, seconds=10)) for options in beyond[:3]]

@@ -39,6 +39,7 @@ def test_a_known_bug_is_found(mutant: Mutant) -> None:
         for seed in range(mutant.first_seed, mutant.first_seed + mutant.seeds):
             failure = run(mutant.options(seed)).failure
             if failure:
+                print(f"{mutant.name}: found by seed {seed}")
                 assert any(part in failure for part in mutant.told.split("|")), failure
                 return
     raise AssertionError(f"{mutant.seeds} seeds found nothing")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 from zlib import crc32
 
@@ -22,6 +23,7 @@ from flaredb.sim.invariants import Invariants
 from flaredb.sim.meetings import Meetings
 from flaredb.sim.mover import Mover
 from flaredb.sim.network import Network
+from flaredb.sim.optimisations import switch_store
 from flaredb.sim.options import SimOptions
 from flaredb.sim.pd_clients import PdClients
 from flaredb.sim.pd_group import PdGroup
@@ -53,7 +55,7 @@ class SimCluster:
 
     def __init__(self, world: World, options: SimOptions) -> None:
         self.world = world
-        self.options = options
+        self.options = replace(options, store=switch_store(options.store, options.optimisations))
         self._rng = world.rng("cluster")
         self.network = Network(world, options.weather)
         self.invariants = Invariants(world, options.check_every)

@@ -18,6 +18,7 @@ from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd_member.config import GroupConfig
 from flaredb.sim.disk import DiskSpeed
 from flaredb.sim.network import Weather
+from flaredb.sim.optimisations import OPTIMISATIONS, draw_optimisations
 from flaredb.sim.world import MS
 from flaredb.store.config import StoreConfig
 
@@ -248,8 +249,8 @@ class SimOptions:
     wall_skew_ms: int = 0
     """How far a store's Unix time may be off, by which values expire."""
 
-    promises_early: bool = False
-    """Idle stores send acknowledgements as soon as their sync ends, not only in the next step."""
+    optimisations: dict[str, bool] = field(default_factory=lambda: dict.fromkeys(OPTIMISATIONS, True))
+    """Which of them are on (optimisations.py). One that is off overrides ``store``."""
 
     sickness: int = 0
     """After the run, check service during this sickness (Sickness); 0: none."""
@@ -285,14 +286,14 @@ class SimOptions:
     def describe(self) -> str:
         """One line for people."""
         raftstore = self.store.raftstore
-        reads = "lease" if raftstore.reads_by_lease else "read-index"
+        off = [name for name, is_on in self.optimisations.items() if not is_on]
         zones = f" in {self.zones} zones" if self.zones else ""
         elections = f"{raftstore.election_timeout_ticks_min}-{raftstore.election_timeout_ticks_max}"
         return (
-            f"{self.pd_members} PD, {self.stores} stores{zones}, {self.regions} regions, reads by {reads}, "
+            f"{self.pd_members} PD, {self.stores} stores{zones}, {self.regions} regions, "
             f"tick {raftstore.raft_base_tick_interval_ms} ms, election {elections} ticks, "
             f"split at {self.store.coprocessor.max_size_bytes} bytes, "
-            f"faults: {', '.join(self.faults.names()) or 'none'}"
+            f"faults: {', '.join(self.faults.names()) or 'none'}; optimisations off: {', '.join(off) or 'none'}"
         )
 
 
@@ -301,20 +302,22 @@ def split_keys(count: int) -> tuple[bytes, ...]:
     return tuple(b"k%03d" % (1_000 * number // count) for number in range(1, count))
 
 
-def draw(seed: int, seconds: int = 60) -> SimOptions:
-    """Draw the options of a seed."""
+def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = None) -> SimOptions:
+    """Draw the options of a seed, and its optimisations unless they are given."""
+    optimisations = optimisations or draw_optimisations(seed)
     rng = Random(f"{seed}/options")
     stores = rng.choice((1, 3, 3, 3, 3, 3, 4, 5))
     regions = rng.choice((1, 2, 4, 4, 8))
     replicas = min(stores, rng.choice((3, 3, 3, 5)))
     store = _store(rng, seed)
-    drifts = (CLOCK_DRIFT_MAX, 0.01) if store.raftstore.reads_by_lease else (CLOCK_DRIFT_MAX, 0.3)
+    drifts = (CLOCK_DRIFT_MAX, 0.01) if optimisations["lease_reads"] else (CLOCK_DRIFT_MAX, 0.3)
     options = SimOptions(
         seed=seed,
         stores=stores,
         replicas=replicas,
         regions=regions,
         seconds=seconds,
+        optimisations=optimisations,
         store=store,
         pd=PdConfig(
             replication=ReplicationConfig(max_replicas=replicas),
@@ -347,7 +350,6 @@ def draw(seed: int, seconds: int = 60) -> SimOptions:
     _gather(Random(f"{seed}/gather"), options)
     options.workload.watchers = Random(f"{seed}/watchers").choice((0, 0, 1))
     _replicate_pd(Random(f"{seed}/pd members"), options)
-    options.promises_early = Random(f"{seed}/promises").random() < 0.5
     _add_transactions(Random(f"{seed}/transactions"), options.workload)
     _collect_garbage(Random(f"{seed}/garbage"), options)
     _let_values_expire(Random(f"{seed}/expiry"), options)
@@ -380,7 +382,7 @@ def _fall_behind(rng: Random, faults: Faults) -> None:
 
 def _drift_beyond(rng: Random, options: SimOptions) -> None:
     """Let clocks drift further than leases allow in a sixth of the seeds that read by lease."""
-    if options.store.raftstore.reads_by_lease and len(options.faults.names()) > MOVES_ONLY and rng.random() < 1 / 6:
+    if options.optimisations["lease_reads"] and len(options.faults.names()) > MOVES_ONLY and rng.random() < 1 / 6:
         options.clock_drift_max = rng.choice((0.2, 0.5))
         options.faults.clock_ms = rng.choice((2_000, 8_000))
 
@@ -498,7 +500,6 @@ def _store(rng: Random, seed: int) -> StoreConfig:
         snapshots_sending_max=rng.choice((1, 3)),
         snapshot_retry_ms=rng.choice((10, 200, 1_000)),
         install_slice_bytes=rng.choice((1, 200, 1 << 20)),
-        read_mode="lease" if seed % 4 > 0 else "read-index",
         region_max_unapplied_entries=(4_096, 4_096, 20)[seed // 2 % 3],
         max_unsynced_size_bytes=(64 << 20, 64 << 20, 3_000)[seed // 3 % 3],
         bulk_load_bytes_min=(0, 300, 1 << 20)[seed % 3],
@@ -513,7 +514,6 @@ def _store(rng: Random, seed: int) -> StoreConfig:
         region_max_keys=1_500,
         batch_split_limit=rng.choice((1, 10)),
         split_region_check_tick_interval_ms=500,
-        hibernate_regions=seed % 5 != 0,
         idle_elections=(3, 0, 1)[seed // 5 % 3],
     )
 

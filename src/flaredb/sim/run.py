@@ -16,6 +16,7 @@ from flaredb.sim.convergence import Convergence
 from flaredb.sim.full_disks import FullRun
 from flaredb.sim.history import Outcome
 from flaredb.sim.nemesis import Nemesis
+from flaredb.sim.optimisations import patched
 from flaredb.sim.options import Sickness, SimOptions
 from flaredb.sim.sickness import SickRun
 from flaredb.sim.transactions import check_transactions
@@ -95,7 +96,8 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
     nemesis = Nemesis(cluster)
     try:
         with _seldom_collected():
-            _run_phases(cluster, nemesis)
+            with patched(options.optimisations):
+                _run_phases(cluster, nemesis)
             if options.sickness:
                 SickRun(options.seed, Sickness(options.sickness), sink).run()
             if options.full_disks:

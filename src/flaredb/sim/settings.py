@@ -52,6 +52,8 @@ def _values(part: Any, prefix: str = "") -> Iterator[tuple[str, Any]]:
         value = getattr(part, name)
         if is_dataclass(value) or isinstance(value, Section):
             yield from _values(value, f"{prefix}{name}.")
+        elif isinstance(value, dict):
+            yield from ((f"{prefix}{name}.{key}", each) for key, each in value.items())
         elif isinstance(value, bool | int | float):
             yield prefix + name, value
 
@@ -68,6 +70,8 @@ def _parsed(setting: str, now: object, text: str) -> bool | int | float:
 
 def _replaced(part: Any, path: list[str], value: object) -> Any:
     head, *rest = path
+    if isinstance(part, dict):
+        return part | {head: value}
     changes = {head: _replaced(getattr(part, head), rest, value) if rest else value}
     return structs.replace(part, **changes) if isinstance(part, Section) else replace(part, **changes)
 

@@ -174,3 +174,6 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
             yield seconds, (f"workload.hot_keys={keys}",)
     if options.workload.hot_share < 1:
         yield seconds, ("workload.hot_share=1",)
+    for name, is_on in options.optimisations.items():
+        if is_on:
+            yield seconds, (f"optimisations.{name}=false",)

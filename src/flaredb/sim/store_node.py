@@ -276,7 +276,7 @@ class StoreNode(Process):
 
     def _on_synced(self, sequence: int) -> None:
         self.link.syncs += 1
-        if self.cluster.options.promises_early:
+        if self.cluster.options.optimisations["early_acks"]:
             self.later(0, lambda: self._send_synced_messages(sequence))
         else:
             self.submit(SyncDone(sequence))

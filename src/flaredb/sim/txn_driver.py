@@ -24,6 +24,7 @@ from flaredb.pd.cluster.messages import (
     UpdateServiceSafePoint,
 )
 from flaredb.sim.client import PD_TIMEOUT_MS, Driver, Finish
+from flaredb.sim.optimisations import switch_client
 from flaredb.wire.raw_calls import RawCall
 from flaredb.wire.raw_client import RawMethod, context_of
 from flaredb.wire.txn_calls import DATA_CALLS
@@ -63,6 +64,7 @@ class TxnDriver(Driver):
     def __init__(self, cluster: SimCluster, name: str, core: TxnCore) -> None:
         super().__init__(cluster, name, core)
         core.latches = LocalLatches(core.now_ms)
+        switch_client(core, cluster.options.optimisations)
         self.steps_left = NEVER
         """After so many steps the client is dead: none of its plans goes on, those in the background included."""
 

@@ -1,0 +1,131 @@
+"""The optimisations of the cores, which each seed switches on or off. No result may depend on any of them.
+
+The cores have no switches for most of them, because those would cost time. A run replaces what decides on their use.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from random import Random
+from typing import Any, NamedTuple
+
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.model.features import Feature, Features
+from flaredb.raft.steady import SteadyNode
+from flaredb.store.config import StoreConfig
+from flaredb.store.reads import serving, skipping, survey
+from flaredb.store.reads.empty_ranges import EmptyRanges
+from flaredb.store.reads.executor import ReadExecutor
+from flaredb.store.reads.moment import DELETED_MAX
+from flaredb.store.reads.sparse_ranges import SparseFamily
+from flaredb.store.replication import incoming
+from flaredb.store.replication.early_messages import EarlyMessages
+from flaredb.store.txn import deciding, riding
+
+Patch = tuple[object, str, object]
+"""A module or class, one of its attributes, and the value that it has during a run."""
+
+
+class Switch(NamedTuple):
+    """How an optimisation is switched off: by a patch, by the stores' configuration, or in each client."""
+
+    patch: Patch | None = None
+    store: Mapping[str, object] = {}
+    client: Callable[[TxnCore], None] | None = None
+    if_on: tuple[Patch, ...] = ()
+    """Lowers the thresholds that the few keys of a run would never reach."""
+
+
+class _NoSingleGets(Features):
+    def has(self, feature: Feature) -> bool:
+        return feature is not Feature.SINGLE_GETS and super().has(feature)
+
+
+def _decline(*_arguments: object) -> None:
+    return None
+
+
+def _with_options(**changes: Any) -> Callable[[TxnCore], None]:
+    return lambda core: setattr(core, "options", replace(core.options, **changes))
+
+
+_take_beat, _begin_read = incoming._take_beat, ReadExecutor._begin
+
+OPTIMISATIONS = {
+    "steady_proposals": Switch((SteadyNode, "propose_steady", _decline)),
+    "steady_appends": Switch((incoming, "take_steady_message", _decline)),
+    "steady_readys": Switch((SteadyNode, "take_steady", _decline)),
+    "steady_heartbeats": Switch((SteadyNode, "beat_steady", _decline)),
+    # Only this shortcut understands a request to hibernate.
+    "steady_responses": Switch(
+        (incoming, "_take_beat", lambda store, beat: beat.hibernate and _take_beat(store, beat))
+    ),
+    "fewer_heartbeats": Switch(store={"beatless_regions_min": sys.maxsize}),
+    "batched_apply": Switch(store={"applied_together_max": 0}),
+    "unsynced_apply": Switch(store={"apply_unsynced_max": 0}),
+    "early_acks": Switch(),  # see store_node.py
+    "early_messages": Switch((EarlyMessages, "keep", _decline)),
+    "log_cache": Switch(store={"log_cache_bytes_max": 0}),
+    "bulk_loads": Switch(store={"bulk_load_bytes_min": sys.maxsize}),
+    "hibernation": Switch(store={"hibernate_regions": False}),
+    "lease_reads": Switch(store={"read_mode": "read-index"}),
+    "shared_entries": Switch(store={"batch_entry_size_bytes": 1}),
+    "delayed_writes": Switch(store={"coalesce_requests_min": sys.maxsize}),
+    "delayed_commands": Switch((riding, "BUSY_REQUESTS", sys.maxsize)),
+    "riding_commits": Switch((riding, "RIDERS_MAX", 0)),
+    "write_lock_waits": Switch((deciding, "command_waits", _decline)),
+    "read_lock_waits": Switch((serving, "read_waits", _decline)),
+    # The simulated engine has no deleted rows to skip, so each scan counts as one that has met many.
+    "empty_ranges": Switch(
+        (EmptyRanges, "add", _decline),
+        if_on=(
+            (ReadExecutor, "_begin", lambda reads, peer, request, _: _begin_read(reads, peer, request, DELETED_MAX)),
+        ),
+    ),
+    "sparse_ranges": Switch((SparseFamily, "insert", _decline), if_on=((skipping, "GONE_MIN", 1),)),
+    "survey": Switch(
+        (survey.Survey, "note", _decline),
+        if_on=((survey, "DELETES_PER_LOOK", 4), (survey, "EXPIRING_PER_LOOK", 4), (survey, "CHUNK_ROWS", 2)),
+    ),
+    "single_gets": Switch(client=lambda core: setattr(core, "features", _NoSingleGets())),
+    "lone_writes": Switch((TxnCore, "has_lone_writes", False)),
+    "local_latches": Switch(client=lambda core: setattr(core, "latches", None)),
+    "outcome_cache": Switch((TxnCore, "note_outcome", _decline)),
+    "one_phase_commit": Switch(client=_with_options(one_phase_commit=False)),
+    "async_commit": Switch(client=_with_options(async_commit=False)),
+}
+
+
+def draw_optimisations(seed: int) -> dict[str, bool]:
+    """A quarter of the seeds have all, as in production. Each has its own stream, so a new one changes no other."""
+    has_all = Random(f"{seed}/optimisations").random() < 1 / 4
+    return {name: has_all or Random(f"{seed}/optimisations/{name}").random() < 2 / 3 for name in OPTIMISATIONS}
+
+
+def switch_store(config: StoreConfig, is_on: Mapping[str, bool]) -> StoreConfig:
+    """The configuration without the optimisations that are off."""
+    for name, switch in OPTIMISATIONS.items():
+        if not is_on[name]:
+            config = config.changed(**switch.store)
+    return config
+
+
+def switch_client(core: TxnCore, is_on: Mapping[str, bool]) -> None:
+    """Take the optimisations that are off from a new client."""
+    for name, switch in OPTIMISATIONS.items():
+        if switch.client is not None and not is_on[name]:
+            switch.client(core)
+
+
+@contextmanager
+def patched(is_on: Mapping[str, bool]) -> Iterator[None]:
+    """Apply the patches, to all cores of this process."""
+    with ExitStack() as undo:
+        for name, switch in OPTIMISATIONS.items():
+            for owner, attribute, value in switch.if_on if is_on[name] else filter(None, [switch.patch]):
+                undo.callback(setattr, owner, attribute, getattr(owner, attribute))
+                setattr(owner, attribute, value)
+        yield
