@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from flaredb.errors import TimeoutError as TimeoutError
     from flaredb.errors import UndeterminedError as UndeterminedError
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 _HOMES = {
     "open": "flaredb.client.database.sync_opening",
