@@ -7,13 +7,17 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+from datetime import UTC, datetime
 from pathlib import Path
 
 import flaredb
+from flaredb.backup.storage import open_storage
+from flaredb.backup.windows import find_windows
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Queue
+from flaredb.testing import Cluster
 from tests.patience import HANG_S
-from tests.releases import database
+from tests.releases import database, modelled
 
 FLAREDB = [sys.executable, "-m", "flaredb"]
 GROWN_HOSTS = ["127.0.0.1:11900", "127.0.0.1:11905", "127.0.0.1:11910"]
@@ -26,6 +30,13 @@ RAW_ROWS = {
     for number in range(count)
 }
 COMMITTED = {b"A": b"new", b"z": b"long" * 100}
+DIE_WITH_A_RANGE_LOCK = """
+import os, sys, flaredb
+with flaredb.open(sys.argv[1]) as db, db.transaction(pessimistic=True) as txn:
+    list(txn.scan(prefix=b"db-locked/"))
+    txn.put(b"db-locked/1", b"7")
+    os._exit(0)
+"""
 
 
 def run(*words):
@@ -43,17 +54,22 @@ def serving(*words):
 
 
 def pack(directory, suffix):
-    """Without logs, and without certificates, which have private keys and expire."""
+    """Without logs, ballast and what each start writes anew, and without certificates, which have keys and expire."""
 
     def kept(entry):
         name = Path(entry.name).name
         is_log = name.startswith("LOG") or (name.endswith(".log") and not name[0].isdigit())
-        is_of_a_run = name in ("certs", "logs", "run") or name.endswith(".ready")
-        return None if is_log or is_of_a_run else entry.replace(uname="", gname="", deep=False)
+        is_of_a_run = name in ("certs", "logs", "run", "BALLAST") or name.endswith(".ready")
+        has_paths = name.endswith(".toml") and str(directory) in (directory / entry.name).read_text()
+        return None if is_log or is_of_a_run or has_paths else entry.replace(uname="", gname="", deep=False)
 
     target = Path(__file__).parent / "recorded" / f"{flaredb.__version__}{suffix}.tar.xz"
     with tarfile.open(target, "w:xz") as archive:
         archive.add(directory, ".", filter=kept)
+
+
+def leave_range_lock(where):
+    subprocess.run([sys.executable, "-c", DIE_WITH_A_RANGE_LOCK, where], check=True, timeout=HANG_S)
 
 
 def record_cluster(place):
@@ -72,8 +88,10 @@ def record_cluster(place):
             raw.run_transaction(lambda txn: txn.put_many(COMMITTED))
         with flaredb.open(address, timeout=HANG_S) as db:
             database.write(db)
+            modelled.write(db)
         run("backup", "create", place / "backups" / "data", "--pd", address)
         run("ctl", "pd", "backup", place / "backups" / "pd.json", "--pd", address)
+        leave_range_lock(address)
     pack(place / "demo", "")
     pack(place / "backups", "-backups")
 
@@ -82,6 +100,8 @@ def record_directory(shop):
     with flaredb.open(shop, timeout=HANG_S) as db:
         run(*KEEP_VERSIONS, "--db", shop)
         database.write(db)
+        modelled.write(db)
+        leave_range_lock(shop)
     pack(shop, "-directory")
     with contextlib.ExitStack() as nodes:
         for line in nodes.enter_context(serving("grow", shop, *GROWN_HOSTS)).stdout:
@@ -93,7 +113,54 @@ def record_directory(shop):
     pack(shop, "-grown")
 
 
+def record_policies(directory):
+    with Cluster(1, directory=directory, tls=True) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
+        db.put_many({b"shop/orders/1": b"a lamp", b"shop/cards/1": b"hidden"})
+        for words in (
+            "rights grant billing --prefix billing/ --write",
+            "rights grant billing --prefix shop/orders/",
+            "rights grant collector --gc",
+            "rights enable",
+            "client limit billing --requests 500 --bytes 10MiB",
+            "config set backup-window 7d",  # without backup-place, where the tests would write
+        ):
+            run("ctl", *words.split(), "--pd", cluster.url)
+    pack(directory, "-policies")
+
+
+def record_continuous_backup(directory):
+    """Only the keys ``base/`` are in the base backup. The log has all others, and then their deletion."""
+    place = str(directory / "data")
+    with Cluster(1) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
+
+        def saved_timestamp():
+            with db.snapshot() as now:
+                now.get(b"any")
+            assert wait_until(lambda: any(each.until >= now.ts for each in find_windows(open_storage(place))), HANG_S)
+            return now.ts
+
+        db.put_many({b"base/kept": b"1", b"base/changed": b"1"})
+        run("ctl", "config", "set", "backup-window", "1h", "--pd", cluster.url)
+        run("ctl", "config", "set", "backup-place", place, "--pd", cluster.url)
+        saved_timestamp()  # the window may begin after this one
+        moments = {"base": str(saved_timestamp())}
+        database.write(db)
+        modelled.write(db)
+        db.put(b"base/changed", b"2")
+        saved_timestamp()
+        moments["written"] = datetime.now(UTC).isoformat()
+        saved_timestamp()
+        modelled.issues_in(db).drop()
+        db.delete_range(b"c", b"\xff")
+        db.put(b"base/changed", b"3")
+        saved_timestamp()
+    (directory / "moments.json").write_text(json.dumps(moments))
+    pack(directory, "-continuous")
+
+
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as temporary:
+    with tempfile.TemporaryDirectory() as temporary, contextlib.chdir("/"):  # PD stores the working directory
         record_cluster(Path(temporary))
         record_directory(Path(temporary, "shop"))
+        record_policies(Path(temporary, "policies"))
+        record_continuous_backup(Path(temporary, "continuous"))

@@ -26,7 +26,7 @@ import msgspec
 import flaredb
 from flaredb.cli.main import cli, main
 
-MODULES = ["", ".aio", ".errors", ".testing", ".recipes", ".codecs", ".raft", ".pytest_plugin"]
+MODULES = ["", ".aio", ".errors", ".testing", ".recipes", ".codecs", ".tuples", ".raft", ".pytest_plugin"]
 MODULES += [".integrations.asgi", ".integrations.django", ".integrations.opentelemetry"]
 PROTOCOLS = re.compile(r"__(a?enter|a?exit|a?iter|a?next|(get|set|del)item|contains|call|len|bool)__")
 COMMANDS = [

@@ -9,6 +9,7 @@ import tarfile
 import pytest
 
 import flaredb
+from flaredb.errors import RequestRefusedError
 from flaredb.local.certificates import CLIENT_NAME
 from flaredb.local.growing import NODES
 from flaredb.local.ports import HOST, PortPicker
@@ -20,13 +21,16 @@ from flaredb.testing import Cluster
 from tests.cli.rig import run as run_here
 from tests.integration.test_demo import demo
 from tests.patience import HANG_S
-from tests.releases import database
+from tests.releases import database, modelled
 from tests.releases.record import COMMITTED, RAW_ROWS, run, serving
 from tests.releases.test_surface import HERE, RECORDED
 
 pytestmark = pytest.mark.process
 
 WITH_DATABASE = [release for release in RECORDED if "python flaredb.open" in RECORDED[release]]
+WITH_TABLES = [release for release in RECORDED if "python flaredb.Table" in RECORDED[release]]
+"""From 0.4 on, which also has range locks, range tombstones, policies and the continuous backup."""
+NEWEST_IS_QUICK = [*(pytest.param(each, marks=pytest.mark.thorough) for each in WITH_DATABASE[:-1]), WITH_DATABASE[-1]]
 
 
 def unpack(name, directory):
@@ -37,8 +41,20 @@ def unpack(name, directory):
 
 def unpack_demo(release, directory):
     plan, picker = unpack(release, directory) / "cluster.json", PortPicker()
-    plan.write_text(re.sub(r"\b(23|201)\d\d\b", lambda _default_port: str(picker.pick()), plan.read_text()))
+    plan.write_text(re.sub(r"\b\d{4,5}\b", lambda _recorded_port: str(picker.pick()), plan.read_text()))
     return directory
+
+
+def count_spans(store):
+    """The range locks and range tombstones in the directory of a stopped store."""
+    shown = json.loads(run_here("disk", "regions", str(store), "-o", "json").out)["regions"]
+    return [sum(region[name] for region in shown) for name in ("range_locks", "range_tombstones")]
+
+
+def check_database(release, db, *, has_history=True):
+    database.check(db, has_history=has_history)
+    if release in WITH_TABLES:
+        modelled.check(db)
 
 
 def check_cluster(release, address, *, has_history=True):
@@ -53,11 +69,11 @@ def check_cluster(release, address, *, has_history=True):
             committed = COMMITTED
         db.run_transaction(lambda txn: txn.put(b"today", b"1"), timeout=HANG_S)
         with db.snapshot() as snapshot:
-            others = {key: value for key, value in snapshot.scan() if not key.startswith(b"db")}
+            others = {key: value for key, value in snapshot.scan() if not key.startswith((b"db", b"\x02table"))}
         assert others == {**committed, b"today": b"1"}
     if release in WITH_DATABASE:
         with flaredb.open(address, timeout=HANG_S) as db:
-            database.check(db, has_history=has_history)
+            check_database(release, db, has_history=has_history)
 
 
 @pytest.mark.thorough
@@ -67,10 +83,18 @@ def test_the_demo_of_a_release_goes_on(tmp_path, release):
         check_cluster(release, facts["pd"])
 
 
+@pytest.mark.parametrize(("suffix", "store"), [("", "store-1"), ("-directory", "store")])
+@pytest.mark.parametrize("release", WITH_TABLES)
+def test_the_stores_of_a_release_have_a_range_lock_and_a_tombstone(tmp_path, release, suffix, store):
+    directory = unpack(release + suffix, tmp_path) / store
+    assert check_format(directory) >= 4
+    assert count_spans(directory) == [1, 1]
+
+
 @pytest.mark.parametrize("release", WITH_DATABASE)
 def test_the_directory_of_a_release_goes_on(tmp_path, release):
     with flaredb.open(unpack(f"{release}-directory", tmp_path / "shop"), timeout=HANG_S) as db:
-        database.check(db)
+        check_database(release, db)
 
 
 @pytest.mark.thorough
@@ -84,12 +108,12 @@ def test_the_grown_directory_of_a_release_goes_on(tmp_path, release):
         certificates.create_client(shop / name / "certs", CLIENT_NAME, ca_directory=authority)
     with serving("node", shop / NODES[2]), flaredb.open(shop, timeout=HANG_S) as db:
         with serving("node", shop / NODES[1]):
-            database.check(db)
+            check_database(release, db)
         with serving("node", shop):
             assert db.increment(b"db/today") == 2, "the first node makes the majority now"
 
 
-@pytest.mark.parametrize("release", WITH_DATABASE)
+@pytest.mark.parametrize("release", NEWEST_IS_QUICK)
 def test_the_backup_of_a_release_is_restored(tmp_path, release):
     place = unpack(f"{release}-backups", tmp_path) / "data"
     with Cluster(1) as cluster:
@@ -109,6 +133,47 @@ def test_the_pd_backup_of_a_release_serves_its_stores(tmp_path, release):
         check_cluster(release, facts["pd"])
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize("release", WITH_TABLES)
+def test_the_continuous_backup_of_a_release_is_restored_to_each_moment(tmp_path, release):
+    place = unpack(f"{release}-continuous", tmp_path) / "data"
+    moments = json.loads((tmp_path / "moments.json").read_text())
+    run("backup", "verify", place)
+    with Cluster(1) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
+        restore = ("backup", "restore", place, "--pd", cluster.address, "--replace", "--as-of")
+        run(*restore, moments["base"])
+        assert dict(db.scan()) == {b"base/kept": b"1", b"base/changed": b"1"}
+        run(*restore, moments["written"])
+        assert dict(db.scan(prefix=b"base/")) == {b"base/kept": b"1", b"base/changed": b"2"}
+        check_database(release, db, has_history=False)
+        run(*restore, "latest")
+        assert dict(db.scan()) == {b"base/kept": b"1", b"base/changed": b"3"}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("release", WITH_TABLES)
+def test_the_rights_and_limits_of_a_release_hold(tmp_path, release):
+    certs = unpack(f"{release}-policies", tmp_path) / "certs"
+    assert all(check_format(tmp_path / name) >= 4 for name in ("pd", "store-1"))
+    with Cluster(1, directory=tmp_path, tls=True) as cluster:
+        pd = Pd(cluster.url)
+        assert pd.get("/client-limits") == [{"client": "billing", "requests_per_s": 500, "bytes_per_s": 10 << 20}]
+        assert {each["name"]: each["gc"] for each in pd.get("/rights")["grants"]} == {
+            "billing": False,
+            "collector": True,
+        }
+        assert pd.get("/config")["schedule"]["backup-window"] == "7d"
+        certificates.create_client(certs, "billing")
+        url = cluster.url.replace(f"client.{CLIENT_NAME}.", "client.billing.")
+        with flaredb.open(url, timeout=HANG_S) as db:
+            db.put(b"billing/1", db[b"shop/orders/1"])
+            assert db[b"billing/1"] == b"a lamp"
+            with pytest.raises(RequestRefusedError, match="may not read"):
+                db.get(b"shop/cards/1")
+            with pytest.raises(RequestRefusedError, match="may not write"):
+                db.put(b"shop/orders/1", b"two lamps")
+
+
 def test_a_store_of_format_3_goes_on(tmp_path):
     """PD and one store, whose directory got the format by these values. They expire after 50 years or 1 ms."""
     unpack("format-3", tmp_path)
@@ -123,8 +188,7 @@ def test_a_store_of_format_4_goes_on(tmp_path):
     """PD and one store. Each of the prefixes had the keys 1 to 3. ``gone/`` has a tombstone with a later write, and
     ``shut/`` a lock that protects. The deletes of ``open/`` and ``told/`` are undecided there; the latter committed."""
     unpack("format-4", tmp_path)
-    shown = json.loads(run_here("disk", "regions", str(tmp_path / "store-1"), "-o", "json").out)["regions"]
-    assert [sum(region[name] for region in shown) for name in ("range_locks", "range_tombstones")] == [3, 1]
+    assert count_spans(tmp_path / "store-1") == [3, 1]
     with (
         Cluster(1, split_keys=["c"], directory=tmp_path) as cluster,
         flaredb.open(cluster.url, timeout=HANG_S) as db,
