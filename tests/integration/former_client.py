@@ -6,6 +6,7 @@ import os
 import random
 import sys
 import threading
+from dataclasses import dataclass
 
 import flaredb
 from flaredb.errors import UndeterminedError
@@ -13,6 +14,12 @@ from flaredb.recipes import LeaseLostError, Lock
 
 ACCOUNTS = [b"A/1", b"A/2", b"z/1", b"z/2"]
 PATIENCE_S = 300
+
+
+@dataclass
+class Ticket:
+    id: int
+    place: int
 
 
 def transfer(txn, pessimistic, rng):
@@ -61,6 +68,22 @@ def database_works(address, stack):
     return {"ttl": expire, "watch": follow, "lock": hold}
 
 
+def table_works(address, stack):
+    """As ``database_works``, for what clients and stores have from 0.4 on: tables and range locks."""
+    indexing = stack.enter_context(flaredb.open(address, timeout=PATIENCE_S))
+    tickets = indexing.table("tickets", Ticket, key="id", indexes={"place": flaredb.Unique("place")})
+
+    def move_to_end(txn):
+        place = 1 + max((ticket.place for ticket in tickets.within(txn).index("place").scan()), default=0)
+        tickets.within(txn).put(Ticket(place % 3, place))
+
+    def index():
+        indexing.run_transaction(move_to_end, pessimistic=True, timeout=PATIENCE_S)
+        assert not tickets.check().problems
+
+    return {"table": index}
+
+
 def repeat(work, is_over, tell):
     """Do ``work`` until ``is_over`` is set, and tell each outcome: "done", "unknown", or the error that ends it."""
     while not is_over.wait(0.2):
@@ -87,6 +110,8 @@ def main(address, version):
             db.run_transaction(lambda txn: transfer(txn, locks, rng), pessimistic=locks, timeout=PATIENCE_S)
 
         works = {"transfer": move, **(database_works(address, stack) if has_database else {})}
+        if hasattr(flaredb, "Table"):
+            works |= table_works(address, stack)
         for name, work in works.items():
 
             def tell(outcome, name=name):

@@ -31,7 +31,7 @@ deleted."""
 
 FIRST = "c3079db7e8b9f9fa6a7f7d25ea5b2a2af78e375f"
 SECOND = "4ed4f5fc210270c4aec9389a716b8834255eeb3c"
-RELEASES = {"0.3.0": "2fc514cbdfdad2cd9252cbe2295f1c5d560e4d1c"}
+RELEASES = {"0.3.0": "2fc514cbdfdad2cd9252cbe2295f1c5d560e4d1c", "0.4.0": "63f811bc2f3e0f5ce33190563b09a6e93c2179dd"}
 """The commits of the releases since then. Their processes, and those of SECOND, must serve together with today's."""
 
 
@@ -76,6 +76,7 @@ SHORT_LOGS = {
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, release: str) -> None:
     former = environment_of(RELEASES[release], tmp_path)
+    has_tables = release != "0.3.0"
     cluster = Cluster(tmp_path, 3, config=SHORT_LOGS, pds=3)
     children = [*cluster.pds, *(store.child for store in cluster.stores)]
     for child in children:
@@ -95,14 +96,19 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
     def change_stores(environment: dict[str, str]) -> None:
         for number in (1, 2, 3):
             restart_store(cluster, number, environment, by_snapshot=number == 1)
+            if has_tables:  # a range tombstone would end the way back to 0.3
+                load.db.put_many({b"log/%d" % at: b"v" for at in range(300)})
+                load.db.delete_range(prefix=b"log/")
+                assert not load.db.count(prefix=b"log/")
             load.await_progress()
 
-    with cluster, Load(cluster.pd_address, former, release, with_database=True) as load:
+    with cluster, Load(cluster.pd_address, former, release, with_database=True, with_tables=has_tables) as load:
         load.await_progress()
         assert not upgraded(tmp_path), "the former version runs"
         change_pd({})
         change_stores({})
         assert upgraded(tmp_path) == len(children)
+        assert max(formats(tmp_path)) == (4 if has_tables else 3)
         change_stores(former)
         change_pd(former)
         assert not upgraded(tmp_path)

@@ -14,15 +14,15 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.sync_client import Client
 from flaredb.local.waiting import wait_until
 from tests.integration import former_client
-from tests.integration.former_client import ACCOUNTS, database_works, repeat, transfer
+from tests.integration.former_client import ACCOUNTS, database_works, repeat, table_works, transfer
 from tests.patience import HANG_S
 
 
 class Load:
     """Each kind of work has a thread. At the end all that was acknowledged must be there."""
 
-    def __init__(self, address, former, version, *, with_database=False):
-        """``with_database``: both versions also use ttls, watches and a Lock."""
+    def __init__(self, address, former, version, *, with_database=False, with_tables=False):
+        """``with_database``: both versions also use ttls, watches and a Lock. ``with_tables``: and a table."""
         self._open = contextlib.ExitStack()
         self.db = flaredb.open(address, timeout=HANG_S)
         self._raw = Client(address, options=ClientOptions(timeout_ms=60_000, idempotent=True))
@@ -45,6 +45,8 @@ class Load:
             "sums": self._check_sum,
         }
         shared = database_works(address, self._open) if with_database else {}
+        if with_tables:
+            shared |= table_works(address, self._open)
         works |= shared
         self._names = [*works, *(f"former {name}" for name in ("transfer", *shared))]
         self._threads = [

@@ -1,4 +1,4 @@
-"""Programs of 0.3 and of today share a directory, whichever has started its servers."""
+"""Programs of a release and of today share a directory, whichever has started its servers."""
 
 from __future__ import annotations
 
@@ -22,10 +22,15 @@ pytestmark = [
 ]
 
 
-@pytest.fixture(scope="module")
-def former(tmp_path_factory):
-    """The directory that has the package of 0.3."""
-    return environment_of(RELEASES["0.3.0"], tmp_path_factory.mktemp("release"))["PYTHONPATH"]
+@pytest.fixture(params=RELEASES)
+def release(request):
+    return request.param
+
+
+@pytest.fixture
+def former(release, tmp_path_factory):
+    """The directory that has the package of the release."""
+    return environment_of(RELEASES[release], tmp_path_factory.mktemp("release"))["PYTHONPATH"]
 
 
 def former_user(former, shop, timeout_s=120):
@@ -36,16 +41,16 @@ def version_of_servers(shop):
     return (shop / "store/VERSION").read_text().split()[-1]
 
 
-def test_in_both_orders(former, shop):
+def test_in_both_orders(release, former, shop):
     with former_user(former, shop) as old:
         assert ask(old) == "1"
         with opened(shop) as db:
-            assert (db.increment(b"n"), version_of_servers(shop)) == (2, "0.3.0")
+            assert (db.increment(b"n"), version_of_servers(shop)) == (2, release)
             old.stdin.close()
             assert old.wait() == 0
             kill_servers(shop)
             assert db.get(b"n") == b"2"
-            assert version_of_servers(shop) != "0.3.0"
+            assert version_of_servers(shop) != release
             with former_user(former, shop) as later:
                 assert ask(later) == "3"
                 db.close()
@@ -67,18 +72,19 @@ def test_at_once(former, shop):
     assert no_servers(shop)
 
 
-def test_each_launches_the_servers_of_the_other(former, shop, tmp_path, monkeypatch):
+def test_each_launches_the_servers_of_the_other(release, former, shop, tmp_path, monkeypatch):
     """As when the package was replaced under a running program."""
     monkeypatch.setenv("FLAREDB_PYTHON", sys.executable)
     with former_user(former, shop) as old:
         assert ask(old) == "1"
-        assert version_of_servers(shop) != "0.3.0"
+        assert version_of_servers(shop) != release
     assert no_servers(shop)
     monkeypatch.setenv("FLAREDB_PYTHON", wrapped_python(tmp_path / "python", f'export PYTHONPATH="{former}"'))
     with opened(shop) as db:
-        assert (db.increment(b"n"), version_of_servers(shop)) == (2, "0.3.0")
+        assert (db.increment(b"n"), version_of_servers(shop)) == (2, release)
 
 
+@pytest.mark.parametrize("release", ["0.3.0"])
 def test_servers_of_0_3_whose_files_change(former, shop, monkeypatch):
     monkeypatch.setattr(use, "NOTICE_S", 0)
     with former_user(former, shop) as old:
@@ -97,6 +103,7 @@ def test_servers_of_0_3_whose_files_change(former, shop, monkeypatch):
         assert ask(old) == "2"
 
 
+@pytest.mark.parametrize("release", ["0.3.0"])
 def test_a_program_of_0_3_learns_that_its_directory_has_moved(former, shop):
     with opened(shop), former_user(former, shop, timeout_s=20) as old:
         assert ask(old) == "1"
