@@ -13,6 +13,7 @@ from flaredb.model.orders import ChangeKind
 from flaredb.model.region import Peer
 from flaredb.store.txn import deciding
 from flaredb.store.txn.latches import Latches, Pending
+from flaredb.store.txn.region_txns import RETURN_MS
 from flaredb.txn import rows
 from flaredb.txn.answers import Abort, Deadlock, Locked
 from flaredb.txn.commands import MAX_TS, KvScan, LockRange, Mutation, Op, PessimisticRollback, RangeMode, ResolveLock
@@ -249,3 +250,17 @@ def test_garbage_collection_waits_while_its_entries_are_dropped(monkeypatch):
         rig.run_for(200)
     assert 1 <= len(dropped) < 5
     rig.run_until(lambda: not any(spans_of_replicas(rig)), 20_000)
+
+
+@pytest.mark.parametrize("writer", [lambda ts: prewrite(ts, b"k1", try_one_pc=True, may_wait=True), lock_range])
+def test_a_writer_keeps_its_place_before_new_shared_locks_between_two_of_its_waits(writer):
+    rig = filled()
+
+    def shares():
+        return not rig.do(lock_range(rig.take_ts(), mode=RangeMode.SHARED, wait_timeout=-1)).errors
+
+    assert shares()
+    assert isinstance(rig.do(writer(rig.take_ts())).errors[0], Locked)
+    assert not shares()
+    rig.run_for(2 * RETURN_MS)
+    assert shares()

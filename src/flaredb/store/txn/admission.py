@@ -55,6 +55,7 @@ def take_late_txns(txns: RegionTxns, now_ms: int) -> tuple[list[Request], list[R
     for pending in list(txns.waiting):
         if pending.awaited_lock and pending.awaited_until_ms <= now_ms:
             txns.drop(pending)
+            txns.expect_return(pending, now_ms)
             answered.append(pending.request)
         elif not pending.awaited_lock and pending.walk is None and pending.request.deadline_ms <= now_ms:
             txns.drop(pending)

@@ -74,6 +74,7 @@ class Pending:
     wait: Wait | None = None
     """The wait as the deadlock detector knows it; None if it cannot be part of a deadlock."""
 
+    has_met_range_lock: bool = False
     awaited_until_ms: int = 0
     """When the command stops waiting for locks."""
 

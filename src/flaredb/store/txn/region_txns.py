@@ -13,12 +13,24 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import ranges_overlap
 from flaredb.store.txn.latches import Latches, Pending, Walk
 from flaredb.store.txn.wait_graph import Wait
-from flaredb.txn.commands import MAX_TS, KvBatchGet, KvGet, KvScan, LockRange, PessimisticLock, PessimisticRollback
+from flaredb.txn.commands import (
+    MAX_TS,
+    KvBatchGet,
+    KvGet,
+    KvScan,
+    LockRange,
+    PessimisticLock,
+    PessimisticRollback,
+    RangeMode,
+)
 from flaredb.txn.span_changes import ends_locks
 from flaredb.txn.witnesses import Witnesses
 
 _ANY_RANGE = b"range"
 """In place of an encoded key: those who wait for a range lock look again whenever one ends."""
+
+RETURN_MS = 500
+"""A command whose wait for a range lock has ended keeps its place so long: its client looks at the holder meanwhile."""
 
 
 class RegionTxns:
@@ -36,6 +48,7 @@ class RegionTxns:
         "_latches",
         "_locked_reads",
         "_referred",
+        "_returning",
         "_searches",
         "_term",
         "deletions",
@@ -80,6 +93,8 @@ class RegionTxns:
         self.walks: list[Walk] = []
         self.lock_waits: dict[bytes, list[Pending]] = {}
         """Commands that wait for a lock to go, by its encoded key. They hold no latch."""
+        self._returning: list[tuple[Pending, int]] = []
+        """Commands that have waited for a range lock in vain, and until when each is expected back."""
         self._term = 0
         self._clockless: list[Pending] = []
         """Commands that wait for a timestamp of PD. They have their latches."""
@@ -95,7 +110,7 @@ class RegionTxns:
 
     def is_idle(self) -> bool:
         """True if nothing waits, and nothing is latched."""
-        return not (self._searches or self._referred or self._locked_reads) and not (
+        return not (self._searches or self._referred or self._returning or self._locked_reads) and not (
             self.waiting or self.walks or self.deletions or self.in_log or self._barred_reads or self.released_reads
         )
 
@@ -242,7 +257,8 @@ class RegionTxns:
         return True
 
     def expire_searches(self, now_ms: int) -> None:
-        """Forget the searches whose deletion has not come back."""
+        """Forget the searches whose deletion has not come back, and the waiters that have not."""
+        self._returning = [each for each in self._returning if each[1] > now_ms]
         self._searches = [search for search in self._searches if search.until_ms > now_ms]
         self._referred = [each for each in self._referred if each[1] > now_ms]
 
@@ -251,6 +267,7 @@ class RegionTxns:
     def await_lock(self, pending: Pending, key: bytes | None) -> None:
         """Let a command that has its latches wait without them until the lock on ``key``, or a range, is gone."""
         self._unlatch(pending)
+        pending.has_met_range_lock = key is None
         pending.awaited_lock = _ANY_RANGE if key is None else encode_memcomparable(key)
         self.lock_waits.setdefault(pending.awaited_lock, []).append(pending)
 
@@ -258,12 +275,17 @@ class RegionTxns:
         """The commands that may be waiting at a key: for its own lock, or for that of a range."""
         return [*self.lock_waits.get(encoded, ()), *self.lock_waits.get(_ANY_RANGE, ())]
 
+    def expect_return(self, pending: Pending, now_ms: int) -> None:
+        """Keep new shared locks behind a writer whose wait is over, or a stream of them would starve it."""
+        if pending.has_met_range_lock and getattr(pending.command, "mode", None) != RangeMode.SHARED:
+            self._returning.append((pending, now_ms + RETURN_MS))
+
     def has_older_waiter(self, command: LockRange) -> bool:
         """True if an older transaction waits for a range lock, and wants keys of this range."""
         start, end = command.start_key, command.end_key
         return any(
             ranges_overlap(*bounds, start, end)
-            for pending in self.lock_waits.get(_ANY_RANGE, ())
+            for pending in (*self.lock_waits.get(_ANY_RANGE, ()), *(each for each, _ in self._returning))
             if pending.command.start_ts < command.start_ts
             for bounds in ([pending.range] if pending.range else ((key, key + b"\x00") for key in pending.keys))
         )

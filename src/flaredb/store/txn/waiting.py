@@ -58,6 +58,7 @@ def command_waits(store: StoreState, txns: RegionTxns, pending: Pending, lock: L
         limit_ms = PREWRITE_WAIT_MS
     pending.awaited_until_ms = pending.awaited_until_ms or store.now_ms + limit_ms
     if pending.awaited_until_ms <= store.now_ms:
+        txns.expect_return(pending, store.now_ms)
         return False
     pending.awaited_since_ms = store.now_ms
     pending.under_decision = None
