@@ -377,11 +377,12 @@ def test_a_counter_that_was_read_is_checked_in_every_isolation(db, pessimistic, 
 
 @both_kinds
 @pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
-def test_a_counter_that_was_read_and_has_expired_does_not_begin_again(pessimistic, isolation):
+@pytest.mark.parametrize("read", ["get", "get_for_update"])
+def test_a_counter_that_was_read_and_has_expired_does_not_begin_again(pessimistic, isolation, read):
     with MemoryDatabase(MemoryStore(clock := Clock())) as db:
         db.put(b"n", b"1", ttl=2)
         txn = db.transaction(pessimistic=pessimistic, isolation=isolation)
-        assert txn[b"n"] == b"1"
+        assert getattr(txn, read)(b"n") == b"1"
         txn.add(b"n", -1)
         clock.now += 3
         assert conflicts(txn)
@@ -395,3 +396,16 @@ def test_a_counter_is_checked_after_more_reads_than_are_remembered(db, monkeypat
     txn.add(b"n")
     db.add(b"n")
     assert conflicts(txn)
+
+
+@both_kinds
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_scan_that_stops_before_a_counter_has_not_read_it(db, pessimistic, reverse):
+    db.put_many({b"a": b"", b"n": b"1", b"z": b""})
+    txn = db.transaction(pessimistic=pessimistic, isolation="snapshot")
+    assert len(list(txn.scan(limit=1, reverse=reverse))) == 1
+    assert len(list(txn.unchecked.scan())) == 3
+    txn.add(b"n")
+    db.add(b"n")
+    txn.commit()
+    assert db[b"n"] == b"3"

@@ -233,17 +233,21 @@ class TxnOperations:
         cursor.view = yield from self._view(deadline_ms)
         if cursor.is_over:
             return []
-        if self.txn.reads is not None and cursor.passed is None:
+        if cursor.passed is None:
             cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.left_out)
             cursor.passed.deleted = cursor.deleted
         rows = yield from reads.next_page(self.core, cursor, deadline_ms)
+        is_last = cursor.is_over and cursor.limit != 0
         if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
             self.txn.note_scanned_locks(cursor.locks_met)
             cursor.locks_met.clear()
-            if self.txn.reads is not None and cursor.passed is not None:
-                self.txn.reads.note_page(cursor.passed, rows, is_last=cursor.is_over and cursor.limit != 0)
+            if self.txn.reads is not None:
+                self.txn.reads.note_page(cursor.passed, rows, is_last)
+            else:
+                cursor.passed.last = None if is_last else rows[-1][0]
+                self.txn.note_passed(*cursor.passed.passed())
         if cursor.adds is not None:
-            rows = cursor.adds.merge(rows, is_last=cursor.is_over and cursor.limit != 0)
+            rows = cursor.adds.merge(rows, is_last)
             cursor.finished = cursor.is_over = cursor.is_over or cursor.adds.limit == 0
         return rows
 

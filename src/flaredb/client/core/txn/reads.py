@@ -144,7 +144,7 @@ class TxnCursor(Cursor):
     """Rows that the caller still wants. ``rows_left`` is not used, because a change can hide a row."""
 
     passed: ReadRange | None = None
-    """In a serializable transaction: what the scan has read so far."""
+    """What the scan has read so far."""
 
     expiries: dict[bytes, int] | None = None
     """If the caller wants them: the times at which values of the last page expire."""

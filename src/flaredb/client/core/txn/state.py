@@ -98,6 +98,9 @@ class TxnState:
     scanned: list[Range] = field(default_factory=list)
     """With snapshot isolation: the ranges that its scans and counts were asked for."""
 
+    passed: list[Range] = field(default_factory=list)
+    """The parts of these that they have read."""
+
     is_snapshot: bool = False
     """It cannot write, so it need not remember its reads."""
 
@@ -268,7 +271,8 @@ class TxnState:
             self.read_keys.update(keys)
             if len(self.read_keys) > READ_KEYS_MAX:
                 self.read_keys.clear()
-                self.note_scan(b"", b"")
+                self.read_ranges = [(b"", b"")]
+                self.note_passed(b"", b"")
 
     def note_scan(self, low: bytes, high: bytes) -> None:
         """Remember a range that is being read."""
@@ -278,6 +282,13 @@ class TxnState:
             self.scanned.append((low, high))
             if len(self.scanned) > READ_RANGES_MAX:
                 self.scanned = [(b"", b"")]
+
+    def note_passed(self, low: bytes, high: bytes) -> None:
+        """Remember how far a scan or count has read."""
+        if self.reads is None and not self.is_snapshot:
+            self.passed.append((low, high))
+            if len(self.passed) > READ_RANGES_MAX:
+                self.passed = [(b"", b"")]
 
     def has_read_in(self, wanted: Range) -> bool:
         """With snapshot isolation: whether it may have read a key of the range that it has not deleted since."""

@@ -46,8 +46,9 @@ def compute_sums(core: TxnCore, txn: TxnState, counters: list[bytes], deadline_m
 
 def _read_among(txn: TxnState, counters: list[bytes]) -> set[bytes]:
     """The counters that it has read. The scans of a serializable transaction are left to their validation."""
-    scanned, noted = NO_RANGES.plus(txn.scanned), () if txn.reads is None else txn.reads.keys
-    return {key for key in counters if key in txn.read_keys or key in noted or key in scanned}
+    passed, noted = NO_RANGES.plus(txn.passed), () if txn.reads is None else txn.reads.keys
+    read = {key for key in counters if key in txn.read_keys or key in noted or key in passed}
+    return read | {key for key, lock in txn.attempt.locks.items() if lock.is_read}
 
 
 def _lock_in_order(core: TxnCore, txn: TxnState, keys: list[bytes], check: Check, deadline_ms: int) -> Plan[None]:

@@ -49,6 +49,7 @@ def count(
     locks = [(key, entry) for key, entry in entries if isinstance(entry, HeldLock)]
     txn.note_scanned_locks(locks)
     txn.note_scan(low, high)
+    txn.note_passed(low, high)
     if txn.reads is not None:
         for part, keys in others.items():
             counted = ReadRange(*part, False, True, own.keys, counted_beside=own)

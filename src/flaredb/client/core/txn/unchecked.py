@@ -28,5 +28,7 @@ class UncheckedState:
     def note_scan(self, _low: bytes, _high: bytes) -> None:
         """Remember nothing."""
 
+    note_passed = note_scan
+
     def note_scanned_locks(self, _locks: object) -> None:
         """Remember nothing."""
