@@ -96,6 +96,21 @@ def test_the_last_error_names_the_cause(db, pessimistic):
     assert "nothing was applied" not in str(caught.value)
 
 
+def test_a_write_that_outlasts_the_lock_of_a_turn_is_noticed(db):
+    runs = []
+
+    def work(txn):
+        runs.append(txn.increment(b"k/1"))
+        txn.put(b"a", b"")
+        if len(runs) < 3:
+            Context().run(db.increment, b"k/1")
+        elif len(runs) == 3:
+            db.increment(b"k/1", timeout=HANG_S)
+
+    with pytest.warns(SelfConflictWarning):
+        db.run_transaction(work, timeout=HANG_S)
+
+
 def test_an_error_of_the_program_gets_a_note(db):
     def work(txn):
         if txn.increment(b"k/1", -1) < 0:

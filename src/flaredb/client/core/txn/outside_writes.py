@@ -68,7 +68,11 @@ class OutsideWrites:
                 warnings.warn(CAUSE, SelfConflictWarning, stacklevel=_callers_level())
 
     def _has_changed(self, txn: TxnState, key: bytes) -> bool:
-        """The conflict of a scan names the start of its range."""
+        """The conflict of a scan names the start of its range, and that of a lapsed lock any key of its request."""
+        locks = txn.attempt.locks
+        for keys, _, commit_ts in self._commits if locks else ():
+            if any(each in locks and commit_ts > locks[each].for_update_ts for each in keys):
+                return True
         scans = () if txn.reads is None else (each.passed() for each in list(txn.reads.ranges))
         ranges = [(key, key + b"\x00"), *(each for each in scans if each[0] == key)]
         return any(
