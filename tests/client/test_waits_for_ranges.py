@@ -1,11 +1,19 @@
 """An optimistic commit that meets the lock of a range waits for it, holds nothing meanwhile, and keeps its snapshot."""
 
+import asyncio
+import gc
+from contextlib import suppress
+from functools import partial
+
 import pytest
 
+from flaredb.client.core.txn.state import Phase
 from flaredb.errors import ConflictError, LockTimeoutError, SnapshotTooOldError
+from flaredb.testing import AsyncMemoryDatabase
 from flaredb.txn.answers import Abort, GetAnswer
 from flaredb.txn.commands import MAX_TS, Mutation, Op, PessimisticRollback, Prewrite
 from tests.client.stepping import Stepped
+from tests.patience import HANG_S
 
 BEFORE = {b"a": b"1", b"price": b"3", b"y/1": b"", b"y/2": b""}
 WRITES = {
@@ -24,7 +32,7 @@ both_isolations = pytest.mark.parametrize("serializable", [True, False])
 class Waiting:
     """A transaction that has read, and whose commit has waited for a second behind another client's count."""
 
-    def __init__(self, writes="two regions", serializable=True):
+    def __init__(self, writes="two regions", serializable=True, outcome_of=None):
         self.client = client = Stepped()
         client.write(BEFORE)
         self.other = Stepped(client)
@@ -35,7 +43,7 @@ class Waiting:
         client.do(WRITES[writes](self.txn))
         self.start_ts = self.txn.txn.start_ts
         self.commit = client.run(self.txn.commit())
-        client.serve_for(1_000)
+        client.serve_for(1_000, outcome_of and partial(outcome_of, client))
         assert not self.commit.done()
 
     def end(self, outcome_of=None):
@@ -105,3 +113,37 @@ def test_its_snapshot_is_kept_from_garbage_collection_and_is_not_trusted_after_o
     with pytest.raises(SnapshotTooOldError):
         waiting.end(collected)
     assert waiting.client.stored() == BEFORE
+
+
+def test_it_holds_nothing_either_where_the_holders_heartbeats_do_not_arrive():
+    def without_heartbeats(client, step):
+        answer = client.apply(step)
+        for error in getattr(answer, "errors", ()):
+            error.lock.ttl = 1
+        client.script.now_ms += 2
+        return answer
+
+    waiting = Waiting(outcome_of=without_heartbeats)
+    assert {lock.start_ts for lock in waiting.client.locks()} == {waiting.holder.txn.start_ts}
+    waiting.end()
+
+
+def test_a_commit_with_an_add_keeps_its_other_locks_while_it_waits(monkeypatch):
+    monkeypatch.setitem(WRITES, "add", lambda txn: txn.add(b"n", 1).run() or WRITES["two regions"](txn))
+    waiting = Waiting("add")
+    waiting.client.serve_for(2_500)
+    with pytest.raises(LockTimeoutError):
+        waiting.other.do(waiting.other.calls.put(b"a", b"other", None, None, None, 0.05))
+    waiting.end()
+
+
+async def test_the_locks_of_a_commit_that_a_client_in_memory_has_dropped_get_no_heartbeats():
+    async with AsyncMemoryDatabase() as db, db.transaction(pessimistic=True) as holder:
+        await holder.count(prefix=b"y/")
+        txn = db.transaction(timeout=HANG_S)
+        await txn.put(b"y/1", await txn.get(b"price") or b"")
+        with suppress(TimeoutError):
+            await asyncio.wait_for(txn.commit(), 0.01)
+        await asyncio.sleep(0)
+        gc.collect()
+        assert txn._operations.txn.phase is Phase.UNKNOWN

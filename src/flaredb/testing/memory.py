@@ -8,6 +8,7 @@ import time
 from collections.abc import Awaitable, Callable, Generator, Iterator
 from types import TracebackType
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.core.limits import ClientOptions
@@ -74,7 +75,7 @@ class MemoryStore:
         self._txns = MemoryTransactions(clock)
         self._changed = threading.Condition()
         self._kept: list[_Kept] = []
-        self._interrupted: dict[Group, list[Generator[int, None, Any]]] = {}
+        self._interrupted: WeakKeyDictionary[Group, list[Generator[int, None, Any]]] = WeakKeyDictionary()
         self._keeping = threading.Lock()
 
     def run(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:

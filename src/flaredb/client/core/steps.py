@@ -82,7 +82,7 @@ class Together:
 class Group:
     """Plans that run beside the one that waits for them, even while it does something else."""
 
-    __slots__ = ("ended", "waiter")
+    __slots__ = ("__weakref__", "ended", "waiter")
 
     def __init__(self) -> None:
         self.ended: list[Any] = []

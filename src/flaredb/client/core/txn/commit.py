@@ -95,6 +95,9 @@ def _make_attempts(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read:
         txn.enter(Phase.UNKNOWN if txn.attempt.may_be_committed else Phase.ROLLED_BACK)
         retries.note_failure(core, error)
         raise
+    except GeneratorExit:  # its driver has dropped it: the heartbeats must end
+        txn.enter(Phase.UNKNOWN)
+        raise
     finally:
         core.commits -= 1
     txn.enter(Phase.COMMITTED)
@@ -130,10 +133,10 @@ def _lock(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Pla
         if buffer.deleted:  # an add to a key in a deleted range is a write without a lock
             yield from lock_keys(core, txn, list(buffer.writes), txn.was_read, deadline_ms)
     elif counters or attempt.for_update_ts:
-        if attempt.shared:
-            yield _prolong(core, txn)
-        elif not attempt.locks:
+        if not attempt.shared and not attempt.locks:
             attempt.limit_locks(ttl_ms_for(txn.commit_bytes))
+        if attempt.shared or (counters and len(buffer.writes) + len(buffer.checked) > 1):  # it may wait with locks
+            yield _prolong(core, txn)
         if has_read:
             txn.fix_view()
         yield from lock_keys(core, txn, [*buffer.writes, *buffer.checked], every_key, deadline_ms)
@@ -142,7 +145,7 @@ def _lock(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Pla
 
 
 def _lock_since_snapshot(core: TxnCore, txn: TxnState, first: bytes, deadline_ms: int) -> Plan[None]:
-    """Lock all keys for an attempt that begins after its snapshot. It waits for the key ``first`` before it holds one.
+    """Lock all keys for an attempt that begins after its snapshot. ``first`` is locked before the other keys.
 
     The locks prove that the keys are unchanged since the snapshot. But stores make two more checks by ``start_ts``,
     which is too late here, so a read stands in for each.

@@ -55,10 +55,15 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     return refused(text, key, 0)
 
 
+def protects_range(lock: LockInfo) -> bool:
+    """Whether a lock that a request has met on a key is the shared or exclusive one of a whole range."""
+    return lock.op == Op.PESSIMISTIC_LOCK and lock.for_update_ts == MAX_TS
+
+
 def caused_by(lock: LockInfo, error: TransactionError) -> TransactionError:
     """``error``, which then tells the retry policy what was in the way."""
     error.key, error._holder_ts = lock.key, lock.start_ts
-    error._is_range_protected = lock.op == Op.PESSIMISTIC_LOCK and lock.for_update_ts == MAX_TS
+    error._is_range_protected = protects_range(lock)
     return error
 
 

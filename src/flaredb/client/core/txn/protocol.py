@@ -38,6 +38,7 @@ from flaredb.client.core.txn.key_errors import (
     AGAIN,
     caused_by,
     error_of,
+    protects_range,
     rolled_back,
 )
 from flaredb.client.core.txn.key_ranges import NO_RANGES
@@ -330,7 +331,9 @@ def _give_way(core: TxnCore, attempt: Attempt, locks: list[LockInfo]) -> None:
     """
     now_ts = attempt.start_ts + ((core.now_ms() - attempt.began_ms) << LOGICAL_BITS)
     for lock in locks:
-        is_over = is_expired(lock.start_ts, lock.ttl, now_ts) or core.outcome_of(lock.start_ts) is not None
+        # The heartbeats of a range's lock reach its first region only.
+        has_lapsed = is_expired(lock.start_ts, lock.ttl, now_ts) and not protects_range(lock)
+        is_over = has_lapsed or core.outcome_of(lock.start_ts) is not None
         if not is_over and (lock.start_ts > attempt.start_ts or lock.op == Op.PESSIMISTIC_LOCK):
             raise caused_by(lock, ConflictError(f"another transaction is changing key {shown(lock.key)}: {AGAIN}"))
 
