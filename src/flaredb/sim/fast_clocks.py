@@ -74,7 +74,8 @@ class FastClock:
     def write(self, ts: int, ahead: int) -> Plan[None]:
         """Try to commit a key in the future."""
         key = b"j.%b.%d" % (self._name.encode(), ts)
-        start_ts, min_commit_ts, is_one_phase = self._rng.choice(((ahead, 0, True), (ts, ahead, True), (ts, 0, False)))
+        in_one_phase = [(ahead, 0, True), (ts, ahead, True)] if self._core.options.one_phase_commit else []
+        start_ts, min_commit_ts, is_one_phase = self._rng.choice([*in_one_phase, (ts, 0, False)])
         mutations = [c.Mutation(c.Op.PUT, key, b"v")]
         prewrite = c.Prewrite(mutations, key, start_ts, TTL_MS, 1, min_commit_ts, try_one_pc=is_one_phase)
         commit_ts = (yield from self._ask(key, prewrite)).one_pc_commit_ts
