@@ -285,7 +285,7 @@ class RegionTxns:
         start, end = command.start_key, command.end_key
         return any(
             ranges_overlap(*bounds, start, end)
-            for pending in (*self.lock_waits.get(_ANY_RANGE, ()), *(each for each, _ in self._returning))
+            for pending in self.lock_waits.get(_ANY_RANGE, []) + [each for each, _ in self._returning]
             if pending.command.start_ts < command.start_ts
             for bounds in ([pending.range] if pending.range else ((key, key + b"\x00") for key in pending.keys))
         )
