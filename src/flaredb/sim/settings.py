@@ -18,6 +18,9 @@ from flaredb.model.sections import Section
 from flaredb.pd.cluster.settings import ReplicationConfig
 from flaredb.sim.options import Sickness, SimOptions, draw, split_keys
 
+ALIASES = {"promises_early": "optimisations.early_acks"}
+"""Names that earlier releases have for an option."""
+
 
 def drawn(seed: int, seconds: int, settings: Iterable[str] = ()) -> SimOptions:
     """The options of a seed, some of them set by "name=value". Errors: ConfigError that names the nearest option."""
@@ -37,7 +40,7 @@ def with_setting(options: SimOptions, setting: str) -> SimOptions:
     name, equals, text = setting.partition("=")
     if not equals:
         raise ConfigError(f'--set "{setting}": write name=value, such as faults.crash_ms=0')
-    known = dict(_values(options))
+    name, known = ALIASES.get(name, name), dict(_values(options))
     if name not in known:
         near = difflib.get_close_matches(name, known, 1, 0.4)
         hint = f"did you mean {near[0]}?" if near else "the names are in src/flaredb/sim/options.py"
