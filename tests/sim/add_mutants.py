@@ -1,10 +1,10 @@
-"""Known bugs of adds to counters and of unchecked reads, inserted as mutants.py does it."""
+"""Known bugs of adds to counters and of unchecked reads, inserted as mutant.py does it."""
 
 from flaredb.client.core.txn import sums
 from flaredb.client.core.txn.operations import TxnOperations
 
 from .database_mutants import DATABASE
-from .mutants import Mutant
+from .mutant import Mutant
 
 
 def _sum_of_an_older_value():

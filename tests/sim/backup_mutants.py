@@ -1,4 +1,4 @@
-"""Known bugs of restores, inserted as mutants.py does it."""
+"""Known bugs of restores, inserted as mutant.py does it."""
 
 from dataclasses import replace
 
@@ -9,7 +9,7 @@ from flaredb.sim.disk import DiskSpeed
 from flaredb.sim.network import Weather
 from flaredb.sim.options import Workload
 
-from .mutants import Mutant
+from .mutant import Mutant
 from .shapes import with_faults
 
 

@@ -1,4 +1,4 @@
-"""Known bugs of clocks and garbage collection, inserted as mutants.py does it."""
+"""Known bugs of clocks and garbage collection, inserted as mutant.py does it."""
 
 from dataclasses import replace
 
@@ -12,7 +12,7 @@ from flaredb.sim.network import Weather
 from flaredb.sim.options import Workload
 from flaredb.store.expiry.timekeeping import Timekeeping
 
-from .mutants import Mutant
+from .mutant import Mutant
 from .shapes import with_expiry, with_faults
 
 WRONG_CLOCKS = with_expiry(with_faults(wrong_clock_ms=500, order_ms=0))

@@ -1,4 +1,4 @@
-"""Known bugs of serializable transactions, inserted as mutants.py does it."""
+"""Known bugs of serializable transactions, inserted as mutant.py does it."""
 
 from dataclasses import replace
 
@@ -9,7 +9,7 @@ from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
 from flaredb.txn import reads
 
-from .mutants import Mutant
+from .mutant import Mutant
 from .shapes import with_faults
 
 

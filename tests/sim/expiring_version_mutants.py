@@ -1,4 +1,4 @@
-"""Known bugs of transactional values that expire, inserted as mutants.py does it."""
+"""Known bugs of transactional values that expire, inserted as mutant.py does it."""
 
 from dataclasses import replace
 
@@ -7,7 +7,7 @@ from flaredb.sim.options import Workload
 from flaredb.store.txn.expiring import Expiring
 from flaredb.txn import effects, reads, rows
 
-from .mutants import Mutant
+from .mutant import Mutant
 from .shapes import with_faults
 
 

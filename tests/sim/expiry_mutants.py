@@ -1,4 +1,4 @@
-"""Known bugs of values that expire, inserted as mutants.py does it."""
+"""Known bugs of values that expire, inserted as mutant.py does it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 from flaredb.model.commands import DROP_EXPIRED
 
 from .expiring_version_mutants import EXPIRING_VERSION_MUTANTS
-from .mutants import Mutant, Patches
+from .mutant import Mutant, Patches
 from .shapes import EXPIRY
 
 

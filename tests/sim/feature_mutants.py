@@ -1,4 +1,4 @@
-"""Known bugs of clusters with mixed versions, inserted as mutants.py does it."""
+"""Known bugs of clusters with mixed versions, inserted as mutant.py does it."""
 
 from dataclasses import replace
 from types import SimpleNamespace
@@ -11,7 +11,7 @@ from flaredb.sim.options import Workload
 from flaredb.store.ranges import merging, split
 from flaredb.store.watches import commits
 
-from .mutants import Mutant
+from .mutant import Mutant
 from .shapes import with_faults
 
 

@@ -1,4 +1,4 @@
-"""Known bugs of a store's link to PD, inserted as mutants.py does it."""
+"""Known bugs of a store's link to PD, inserted as mutant.py does it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import replace
 from flaredb.store.pd_link import link, registration
 from flaredb.store.pd_link.generation import Generation
 
-from .mutants import Mutant
+from .mutant import Mutant
 from .shapes import CRASHES, with_faults
 
 

@@ -1,4 +1,4 @@
-"""Known bugs of merges, inserted as mutants.py does it. The first one was found by the simulator."""
+"""Known bugs of merges, inserted as mutant.py does it. The first one was found by the simulator."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 from flaredb.sim.options import SimOptions, Workload
 
-from .mutants import Mutant, Patches
+from .mutant import Mutant, Patches
 from .shapes import with_faults
 
 

@@ -1,21 +1,11 @@
-"""Known bugs that are inserted one at a time. The simulator must find each within a given number of seeds.
-
-A mutant replaces functions while it is installed. ``shape`` changes the options of its seeds, such as more of the fault
-that reveals the bug, so that it is found soon.
-"""
+"""Known bugs of Raft, regions and PD, inserted as mutant.py does it."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
-from random import Random
+from dataclasses import replace
 from typing import Any
-from unittest.mock import patch
 
-from flaredb.sim.optimisations import OPTIMISATIONS
-from flaredb.sim.options import SimOptions, draw
-
+from .mutant import Mutant, Patches
 from .shapes import (
     CRASHES,
     DELAYED_SPLITS,
@@ -39,54 +29,6 @@ from .shapes import (
     TRANSFERS,
     with_faults,
 )
-
-Patches = list[tuple[Any, str, Any]]
-
-
-@dataclass(frozen=True, slots=True)
-class Mutant:
-    """One bug."""
-
-    name: str
-    patches: Callable[[], Patches]
-    """Returns the replacements, as (object, attribute, new value)."""
-
-    seeds: int
-    """Number of seeds within which the bug must be found."""
-
-    told: str
-    """Part of the violation's message. If several checks can find the bug first, | separates their messages."""
-
-    shape: Callable[[SimOptions], SimOptions] = lambda options: options
-    seconds: int = 30
-    is_slow: bool = False
-    first_seed: int = 0
-    """Where the search begins. A seed that finds the bug now saves time; after other changes, it may be a later one."""
-
-    def options(self, seed: int) -> SimOptions:
-        """The options of a seed that looks for this bug. Most optimisations are on, because many bugs are in them."""
-        varied = {
-            "lease_reads": seed % 4 > 0,
-            "hibernation": seed % 5 > 0,
-            "early_acks": Random(f"{seed}/promises").random() < 0.5,
-        }
-        options = draw(seed, self.seconds, dict.fromkeys(OPTIMISATIONS, True) | varied)
-        options.faults.fill_ms, options.disk_spread, options.full_disks = 0, 1, False
-        options.workload.continuous_backup = False
-        return self.shape(replace(options, zones=0, zone_outage=False))
-
-    @contextmanager
-    def installed(self) -> Iterator[None]:
-        """Insert the bug for the duration of the context."""
-        patches = [patch.object(*where) for where in self.patches()]
-        for each in patches:
-            each.start()
-        try:
-            yield
-        finally:
-            for each in reversed(patches):
-                each.stop()
-
 
 # ------------------------------------------------ what is promised before it is durable
 

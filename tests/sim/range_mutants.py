@@ -1,4 +1,4 @@
-"""Known bugs of range locks and range tombstones, inserted as mutants.py does it."""
+"""Known bugs of range locks and range tombstones, inserted as mutant.py does it."""
 
 from dataclasses import replace
 
@@ -15,7 +15,7 @@ from flaredb.txn.feed import Feed
 from flaredb.txn.span_view import SpanView
 from flaredb.txn.spans import Span, Spans
 
-from .mutants import Mutant
+from .mutant import Mutant
 from .shapes import with_faults
 
 

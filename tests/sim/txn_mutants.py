@@ -1,4 +1,4 @@
-"""Known bugs of transactions, inserted as mutants.py does it. The names are those of the promise that they break."""
+"""Known bugs of transactions, inserted as mutant.py does it. The names are those of the promise that they break."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from flaredb.sim import meetings
 from flaredb.sim.options import SimOptions, Workload
 from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Cleanup, ResolveLock
 
-from .mutants import Mutant, Patches
+from .mutant import Mutant, Patches
 from .shapes import Shape, with_faults
 
 

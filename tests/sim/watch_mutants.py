@@ -1,4 +1,4 @@
-"""Known bugs of watches, inserted as mutants.py does it."""
+"""Known bugs of watches, inserted as mutant.py does it."""
 
 from dataclasses import replace
 from unittest.mock import patch
@@ -10,7 +10,7 @@ from flaredb.store.watches import applying, inheriting, record
 from flaredb.txn import feed
 from flaredb.txn.commits import ReadCommits, behind
 
-from .mutants import Mutant
+from .mutant import Mutant
 from .shapes import with_faults
 
 
