@@ -210,3 +210,13 @@ def test_a_commit_between_two_attempts_does_not_cost_the_others_their_barrier():
     repeated.txn.renew_attempt(has_read=False)
     rig.idle(1)
     assert rig.barriers() == [snapshot.txn.start_ts - 1]
+
+
+def test_a_driver_that_has_closed_leaves_the_transactions_to_the_next():
+    rig = Rig()
+    snapshot = rig.open()
+    snapshot.abandon()
+    rig.closed = True
+    rig.pass_time(TICK_MS)
+    assert list(rig.txns.kept) == [snapshot.txn.id]
+    assert not rig.txns.is_keeping

@@ -75,7 +75,7 @@ class PlanRun(RoutedCall):
             if type(step) not in _WITHOUT_REQUEST:
                 driver.perform(step, self)
             elif type(step) is Wait:
-                driver.call_later(step.duration_ms, self.answered)
+                driver.call_later(step.duration_ms, self._waited)
             elif type(step) is AnyOf:
                 driver.await_any(step, self.answered)
             elif type(step) is Together:
@@ -87,6 +87,13 @@ class PlanRun(RoutedCall):
             if driver.must_raise(error, None):
                 raise
             self.end(error)  # nothing else would answer the caller
+
+    def _waited(self, _outcome: None) -> None:
+        """Closing ends timers early. A plan must not take that for its time, and count work as done that is dropped."""
+        if self._driver.closed and not self.answer.done():
+            self._interrupt(None, closed_error())
+        else:
+            self.answered(None)
 
     def _give_up(self) -> None:
         """Stop a plan whose caller has left. It may still begin plans in the background, to clean up."""
