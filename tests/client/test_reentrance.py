@@ -364,3 +364,10 @@ def test_all_loggers_of_io_threads_are_listed():
     }
     only_of_stores = {"flaredb.rpc.order_refusals", "flaredb.rpc.pd_heartbeats"}
     assert names - only_of_stores == set(thread_context.LOGGERS)
+
+
+def test_a_finalizer_on_the_fallback_does_not_wait_for_the_blocked_thread(db, key, monkeypatch):
+    monkeypatch.setattr(runner, "MISSED_FOR_FALLBACK", sys.maxsize)
+    db.put(key, b"v")
+    run = db._client._run
+    assert run(running(lambda: run(running(lambda: db.get(key))))) == b"v"

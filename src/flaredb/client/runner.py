@@ -151,12 +151,15 @@ class Runner:
                 "the thread that serves the client's watches cannot run while this call waits: a watch cannot be used "
                 "in a __del__ method on that thread, in the hub of gevent or eventlet, or at the end of the process"
             )
+        is_blocked = thread is here or thread is blocked
         if self._fallbacks and thread is not None and not is_pinned:
             for fallback, is_needed in self._fallbacks.copy().items():
-                if is_needed() and fallback not in (here, blocked):
-                    fallback.offer(call)
-                    return
-        if thread is None or thread is here or thread is blocked:
+                if is_needed():
+                    if fallback not in (here, blocked):
+                        fallback.offer(call)
+                        return
+                    is_blocked = True  # and so is its fallback
+        if thread is None or is_blocked:
             self._fall_back(call, thread)
         else:
             thread.offer(call)
