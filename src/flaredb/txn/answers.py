@@ -330,7 +330,7 @@ class PessimisticLockAnswer:
 
 @dataclass(slots=True)
 class PessimisticRollbackAnswer:
-    """Always a success, whatever was locked."""
+    """A success, whatever was locked, unless the request itself is refused."""
 
     errors: list[TxnKeyError] = field(default_factory=list)
 

@@ -20,6 +20,11 @@ def _of_locking(command: c.Prewrite | c.PessimisticLock) -> int:
     return max(command.start_ts, command.for_update_ts, command.min_commit_ts - 1)
 
 
+def _of_unlocking(command: c.PessimisticRollback) -> int:
+    """It only selects locks, but must not overtake the request for one while that waits for PD."""
+    return max(command.start_ts, command.for_update_ts if command.for_update_ts != MAX_TS else 0)
+
+
 def _of_cleanup(command: c.Cleanup) -> int:
     return max(command.start_ts, command.current_ts if command.current_ts != MAX_TS else 0)
 
@@ -38,7 +43,7 @@ REQUIRED_TS: dict[type, Callable[[Any], int]] = {
     c.CheckTxnStatus: lambda command: max(command.lock_ts, ts_read(command)),
     c.ResolveLock: _of_resolving,
     c.TxnHeartBeat: lambda command: command.min_commit_ts - 1,
-    c.PessimisticRollback: lambda _: 0,
+    c.PessimisticRollback: _of_unlocking,
     **dict.fromkeys((c.CollectGarbage, c.CollectRange), lambda _: 0),  # only the store makes them, from PD's safe point
 }
 """By the type of a command: the timestamp that PD must have reached."""
@@ -49,6 +54,7 @@ _REFUSALS: dict[type, Callable[..., a.ReadAnswer | a.WriteAnswer]] = {
     **dict.fromkeys((c.ScanLock, ReadCommits), lambda error: a.ScanLockAnswer([], error)),
     **dict.fromkeys((c.PessimisticLock, c.LockRange), lambda error: a.PessimisticLockAnswer([error])),
     c.Prewrite: lambda error: a.PrewriteAnswer([error]),
+    c.PessimisticRollback: lambda error: a.PessimisticRollbackAnswer([error]),
     c.Commit: a.CommitAnswer,
     c.BatchRollback: a.RollbackAnswer,
     c.Cleanup: a.CleanupAnswer,
@@ -59,8 +65,10 @@ _REFUSALS: dict[type, Callable[..., a.ReadAnswer | a.WriteAnswer]] = {
 }
 
 
-def refuse_ahead(command: c.ReadCommand | c.WriteCommand, newest_ts: int) -> a.ReadAnswer | a.WriteAnswer:
+def refuse_ahead(
+    command: c.ReadCommand | c.WriteCommand, newest_ts: int, chosen_ts: int = 0
+) -> a.ReadAnswer | a.WriteAnswer:
     """The response to a command that is ahead of a timestamp which PD issued after the command had arrived."""
-    ts = REQUIRED_TS[type(command)](command)
+    ts = chosen_ts or REQUIRED_TS[type(command)](command)
     text = f"timestamp {ts} is ahead of PD's newest, {newest_ts}. Take timestamps from PD, not from a clock"
     return _REFUSALS[type(command)](error=a.Abort(text))

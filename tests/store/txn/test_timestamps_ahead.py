@@ -19,7 +19,7 @@ from flaredb.wire.txn_calls import DATA_CALLS
 from flaredb.wire.txn_client import encode_txn_request
 from tests.store.harness import SIGNING_KEY
 
-from .rig import KEY, OTHER, TTL_MS, Rig, commit, prewrite, write
+from .rig import KEY, OTHER, TTL_MS, Rig, commit, lock, prewrite, write
 
 SECOND = 1_000 << 18
 PUT, LOCK = [c.Mutation(c.Op.PUT, OTHER, b"v")], [c.Mutation(c.Op.PESSIMISTIC_LOCK, OTHER)]
@@ -47,6 +47,7 @@ COMMANDS = {
     "resolve region": lambda ts, new: c.ResolveLock({ts: new + 1}),
     "resolve start_ts": lambda _, new: c.ResolveLock({new: 0}, [OTHER]),
     "rollback": lambda _, new: c.BatchRollback([OTHER], new),
+    "unlock": lambda ts, new: c.PessimisticRollback(ts, new, [OTHER]),
     "cleanup start_ts": lambda _, new: c.Cleanup(OTHER, new),
     "cleanup current_ts": lambda ts, new: c.Cleanup(KEY, ts, new),
     "status lock_ts": lambda ts, new: c.CheckTxnStatus(OTHER, new, ts, ts, True),
@@ -141,3 +142,25 @@ def test_max_ts_keeps_its_meanings(current_ts):
 def test_nothing_commits_at_max_ts():
     rig, ts = begin()
     assert "ahead of PD" in rig.do(write(c.Commit([KEY], ts, c.MAX_TS))).error.text
+
+
+def test_the_rollback_of_a_lock_does_not_overtake_its_request():
+    rig = Rig()
+    rig.signs = False
+    rig.put(OTHER)
+    ts = rig.take_ts()
+    for token in [rig.ask(lock(ts, KEY)), rig.ask(write(c.PessimisticRollback(ts, ts, [KEY])))]:
+        rig.answered(token)
+    assert not rig.do(TxnRead(c.ScanLock(c.MAX_TS))).locks
+
+
+def test_a_commit_above_a_stored_version_of_the_future_is_refused_after_one_call_to_pd():
+    rig = Rig()
+    ts, times = rig.take_ts(), rig.leader.store.read_times
+    rig.do(prewrite(ts, KEY))
+    issued_ts, times.issued_ts = times.issued_ts, c.MAX_TS  # as in 0.4
+    assert rig.do(commit(ts, ts + 3_600 * SECOND, KEY)).error is None
+    times.issued_ts, asked = issued_ts, rig.leader.store.pd_time.next_number
+    answer = rig.do(prewrite(rig.take_ts(), KEY, try_one_pc=True, skip_constraint_check=True))
+    assert "ahead of PD" in answer.errors[0].text
+    assert rig.leader.store.pd_time.next_number == asked + 1

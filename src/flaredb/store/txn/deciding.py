@@ -46,6 +46,7 @@ from flaredb.txn.commands import (
     ResolveLock,
 )
 from flaredb.txn.decide import decide, ts_read
+from flaredb.txn.issued import refuse_ahead
 from flaredb.txn.parts import InParts
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.rows import encode_key
@@ -173,9 +174,12 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         return 0
     if decision.blocks_reads_from > store.read_times.issued_ts + 1:
         # It follows a version that is itself one above PD's newest. A chain of such commits would creep ahead.
-        pending.under_decision = None
-        store.pd_time.request()
-        _await_pd(store, peer, txns, pending)
+        pending.under_decision, pending.pd_request = None, pending.pd_request or store.pd_time.request()
+        if not store.pd_time.answered(pending.pd_request):
+            _await_pd(store, peer, txns, pending)
+        elif txns.drop_request(pending):  # a release before 0.5 has stored that version
+            refusal = refuse_ahead(command, store.read_times.issued_ts, decision.blocks_reads_from)
+            _answer(store, peer, pending.request, refusal)
         return 0
     size_bytes = _entry_size_bytes(decision.operations)
     size_bytes_max = store.config.raftstore.raft_entry_max_size_bytes

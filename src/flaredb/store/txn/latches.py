@@ -65,6 +65,9 @@ class Pending:
     max_ts: int = 0
     """The largest timestamp of any read when it was decided."""
 
+    pd_request: int = 0
+    """The request to PD that was made because its commit timestamp was too high; 0: none."""
+
     reads_wait_from: int = 0
     """Reads of the keys at this timestamp or later wait until the operations are applied; 0: none."""
 
