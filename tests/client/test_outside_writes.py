@@ -49,6 +49,10 @@ def db():
         yield db
 
 
+def line_of(write):
+    return write.__code__.co_firstlineno + (write is in_a_block)
+
+
 def runs_of(db, read, write):
     """How often a function runs that makes an outside write in its first run."""
     runs = []
@@ -65,10 +69,10 @@ def runs_of(db, read, write):
 
 @pytest.mark.parametrize("read", READS)
 @pytest.mark.parametrize("write", WRITES)
-def test_the_warning_points_at_the_program_and_the_retry_goes_on(db, read, write):
+def test_the_warning_points_at_the_write_and_the_retry_goes_on(db, read, write):
     with pytest.warns(SelfConflictWarning, match=r"\.within\(txn\)") as warned:
         assert runs_of(db, READS[read], WRITES[write]) == 2
-    assert [each.filename for each in warned] == [__file__]
+    assert [(each.filename, each.lineno) for each in warned] == [(__file__, line_of(WRITES[write]))]
 
 
 def test_as_an_error_the_warning_ends_a_transfer_after_one_debit(db):
@@ -94,6 +98,7 @@ def test_the_last_error_names_the_cause(db, pessimistic):
     with pytest.warns(SelfConflictWarning), pytest.raises(ClientError, match=r"within\(txn\).*k/1") as caught:
         db.run_transaction(work, pessimistic=pessimistic, timeout=0.2)
     assert "nothing was applied" not in str(caught.value)
+    assert "wait longer" not in str(caught.value)
 
 
 def test_a_write_that_outlasts_the_lock_of_a_turn_is_noticed(db):
@@ -141,9 +146,12 @@ async def test_tasks_of_the_function_count_and_other_tasks_do_not():
         await txn.increment(b"n")
         await asyncio.sleep(0)
 
+    async def stray():
+        await db.increment(b"m")
+
     async def forgetful(txn):
         if await txn.increment(b"m") == 1:
-            await asyncio.gather(db.increment(b"m"))
+            await asyncio.gather(stray())
 
     async with AsyncMemoryDatabase() as db:
         await asyncio.gather(*(db.run_transaction(increment) for _ in range(3)))

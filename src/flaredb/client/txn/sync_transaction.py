@@ -11,7 +11,7 @@ from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import Buffer, check_timeout
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.outside_writes import OutsideWrites, enclosing
+from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
 from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_data import SyncReads
@@ -236,7 +236,7 @@ def run(
     serializable: bool = False,
 ) -> T:
     """See SyncBegin.run_transaction."""
-    core, retries = txn_core(client._core), RetryPolicy(enclosing.get())
+    core, retries = txn_core(client._core), RetryPolicy(outside_call())
     retries.start(core, core.now_ms() + check_timeout(timeout, core.options))
     outside = OutsideWrites(core)
     try:

@@ -28,7 +28,7 @@ from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expir
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.locking import lock_keys
-from flaredb.client.core.txn.outside_writes import enclosing
+from flaredb.client.core.txn.outside_writes import outside_call
 from flaredb.client.core.txn.past import Moment, past_timestamp
 from flaredb.client.core.txn.range_locks import protect_reading, protect_scan
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
@@ -72,7 +72,7 @@ class TxnOperations:
         name = f"{core.rng.getrandbits(64):016x}"
         timeout_ms = check_timeout(timeout, core.options)
         self.txn = TxnState(WriteBuffer(core.options), is_pessimistic, timeout_ms, until_ms, id=name)
-        self._retries = retries or RetryPolicy(enclosing.get())
+        self._retries = retries or RetryPolicy(outside_call())
         if is_serializable:
             self.txn.reads = ReadSet()
 

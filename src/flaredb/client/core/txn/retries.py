@@ -21,7 +21,7 @@ from flaredb.client.core.txn.attempt import LOCK_TTL_MS
 from flaredb.client.core.txn.keeping import SHORT_MS
 from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, is_passed_by_gc
 from flaredb.client.core.txn.local_latches import KEYS_MAX, Place
-from flaredb.client.core.txn.outside_writes import OutsideWrites
+from flaredb.client.core.txn.outside_writes import OutsideCall
 from flaredb.client.core.txn.protocol import LARGE_BYTES, TTL_MS_MIN
 from flaredb.client.core.txn.regions import TxnCore, cut_range
 from flaredb.client.core.txn.state import Phase, TxnState
@@ -59,8 +59,8 @@ class RetryPolicy:
     _place: Place | None = None
     _keeps_place = _is_over = False
 
-    def __init__(self, outside: OutsideWrites | None = None, then_locks: bool = False) -> None:
-        """``outside``: of the run_transaction in whose function the call is made. ``then_locks``: it is on one key."""
+    def __init__(self, outside: OutsideCall | None = None, then_locks: bool = False) -> None:
+        """``outside``: the call, if the function of a run_transaction makes it. ``then_locks``: it is on one key."""
         self._outside = outside
         self._then_locks = then_locks
 
@@ -210,7 +210,7 @@ class RetryPolicy:
         """Tell a commit to the transactions of this program that may lose to it."""
         attempt, buffer = txn.attempt, txn.buffer
         if self._outside is not None:
-            self._outside.note(core, attempt.prewritten, buffer.deleted, attempt.commit_ts)
+            self._outside.note_commit(core, attempt.prewritten, buffer.deleted, attempt.commit_ts)
         if core.latches is not None:
             core.latches.note_commit([*buffer.writes, *attempt.sums], attempt.commit_ts)
             core.latches.leave(self._place)

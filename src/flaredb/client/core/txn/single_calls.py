@@ -25,7 +25,7 @@ from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, ask_features
 from flaredb.client.core.txn.key_ranges import NO_RANGES
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.outside_writes import OutsideWrites, enclosing
+from flaredb.client.core.txn.outside_writes import OutsideCall, outside_call
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.core.txn.state import TxnState
@@ -204,16 +204,16 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
 def put(core: TxnCore, key: Any, value: Any, timeout: float | None) -> Plan[None]:
     """Write a pair."""
     mutation = Mutation(Op.PUT, *check_pair(key, value, core.options))
-    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options), enclosing.get())
+    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options), outside_call())
 
 
 def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan[None]:
     """Remove a key."""
     mutation = Mutation(Op.DELETE, check_key(key, core.options))
-    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options), enclosing.get())
+    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options), outside_call())
 
 
-def _write(core: TxnCore, mutation: Mutation, deadline_ms: int, outside: OutsideWrites | None) -> Plan[None]:
+def _write(core: TxnCore, mutation: Mutation, deadline_ms: int, outside: OutsideCall | None) -> Plan[None]:
     """Commit one key by one request. If that does not succeed at once, the general commit takes over."""
     key, options, attempt = mutation.key, core.options, None
     size_bytes = len(key) + len(mutation.value) + PAIR_OVERHEAD_BYTES
@@ -231,7 +231,7 @@ def _write(core: TxnCore, mutation: Mutation, deadline_ms: int, outside: Outside
             failure = error
         if answer is not None and answer.one_pc_commit_ts:
             if outside is not None:
-                outside.note(core, [key], NO_RANGES, answer.one_pc_commit_ts)
+                outside.note_commit(core, [key], NO_RANGES, answer.one_pc_commit_ts)
             return
         if history.has(*protocol.MAYBE_DONE) or (answer is not None and not answer.errors):
             attempt = Attempt(start_ts=ts, began_ms=began_ms, commit_key=key, prewritten={key}, is_unanswered=True)
@@ -254,7 +254,7 @@ def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bo
 
     ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
     """
-    retries = RetryPolicy(enclosing.get(), then_locks)
+    retries = RetryPolicy(outside_call(), then_locks)
     retries.start(core, core.now_ms() + check_timeout(timeout, core.options))
 
     def begin() -> tuple[TxnState, Plan[T]]:
@@ -330,7 +330,7 @@ class _BatchedDelete:
 
     def plans(self) -> Iterator[Plan[None]]:
         while self._keys or not self._scanning.cursor.is_over:
-            yield self._step(RetryPolicy(enclosing.get()))
+            yield self._step(RetryPolicy(outside_call()))
 
     def _step(self, retries: RetryPolicy) -> Plan[None]:
         try:
