@@ -48,6 +48,20 @@ def test_a_peer_removed_while_cut_off_is_told_by_its_members_and_asks_pd() -> No
     assert made.await_leader(1).store.peers[R1].term == term, "it deposed nobody"
 
 
+def test_a_peer_ends_although_its_last_message_had_the_epoch_of_its_removal() -> None:
+    """The leader may respond to its read in the step that applies the removal."""
+    made = cluster()
+    gone = removed_while_cut_off(made)
+    node, leader = made.nodes[gone.store_id], made.await_leader(1).store.peers[R1]
+    own, epoch = leader.meta, leader.region.epoch
+    late = Message(MessageType.MsgReadIndexResp, gone.id, own.id, leader.term)
+    address = own.id, own.store_id, gone.id, gone.store_id, epoch.conf_ver, epoch.version
+    node.inbox.append(RaftReceived([RaftEnvelope(R1, *address, late)]))
+    made.run_until(lambda: node.store.peers[R1].heard_conf_ver == epoch.conf_ver)
+    made.drop = lambda envelope: False
+    made.run_until(lambda: R1 not in node.store.peers)
+
+
 def test_a_peer_removed_while_cut_off_is_told_by_pd_and_asks_the_members() -> None:
     """It asks those whom PD names: of those it knew nobody may be left."""
     made = cluster(stores=7, abnormal_leader_missing_duration_ms=2_000)

@@ -127,7 +127,7 @@ class Replica:
         self.leader_id = 0
         """As of the last Ready handled; 0: unknown."""
         self.heard_conf_ver = 0
-        """Highest conf_ver in messages to this replica. Their senders regarded it as a member at that epoch."""
+        """Highest conf_ver in messages to this replica. The last of them may have that of its removal."""
         self.merges = 0
         """How many regions were merged into this one since the replica was loaded."""
         self.history: History | None = None
@@ -156,13 +156,14 @@ class Replica:
         """False for an empty replica: no range, no members, no data."""
         return bool(self.region.peers)
 
-    def was_removed_by(self, region: Region) -> bool:
-        """True if ``region`` is later than anything known here and does not include this replica.
+    @property
+    def member_conf_ver(self) -> int:
+        """An epoch at which it was a member. An empty replica has none of its own, but messages to it contain one."""
+        return self.region.epoch.conf_ver if self.is_initialised else self.heard_conf_ver
 
-        An empty replica has no epoch of its own, but messages to it contain one: an older region proves nothing.
-        """
-        known = max(self.region.epoch.conf_ver, self.heard_conf_ver)
-        return region.epoch.conf_ver > known and region.peer(self.meta.id) is None
+    def was_removed_by(self, region: Region) -> bool:
+        """True if ``region`` is later than its membership and does not include it. An older region proves nothing."""
+        return region.epoch.conf_ver > self.member_conf_ver and region.peer(self.meta.id) is None
 
     def describe(self, role: StateRole, hard_state: HardState, last_index: int, truncated_index: int) -> dict[str, Any]:
         """What the status server shows of a replica (plain values; keys as text)."""

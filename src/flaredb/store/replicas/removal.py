@@ -69,8 +69,7 @@ def on_tombstone(store: StoreState, envelope: RaftEnvelope) -> None:
         _on_merged(store, peer, envelope)
     elif peer is not None and peer.meta.id == envelope.to_peer:
         # An empty replica has no epoch, so even a member that has yet to learn of it takes it for a removed one.
-        known = peer.region.epoch.conf_ver if peer.is_initialised else peer.heard_conf_ver
-        if envelope.conf_ver > known:
+        if envelope.conf_ver > peer.member_conf_ver:
             on_member_says_removed(store, peer, envelope.from_store)
 
 
