@@ -54,7 +54,7 @@ def test_a_peer_ends_although_its_last_message_had_the_epoch_of_its_removal() ->
     gone = removed_while_cut_off(made)
     node, leader = made.nodes[gone.store_id], made.await_leader(1).store.peers[R1]
     own, epoch = leader.meta, leader.region.epoch
-    late = Message(MessageType.MsgReadIndexResp, gone.id, own.id, leader.term)
+    late = Message(MessageType.MsgHeartbeat, gone.id, own.id, leader.term)
     address = own.id, own.store_id, gone.id, gone.store_id, epoch.conf_ver, epoch.version
     node.inbox.append(RaftReceived([RaftEnvelope(R1, *address, late)]))
     made.run_until(lambda: node.store.peers[R1].heard_conf_ver == epoch.conf_ver)
