@@ -20,6 +20,7 @@ MEASUREMENTS = {
     "split": "splits and many regions",
     "spread": "a leader whose core is full: time until its region is split, moved and merged again",
     "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
+    "steady": "a large database under a constant load for half an hour: latency, lag, memory and disk",
     "moves": "moves between stores",
     "snapshot_stream": "sending a snapshot, against a plain copy",
     "neighbour": "one client's gets and puts while others do their worst",
