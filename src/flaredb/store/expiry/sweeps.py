@@ -140,9 +140,9 @@ class Sweeps:
         start, end = max(self._cursor, region.start_key), region.end_key or None
         try:
             rows = list(self._engine.scan(CF_EXPIRY, start, end, limit=limit, deleted_max=DELETED_MAX))
-        except TooManyDeleted:
+        except TooManyDeleted as error:
             peer.stats.note_expiry(0)
-            store.emit(PurgeRange(region.id, CF_EXPIRY, region.start_key, end))
+            store.emit(PurgeRange(region.id, CF_EXPIRY, region.start_key, end, error.place))
             return 0
         if not rows:
             if not self._count:

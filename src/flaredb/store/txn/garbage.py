@@ -156,8 +156,8 @@ class GarbageCollection:
         start = region.start_key if self._cursor is None else max(self._cursor, region.start_key)
         try:
             part = next_slice(CollectGarbage(self._safe_point), with_spans(view, peer.spans), start, region.end_key)
-        except TooManyDeleted:
-            store.emit(PurgeRange(region.id, view.scanned_cf, region.start_key, region.end_key or None))
+        except TooManyDeleted as error:
+            store.emit(PurgeRange(region.id, view.scanned_cf, region.start_key, region.end_key or None, error.place))
             self._finish()  # the next safe point comes soon enough
             return
         if part.command is not None:
