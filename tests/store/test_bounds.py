@@ -289,7 +289,7 @@ def test_a_split_check_waits_until_deleted_rows_are_purged() -> None:
     cluster = Cluster([ALL], config=CONFIG.changed(region_split_size_bytes=MIB, region_max_size_bytes=MIB))
     leader = cluster.await_leader(1)
     haunted = haunt(leader, [b"!%06d" % number for number in range(20_000)])
-    leader.store.split_checks._engine = haunted  # type: ignore[assignment]
+    leader.store.engine = haunted  # type: ignore[assignment]
     for number in range(30):
         cluster.put(ALL, b"%03d" % number, bytes(100 * KIB))
     cluster.run_until(lambda: len(cluster.regions_of(leader.id)) > 1)

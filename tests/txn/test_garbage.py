@@ -87,7 +87,7 @@ def test_the_oldest_versions_go_first(rows: Rows, monkeypatch: pytest.MonkeyPatc
 
 
 def test_a_key_with_many_versions_takes_several_slices(rows: Rows, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ranges, "READ_ROWS_MAX", 10)
+    monkeypatch.setattr(ranges, "HISTORY_ROWS_MAX", 10)
     monkeypatch.setattr(garbage, "KEY_ROWS_MAX", 10)
     for at in range(10, 510, 10):
         rows.write(at, at + 5, {K: b"%d" % at, A: b""})

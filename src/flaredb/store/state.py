@@ -127,7 +127,7 @@ class StoreState:
         self.outgoing_snapshots = OutgoingSnapshots(config, engine)
         self.first_uses = FirstUses()
         self.installer = SnapshotInstaller(config, engine, self.first_uses)
-        self.split_checks = SplitChecks(config, engine, self.features)
+        self.split_checks = SplitChecks(config, self.features)
         self.region_views = RegionViews(engine)
         self.outbox = Outbox(self.outgoing_snapshots)
         self.syncs = Syncs(files)

@@ -107,6 +107,7 @@ from flaredb.store.state import LEAVING_PRIORITY, StoreState
 from flaredb.store.txn.deciding import settle
 from flaredb.store.txn.riding import end_rides
 from flaredb.store.upkeep import Upkeep
+from flaredb.store.watches.commits import keep_feeds
 from flaredb.store.watches.watching import close_watches, notify_watches, tend_histories, tick_watches
 from flaredb.store.writes.proposing import propose, release_delayed_writes
 from flaredb.wire.entries import EntryCorrupted
@@ -152,7 +153,7 @@ class Store(StoreState):
         heartbeat_ms = config.raftstore.raft_heartbeat_ticks * config.raftstore.raft_base_tick_interval_ms
         self._round_patience_ms = min(2 * heartbeat_ms, config.read_timeout_ms // 4)
         self._executor = ReadExecutor(engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes)
-        self.upkeep = Upkeep(engine, now_ms + config.sweep_interval_ms, self._executor.empty_ranges)
+        self.upkeep = Upkeep(self, self._executor.empty_ranges)
         self._slow_disks = SlowDisks()
         self._was_full = False
         self._load()
@@ -207,6 +208,8 @@ class Store(StoreState):
                 release_delayed_writes(self)
             run_reads(self, self._executor, self._handled)
             self.upkeep.run(self)
+            if self.followed.regions:
+                keep_feeds(self)
             if (asked := self.pd_time.take_due(self.now_ms)) is not None:
                 self.emit(asked)
         except EngineError as error:
@@ -239,7 +242,7 @@ class Store(StoreState):
         """Latest time for the next call of ``step``, even without inputs."""
         if self.has_work():
             return self.now_ms - self._lost_ms
-        due_ms = self._next_tick_ms
+        due_ms = self._next_tick_ms if self.upkeep.due_ms is None else min(self._next_tick_ms, self.upkeep.due_ms)
         look_ms = self._executor.next_look_ms()
         if look_ms is not None:
             due_ms = min(due_ms, look_ms)
@@ -257,8 +260,7 @@ class Store(StoreState):
             bool(self.touched or self.hibernation.to_wake)
             or self.syncs.is_wanted
             or self._executor.has_work()
-            or self.split_checks.has_work()
-            or self.upkeep.has_work()
+            or (self.upkeep.due_ms is not None and self.upkeep.due_ms <= self.now_ms)
             or self.installer.has_work()
         )
 
@@ -306,7 +308,7 @@ class Store(StoreState):
     def close(self) -> None:
         """Close all engine snapshots. The caller closes the engine itself."""
         self._executor.close()
-        self.split_checks.close()
+        self.split_checks.release()
         self.installer.close()
         self.outgoing_snapshots.close()
         self.region_views.close()
@@ -324,6 +326,7 @@ class Store(StoreState):
             for envelope in item.envelopes:
                 take_envelope(self, envelope)
         elif isinstance(item, RequestsReceived):
+            self.upkeep.note_clients(self.now_ms)
             self.load.sampler.offer(item.requests, self.waiting_requests)
             for request in item.requests:
                 take_request(self, request)
@@ -374,7 +377,8 @@ class Store(StoreState):
             on_timestamp(self, item)
         elif isinstance(item, RangePurged):
             self._executor.purged(item.region_id, item.cf)
-            self.split_checks.purged(item.region_id)
+            self.upkeep.purged(item.region_id, item.cf)
+            self.split_checks.release()  # if its snapshot has kept the rows, the next purge can remove them
         elif isinstance(item, LogCompactionWanted):
             compact_all_logs(self)
         elif isinstance(item, LeadersHandedOver):
@@ -545,6 +549,7 @@ class Store(StoreState):
             trim_log_caches(self)
         if self._executor.empty_ranges:
             self._executor.empty_ranges.written(step.applier.rows.written)
+        self.upkeep.note_written(self.now_ms, step.applier.rows)
         if step.applier.rows.vanishing:
             self.upkeep.survey.note(step.applier.rows.vanishing)
         if self.replicas.reserved:

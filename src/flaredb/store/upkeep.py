@@ -1,70 +1,71 @@
-"""Work on regions that no request waits for, a slice at the end of each step: split checks, scans for watches, the
-survey of deleted keys, and the removal of expired rows and old versions."""
+"""The background jobs of a store: split checks, recounts, scans for watches, the survey of deleted keys, and the
+removal of expired rows and old versions."""
 
 from __future__ import annotations
 
-from flaredb.engine.base import Engine
+from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import Sweeps
-from flaredb.store.messages import PurgeRange
+from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.ranges.split import note_pieces, split_request, wanted_by_check
+from flaredb.store.ranges.split_check import CheckDone, SplitCheck
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.survey import Survey
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.recounts import Recounts, report_if_smaller
+from flaredb.store.scans import RegionJob, Runner, Work
 from flaredb.store.state import StoreState
 from flaredb.store.txn.garbage import GarbageCollection
-from flaredb.store.watches.commits import keep_feeds
+from flaredb.store.watches.commits import FeedScans
 
 CHECK_SLICES_MAX = 8
 
 
-class Upkeep:
-    """The work that is left to do."""
+class Upkeep(Runner):
+    """The runner with its jobs."""
 
-    def __init__(self, engine: Engine, next_sweep_ms: int, known: EmptyRanges) -> None:
+    def __init__(self, store: StoreState, known: EmptyRanges) -> None:
+        engine, next_look_ms = store.engine, store.now_ms + store.config.sweep_interval_ms
         self.survey = Survey(engine, known)
-        self._sweeps = Sweeps(engine, next_sweep_ms)
-        self.garbage = GarbageCollection()
-        self._recounts = Recounts(next_sweep_ms)
-        self._is_scanning = False
+        self.garbage = GarbageCollection(engine)
+        self._sweeps = Sweeps(engine, next_look_ms)
+        self._region_jobs = (_SplitCheckJob(store), self._sweeps, self.garbage, Recounts(engine, next_look_ms))
+        super().__init__([*self._region_jobs, self.survey, FeedScans()])
 
-    def has_work(self) -> bool:
-        """True if the next step could go on. Split checks report this themselves."""
-        return (
-            self._sweeps.has_work()
-            or self.garbage.has_work()
-            or self._recounts.has_work()
-            or self._is_scanning
-            or self.survey.has_work()
-        )
-
-    def run(self, store: StoreState) -> None:
-        """Run one slice of each. Pre: the step's batch is written."""
-        if store.split_checks.has_work():
-            for _ in range(CHECK_SLICES_MAX):
-                _run_split_checks(store)
-                if not store.split_checks.is_outrun(store.awake):
-                    break
-        self._sweeps.run(store)
-        self.garbage.run(store)
-        self._recounts.run(store)
-        self.survey.run(store.wall_ms)
-        if store.followed.regions or self._is_scanning:
-            keep_feeds(store)
-            self._is_scanning = bool(store.followed.scanning)
+    def purged(self, region_id: RegionId, cf: str) -> None:
+        """Let the scans go on that have waited for this purge."""
+        for job in self._region_jobs:
+            job.purged(region_id, cf)
 
 
-def _run_split_checks(store: StoreState) -> None:
-    done = store.split_checks.run_slice(store.peers)
-    if isinstance(done, PurgeRange):
-        store.emit(done)
-        return
-    peer = store.peers.get(done.region.id) if done is not None else None
-    if done is None or peer is None:
-        return
-    if peer.region.epoch != done.region.epoch:
-        peer.stats.count_lost()
-        return
+class _SplitCheckJob(RegionJob[SplitCheck]):
+    def __init__(self, store: StoreState) -> None:
+        super().__init__(store.engine, 0)
+        self.queue = store.split_checks.checks
+
+    def urgent_slices(self, store: StoreState) -> int:
+        return CHECK_SLICES_MAX if store.split_checks.is_outrun(store.awake) else super().urgent_slices(store)
+
+    def _scanned_cf(self) -> str:
+        return self.queue.first()[1].cf
+
+    def _read(self, store: StoreState, peer: Peer | Hibernated, scan: SplitCheck, _start: bytes, _end: bytes) -> Work:
+        keys, size_bytes = scan.cutter.key_count, scan.cutter.size_bytes
+        if peer.region.epoch != scan.region.epoch:
+            scan.advance(None)
+            peer.stats.count_lost()
+        elif (done := scan.read_slice(store.engine, (peer.stats.size_bytes, peer.stats.keys))) is not None:
+            scan.advance(None)
+            _on_checked(store, peer, done)
+        return Work(scan.cutter.key_count - keys, scan.cutter.size_bytes - size_bytes)
+
+    def _finish(self, store: StoreState, region_id: RegionId, scan: SplitCheck) -> None:
+        scan.release()
+        if scan.ranges and region_id in store.peers:
+            store.peers[region_id].stats.count_lost()
+
+
+def _on_checked(store: StoreState, peer: Peer | Hibernated, done: CheckDone) -> None:
     peer.stats.pause_counts(store.now_ms, done.size_bytes, done.key_count)
     wanted = wanted_by_check(peer, done)
     if wanted is not None:

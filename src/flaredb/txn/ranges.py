@@ -6,8 +6,16 @@ from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.grants import Prefixes
 from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, RangeCommand, RangeMode, ResolveLock
 from flaredb.txn.confined import bounds_of
-from flaredb.txn.range_garbage import next_range
-from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, parse_history_key, without_values
+from flaredb.txn.range_garbage import ROWS_MAX, next_range
+from flaredb.txn.rows import (
+    SUFFIX_BYTES,
+    decode_key,
+    decode_keys,
+    decode_lock,
+    encode_key,
+    parse_history_key,
+    without_values,
+)
 from flaredb.txn.span_view import SpanView, spans_in
 from flaredb.txn.spans import Span
 from flaredb.txn.view import View
@@ -18,6 +26,9 @@ KEYS_BYTES_MAX = 256 * 1024
 
 READ_ROWS_MAX = 1_000
 """Rows that one slice reads, which takes about a millisecond."""
+
+HISTORY_ROWS_MAX = 256
+"""Rows in a slice of the history. To find, decide and apply their deletion takes about a millisecond each."""
 
 READ_BYTES_MAX = 1024 * 1024
 """A slice of the history also ends after long values of this size: the engine reads them even for their keys alone."""
@@ -38,6 +49,11 @@ class Slice:
 
     is_clean: bool = False
     """Of garbage collection: these rows have nothing that could become garbage, whatever the safe point."""
+
+    rows: int = 0
+    size_bytes: int = 0
+    old_rows: int = 0
+    """Of garbage collection: the rows that were read, the size of their values, and about how many will be removed."""
 
 
 def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes, among: Prefixes | None = None) -> Slice:
@@ -85,7 +101,10 @@ def _ends(command: ResolveLock | PessimisticRollback, span: Span) -> bool:
 def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> Slice:
     """Find the keys with versions, rollback records or an expiry up to the safe point, garbage or not."""
     if isinstance(view, SpanView) and (of_range := next_range(view, command.safe_point)) is not None:
-        return Slice(of_range, start)
+        # Where keys were written since, their rows are read here and by the decision. Other ranges are deleted whole.
+        spans = view.spans.tombstones.covering(encode_key(of_range.keys[0]))
+        count = ROWS_MAX if any(span.written for span in spans) else ROWS_MAX // 8
+        return Slice(of_range, start, rows=2 * count, old_rows=count)
     found: dict[bytes, int] = {}
     expiry_ts = 0
     rows, is_over = _read_history(view.rows if isinstance(view, SpanView) else view, start, end)
@@ -97,20 +116,20 @@ def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> S
         elif place.is_value:
             expiry_ts = min(expiry_ts or place.ts, place.ts)
     next_start = None if is_over else rows[-1][0] + b"\x00"
-    if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == READ_ROWS_MAX:
+    if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == HISTORY_ROWS_MAX:
         next_start = start  # one key fills the slice, and has more: all but one of these rows will be gone
-    if not found:
-        return Slice(None, next_start, expiry_ts, is_clean=not records and not isinstance(view, SpanView))
-    return Slice(CollectGarbage(command.safe_point, [decode_key(encoded) for encoded in found]), next_start, expiry_ts)
+    part = CollectGarbage(command.safe_point, decode_keys(found)) if found else None
+    is_clean, size_bytes = not records and not isinstance(view, SpanView), sum([len(row) for _, row in rows])
+    return Slice(part, next_start, expiry_ts, is_clean, len(rows), size_bytes, sum(found.values()))
 
 
 def _read_history(view: View, start: bytes, end: bytes) -> tuple[list[tuple[bytes, bytes]], bool]:
     """The rows of one slice, and whether they are the last."""
     rows = []
     left_bytes = READ_BYTES_MAX
-    for row in view.scan("txn-history", start, end or None, limit=READ_ROWS_MAX):
+    for row in view.scan("txn-history", start, end or None, limit=HISTORY_ROWS_MAX):
         rows.append(row)
         left_bytes -= len(row[1])
         if left_bytes <= 0:
             return rows, False
-    return rows, len(rows) < READ_ROWS_MAX
+    return rows, len(rows) < HISTORY_ROWS_MAX

@@ -219,4 +219,4 @@ def test_deletions_overtake_writes_that_bring_more_rows_in_a_step_than_a_slice_h
     for number in range(14):  # slices of a fixed size would need 24 steps
         leader.inbox.append(RequestsReceived([cluster.request(leader, WHOLE, rows(b"young%02d" % number, 10**6))]))
         cluster.round()
-    assert leader.store.upkeep._sweeps._cursor > b"old11" or not leader.store.upkeep._sweeps.has_work()
+    assert all(scan.ranges[-1][0] > b"old11" for scan in leader.store.upkeep._sweeps.queue.values())

@@ -46,6 +46,6 @@ def test_a_new_leader_and_the_parts_of_a_split_know_what_is_due(rig):
 
 def test_a_watch_costs_no_reading_while_nothing_is_due(rig, monkeypatch):
     passes, finish = [], sweeps.Sweeps._finish
-    monkeypatch.setattr(sweeps.Sweeps, "_finish", lambda self, store: (passes.append(store), finish(self, store)))
+    monkeypatch.setattr(sweeps.Sweeps, "_finish", lambda *given: (passes.append(given[1]), finish(*given)))
     rig.run_for(SWEEP_MS)
     assert passes.count(rig.await_leader(1).store) <= 1

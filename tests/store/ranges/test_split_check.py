@@ -43,15 +43,15 @@ def run_check(rows: Rows, config: StoreConfig = SMALL, of: Region = WHOLE) -> tu
     for cf, key, value in rows:
         batch.put(cf, key, value)
     engine.write(batch)
-    checks = SplitChecks(config, engine, Features())
+    checks = SplitChecks(config, Features())
     assert checks.start(of)
     assert not checks.start(of), "queued once"
     slices = 0
     done = None
-    while checks.has_work():
+    while done is None:
         slices += 1
-        done = checks.run_slice({})
-    assert done is not None
+        done = checks.checks[of.id].read_slice(engine, (0, 0))
+    checks.release()
     return done, slices
 
 
@@ -261,7 +261,7 @@ def test_a_giant_key_is_not_read_again_and_again() -> None:
     assert peer.stats.grown_bytes == 0, "looked at"
     for _ in range(50):
         cluster.round(10)
-        assert not leader.store.split_checks.has_work()
+        assert not leader.store.split_checks.checks
 
 
 def test_size_zero_turns_splits_off() -> None:

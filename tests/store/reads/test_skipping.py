@@ -1,6 +1,7 @@
 """Scans that skip deleted keys find what plain ones find, and read little however much was deleted."""
 
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -43,7 +44,12 @@ class Table:
         if self.surveys:
             latest = [(key, row) for (cf, key), row in rows.items() if cf == TXN_LATEST and row]
             self.survey.note([(key, row) for key, row in latest if row[0] >= DELETE])
-            self.survey.run(self.ts // MS)
+            self.run_survey()
+
+    def run_survey(self):
+        store = SimpleNamespace(wall_ms=self.ts // MS)
+        while self.survey.poll(store):
+            self.survey.run_slice(store)
 
     def prewrite(self, op, keys, expires_ms=0):
         self.run(Prewrite([Mutation(op, key, b"v", expires_ms=expires_ms) for key in keys], keys[0], self.tick(), 9))
@@ -181,14 +187,12 @@ def test_the_first_scan_after_mass_deletes_passes_over_little(table, monkeypatch
     table.write(Op.PUT, keys, table.ts // MS + 50 if order == "expired" else 0)
     if order == "expired":
         table.ts += 50 * MS
-        table.survey.run(table.ts // MS)
+        table.run_survey()
     else:
         Random(1).shuffle(keys) if order == "shuffled" else keys.sort(reverse=order == "down")
         size = 1 if order == "one by one" else 500
         for at in range(0, len(keys), size):
             table.write(Op.DELETE, sorted(keys[at : at + size]))
-    while table.survey.has_work():
-        table.survey.run(table.ts // MS)
     scan, passed = Reader.scan, []
 
     def counted(self, cf, start, end, **how):

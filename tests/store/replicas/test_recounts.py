@@ -69,7 +69,7 @@ def test_a_count_that_finds_a_hibernated_region_too_large_may_end_while_the_stor
     store.split_checks.limits = CoprocessorConfig(region_split_size_bytes=10_000)
     store.split_checks.start(store.peers[WHOLE.id].region)
     store.waiting_requests += CONFIG.raftstore.max_waiting_requests
-    cluster.run_until(lambda: not store.split_checks.has_work())
+    cluster.run_until(lambda: not store.split_checks.checks)
     assert store.peers[WHOLE.id].stats.keys == len(KEYS)
     store.waiting_requests -= CONFIG.raftstore.max_waiting_requests
     cluster.put(WHOLE, b"k", b"")

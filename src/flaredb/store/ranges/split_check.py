@@ -2,7 +2,7 @@
 
 The size of a region is counted while writes are applied; how much overwrites and deletes remove is estimated from
 samples (writes/rows.py). Once the count exceeds the maximum, or a range was deleted, the region's rows are read from a
-snapshot, a slice per step. This gives the exact size and the split keys. To limit the work, a region is read again only
+snapshot, in slices. This gives the exact size and the split keys. To limit the work, a region is read again only
 after it has grown by a sixteenth of the split size, or after a pause if another range was deleted.
 
 A split key is always the first key of a piece other than the region's first, so it is never empty or the region's
@@ -12,9 +12,7 @@ start. All rows of a transactional key stay in one piece.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import deque
 from collections.abc import Iterator, Mapping
-from dataclasses import field
 
 from flaredb.engine.base import Engine, Snapshot, TooManyDeleted
 from flaredb.lazy_dataclasses import dataclass
@@ -24,10 +22,9 @@ from flaredb.model.ids import RegionId
 from flaredb.model.keys import split_point
 from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
-from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.scan_queue import Scan, ScanQueue
 from flaredb.store.settings import CoprocessorConfig
 
 SLICE_BYTES = 256 * 1024
@@ -195,129 +192,65 @@ class HalfCutter:
         return (half[:2], (self.size_bytes - half[0], self.key_count - half[1]))
 
 
-@dataclass(slots=True)
-class _Job:
-    region: Region
-    cutter: Cutter | HalfCutter
-    reason: str
-    cf: str = ""
-    """The column family that is being read."""
+class SplitCheck(Scan):
+    """The check of one region. It reads all column families side by side, so it has a cursor for each."""
 
-    snapshot: Snapshot | None = None
-    """Taken with the first slice, and again after a purge."""
+    def __init__(self, region: Region, cutter: Cutter | HalfCutter, reason: str) -> None:
+        super().__init__()
+        self.region, self.cutter, self.reason = region, cutter, reason
+        self.cf = ""
+        """The column family that is being read."""
+        self._snapshot: Snapshot | None = None
+        self._estimated = (0, 0)
+        self._cursors = dict.fromkeys(DATA_CFS, region.start_key)
+        """Where to go on in each column family that may have more rows."""
+        self._unread: dict[str, Rows] = {}
+        """Rows that wait until the other families have been read as far."""
+        self._rows = FIRST_SLICE_ROWS
 
-    estimated: tuple[int, int] = (0, 0)
-
-    cursors: dict[str, bytes] = field(default_factory=dict)
-    """Where to go on in each column family that may have more rows."""
-
-    unread: dict[str, Rows] = field(default_factory=dict)
-    """Rows that wait until the other families have been read as far."""
-
-    rows: int = field(default=FIRST_SLICE_ROWS)
-    waits: bool = False
-    """The region is being purged of deleted rows, in front of a cursor."""
-
-
-class SplitChecks:
-    """Regions being read, one at a time and a slice per step, so that at most one snapshot is held."""
-
-    __slots__ = ("_config", "_engine", "_features", "_jobs", "_queued", "limits")
-
-    def __init__(self, config: StoreConfig, engine: Engine, features: Features) -> None:
-        self._config = config
-        self._features = features
-        self._engine = engine
-        self._jobs: deque[_Job] = deque()
-        self._queued: set[RegionId] = set()
-        self.limits = config.coprocessor
-        """The sizes at which regions split now."""
-
-    def fit_limits(self, regions: int) -> None:
-        """Take the number of the store's regions."""
-        self.limits = self._config.coprocessor.grown(regions)
-
-    def has_work(self) -> bool:
-        """True while a region is being read."""
-        return bool(self._jobs) and not self._jobs[0].waits
-
-    def is_outrun(self, peers: Mapping[RegionId, Peer]) -> bool:
-        """True if the region that is being read for its size grows too fast for one slice per step."""
-        job = self._jobs[0] if self.has_work() else None
-        peer = peers.get(job.region.id) if job is not None and job.reason == "size" else None
-        return job is not None and peer is not None and job.cutter.size_bytes < READ_AHEAD * peer.stats.grown_bytes
-
-    def start(self, region: Region, *, halve: bool = False) -> bool:
-        """Queue a region for a check. False if it is queued already. ``halve``: split it in half, whatever its size."""
-        if region.id in self._queued:
-            return False
-        self._queued.add(region.id)
-        self._jobs.append(self._job(region, halve))
-        return True
-
-    def _job(self, region: Region, halve: bool) -> _Job:
-        behind_encoded = self._features.has(Feature.RAW_BOUNDS)
-        cutter = HalfCutter(behind_encoded) if halve else Cutter(self.limits, behind_encoded)
-        return _Job(region, cutter, "order" if halve else "size", cursors=dict.fromkeys(DATA_CFS, region.start_key))
-
-    def purged(self, region_id: RegionId) -> None:
-        """Continue the check that waited for the purge of deleted rows."""
-        if self._jobs and self._jobs[0].region.id == region_id:
-            self._jobs[0].waits = False
-
-    def run_slice(self, peers: Mapping[RegionId, Peer | Hibernated]) -> CheckDone | PurgeRange | None:
-        """Read one slice. Returns the result after the last slice, or a purge that has to be done first."""
-        if not self.has_work():
-            return None
-        job = self._jobs[0]
-        if job.snapshot is None:
-            job.snapshot = self._engine.snapshot(DELETED_MAX, fills_cache=False)
-            if (peer := peers.get(job.region.id)) is not None:
-                job.estimated = (peer.stats.size_bytes, peer.stats.keys)
+    def read_slice(self, engine: Engine, estimated: tuple[int, int]) -> CheckDone | None:
+        """Returns the result after the last slice. ``estimated``: see CheckDone. Errors: TooManyDeleted."""
+        if self._snapshot is None:
+            self._snapshot, self._estimated = engine.snapshot(DELETED_MAX, fills_cache=False), estimated
         try:
-            state = self._read(job, job.snapshot)
-        except TooManyDeleted as error:
-            job.snapshot.close()
-            job.snapshot, job.waits = None, True
-            return PurgeRange(job.region.id, job.cf, job.region.start_key, job.region.end_key or None, error.place)
+            state = self._read(self._snapshot)
+        except TooManyDeleted:
+            self.release()
+            raise
         if state is None:
             return None
-        self._jobs.popleft()
-        self._queued.discard(job.region.id)
-        job.snapshot.close()
-        cutter = job.cutter
+        cutter = self.cutter
         keys = cutter.finish() if state else tuple(cutter.cuts)
         pieces = cutter.pieces(len(keys)) if state else ()
         return CheckDone(
-            job.region, keys, cutter.size_bytes, cutter.key_count, state, job.reason, pieces, job.estimated
+            self.region, keys, cutter.size_bytes, cutter.key_count, state, self.reason, pieces, self._estimated
         )
 
-    def close(self) -> None:
-        """Release the snapshot and drop all checks."""
-        for job in self._jobs:
-            if job.snapshot is not None:
-                job.snapshot.close()
-        self._jobs.clear()
-        self._queued.clear()
+    def release(self) -> None:
+        """Close the snapshot. The next slice takes another."""
+        if self._snapshot is not None:
+            self._snapshot.close()
+            self._snapshot = None
 
-    def _read(self, job: _Job, snapshot: Snapshot) -> bool | None:
+    def _read(self, snapshot: Snapshot) -> bool | None:
         """Read one slice. True: it was the last. False: there are enough split keys. None: there is more to read.
 
         Each column family whose rows are used up gives its next ones. Only those below the horizon, the least cursor,
         are known to be complete.
         """
-        end = job.region.end_key or None
-        used_up = [cf for cf in job.cursors if not job.unread.get(cf)]
-        for job.cf in used_up:
-            rows, is_over = _take(snapshot.scan(job.cf, job.cursors[job.cf], end, limit=job.rows), job.rows)
-            job.unread[job.cf] = rows
+        end = self.region.end_key or None
+        used_up = [cf for cf in self._cursors if not self._unread.get(cf)]
+        for cf in used_up:
+            self.cf = cf
+            rows, is_over = _take(snapshot.scan(cf, self._cursors[cf], end, limit=self._rows), self._rows)
+            self._unread[cf] = rows
             if is_over:
-                del job.cursors[job.cf]
+                del self._cursors[cf]
             else:
-                job.cursors[job.cf] = rows[-1][0] + b"\x00"
-        horizon = min(job.cursors.values(), default=None)
+                self._cursors[cf] = rows[-1][0] + b"\x00"
+        horizon = min(self._cursors.values(), default=None)
         taken: Rows = []
-        for rows in job.unread.values():
+        for rows in self._unread.values():
             count = len(rows) if horizon is None else bisect_left(rows, (horizon,))
             taken += rows[:count]
             del rows[:count]
@@ -325,13 +258,52 @@ class SplitChecks:
         taken_bytes = 0
         for key, value in taken:
             size_bytes = len(key) + len(value)
-            if not job.cutter.take(key, size_bytes):
+            if not self.cutter.take(key, size_bytes):
                 return False
             taken_bytes += size_bytes
         if horizon is None:
             return True
-        job.rows = max(1, min(SLICE_ROWS_MAX, SLICE_BYTES * len(taken) // max(taken_bytes, 1)))
+        self._rows = max(1, min(SLICE_ROWS_MAX, SLICE_BYTES * len(taken) // max(taken_bytes, 1)))
         return None
+
+
+class SplitChecks:
+    """The regions to be checked. They are read one at a time (upkeep.py), so that at most one snapshot is held."""
+
+    __slots__ = ("_config", "_features", "checks", "limits")
+
+    def __init__(self, config: StoreConfig, features: Features) -> None:
+        self._config = config
+        self._features = features
+        self.checks: ScanQueue[SplitCheck] = ScanQueue()
+        self.limits = config.coprocessor
+        """The sizes at which regions split now."""
+
+    def fit_limits(self, regions: int) -> None:
+        """Take the number of the store's regions."""
+        self.limits = self._config.coprocessor.grown(regions)
+
+    def is_outrun(self, peers: Mapping[RegionId, Peer]) -> bool:
+        """True if the region that is being read grows too fast for the pace of its check."""
+        check = self.checks.first()[1] if self.checks else None
+        peer = peers.get(check.region.id) if check is not None and check.reason == "size" else None
+        return check is not None and peer is not None and check.cutter.size_bytes < READ_AHEAD * peer.stats.grown_bytes
+
+    def start(self, region: Region, *, halve: bool = False) -> bool:
+        """Queue a region for a check. False if it is queued already. ``halve``: split it in half, whatever its size."""
+        is_new = region.id not in self.checks
+        if is_new:
+            behind_encoded = self._features.has(Feature.RAW_BOUNDS)
+            cutter = HalfCutter(behind_encoded) if halve else Cutter(self.limits, behind_encoded)
+            self.checks[region.id] = SplitCheck(region, cutter, "order" if halve else "size")
+        if halve:
+            self.checks.prioritize([region.id])
+        return is_new
+
+    def release(self) -> None:
+        """Close the snapshot, which keeps the rows that were deleted since it was taken."""
+        if self.checks:
+            self.checks.first()[1].release()
 
 
 def _take(rows: Iterator[tuple[bytes, bytes]], count: int) -> tuple[Rows, bool]:

@@ -10,10 +10,13 @@ from contextlib import suppress
 from heapq import heappop, heappush
 
 from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, EngineCorrupted, TooManyDeleted
+from flaredb.model.commands import TXN_LATEST
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.moment import DELETED_MAX
 from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseRange
+from flaredb.store.scans import Job, Work
+from flaredb.store.state import StoreState
 from flaredb.txn.rows import DELETE, expiry_of, gone_since
 
 Rows = list[tuple[bytes, bytes]]
@@ -29,8 +32,8 @@ CHUNK_ROWS = 32
 LOOK_ROWS = 512
 """Rows that one look reads in each direction."""
 
-STEP_ROWS = 512
-"""Rows that a step reads, and two more for each key that it has deleted."""
+SLICE_ROWS = 512
+"""Rows that a slice reads."""
 
 TRACES_MAX = 256
 """A look ends at so many removed rows in a row. They are left to scans."""
@@ -38,8 +41,10 @@ TRACES_MAX = 256
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
 
 
-class Survey:
+class Survey(Job):
     """The keys to look at."""
+
+    grows_with = TXN_LATEST
 
     def __init__(self, engine: Engine, known: EmptyRanges) -> None:
         self._engine, self._known = engine, known
@@ -49,16 +54,11 @@ class Survey:
         self._deletes = self._expiries = 0
         self._left_rows = 0
 
-    def has_work(self) -> bool:
-        """True if the next step could go on."""
-        return bool(self._due)
-
     def note(self, rows: Rows) -> None:
         """Take the rows of ``txn-latest`` that a step has written, and that are deletes or expire."""
         for key, row in rows:
             if row[0] == DELETE:
                 self._deletes += 1
-                self._left_rows += 2
                 if self._deletes % DELETES_PER_LOOK == 0:
                     self._due.append(key)
             else:
@@ -68,19 +68,21 @@ class Survey:
         if len(self._expiring) > LOOKS_MAX:
             self._expiring = sorted(self._expiring)[: LOOKS_MAX * 3 // 4]
 
-    def run(self, wall_ms: int) -> None:
-        """Look at some keys. Pre: the step's batch is written, and the sparse ranges know of it."""
-        while self._expiring and self._expiring[0][0] <= wall_ms:
+    def poll(self, store: StoreState) -> bool:
+        """See Job."""
+        while self._expiring and self._expiring[0][0] <= store.wall_ms:
             self._due.append(heappop(self._expiring)[1])
-        if not self._due:
-            return
-        self._left_rows += STEP_ROWS
+        return bool(self._due)
+
+    def run_slice(self, store: StoreState) -> Work:
+        """Look at some keys. Pre: the sparse ranges know of the step's batch."""
+        self._left_rows = SLICE_ROWS
         while self._due and self._left_rows > 0:
             key = self._due.popleft()
             for reverse in (False, True):
                 with suppress(TooManyDeleted, EngineCorrupted):  # whoever needs these rows finds that out
-                    self._look(key, reverse, wall_ms << LOGICAL_BITS)
-        self._left_rows = 0
+                    self._look(key, reverse, store.wall_ms << LOGICAL_BITS)
+        return Work(SLICE_ROWS - self._left_rows)
 
     def _look(self, key: bytes, reverse: bool, ts: int) -> None:
         """Note the sparse rows that follow the key, or the known ranges in which it is."""

@@ -1,6 +1,6 @@
 """Removes old versions of transactional data, through the log of their region, once PD's GC safe point has risen.
 
-A store reads the history of each region that it leads, a slice per step. It deletes what no read at the safe point or
+A store reads the history of each region that it leads in slices. It deletes what no read at the safe point or
 above needs. The deletions are ordinary commands, so they take turns with transactions on the same keys, and replicas
 stay equal. A region without old versions is not read again until it is written to, because its long values are rows of
 the history, too.
@@ -8,18 +8,16 @@ the history, too.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import NamedTuple
 
-from flaredb.engine.base import TooManyDeleted
-from flaredb.model.commands import Request, TxnWrite
+from flaredb.engine.base import Engine
+from flaredb.model.commands import TXN_HISTORY, Request, TxnWrite
 from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
-from flaredb.store.expiry.sweeps import is_behind
 from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.messages import PurgeRange
-from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.scan_queue import Scan
+from flaredb.store.scans import RegionJob, Work
 from flaredb.store.state import StoreState
 from flaredb.txn.commands import CollectGarbage
 from flaredb.txn.ranges import next_slice
@@ -28,6 +26,9 @@ from flaredb.txn.times import physical_ms
 
 WAIT_MS_MAX = 10_000
 """A deletion that was not decided within this time is given up."""
+
+UNDECIDED_MAX = 16
+"""Deletions that may wait for their decision. With only one, they could not keep up with many writers."""
 
 _State = tuple[RegionId, int, int]
 """A region, its version and its applied index."""
@@ -47,93 +48,85 @@ class Progress(NamedTuple):
     cursor: bytes | None = None
 
 
-class GarbageCollection:
-    """The regions to be read, one at a time."""
+class _Collection(Scan):
+    def __init__(self, start: bytes = b"", unchanged: _State | None = None) -> None:
+        super().__init__([(start, b"")])
+        self.unchanged = unchanged
+        """The region before the first slice; None once a slice was not clean."""
+        self.commands: list[tuple[TxnWrite, int]] = []
+        """The deletions that may not be decided yet, and when each is given up."""
+        self.reads_again = False
+        """The next slice begins where the last one did, so it finds the same until that deletion is applied."""
 
-    __slots__ = (
-        "_clean",
-        "_command",
-        "_cursor",
-        "_expiry_ts",
-        "_is_held",
-        "_next_look_ms",
-        "_queue",
-        "_queued",
-        "_reads_again",
-        "_safe_point",
-        "_unchanged",
-        "_waits_until_ms",
-    )
 
-    def __init__(self) -> None:
+class GarbageCollection(RegionJob[_Collection]):
+    """The job that removes old versions."""
+
+    grows_with = TXN_HISTORY
+
+    def __init__(self, engine: Engine) -> None:
+        super().__init__(engine, 0)
         self._safe_point = 0
-        self._queue: deque[RegionId] = deque()
         self._queued: set[tuple[RegionId, int]] = set()
         """Regions, with their versions, that were read for this safe point or are about to be."""
         self._clean: set[_State] = set()
         """Regions in which nothing can become garbage as long as they stay as they were."""
-        self._unchanged: _State | None = None
-        """The first region of the queue at its first slice; None once a slice was not clean."""
-        self._next_look_ms = 0
         self._expiry_ts = 0
         """When the next of the values that were read expires; 0: none does."""
-        self._cursor: bytes | None = None
-        """Where to go on in the first region of the queue; None: at its start."""
-        self._command: TxnWrite | None = None
-        """The last deletion, which is to be decided before more is read."""
-        self._reads_again = False
-        """The next slice begins where the last one did, so it finds the same until that deletion is applied."""
-        self._waits_until_ms = 0
-        self._is_held = False
-        """True while the region is busy, or the last deletion is not decided yet."""
-
-    def has_work(self) -> bool:
-        """True if the next step could go on."""
-        return bool(self._queue) and not self._is_held
 
     @property
     def progress(self) -> Progress:
         """The place from which ``resume`` would go on."""
-        return Progress(self._safe_point, self._queue[0] if self._queue else 0, self._cursor)
+        if not self.queue:
+            return Progress(self._safe_point)
+        region_id, scan = self.queue.first()
+        return Progress(self._safe_point, region_id, scan.ranges[-1][0] or None)
 
     def resume(self, store: StoreState, progress: Progress) -> None:
         """Go on with the pass of an earlier process. Pre: its safe point is not above PD's; this store leads all."""
         states = {_state_of(peer) for peer in store.peers.values()}
         self._safe_point, self._queued = progress.safe_point, {state[:2] for state in states}
-        self._queue = deque(sorted(state[0] for state in states if 0 < progress.region_id <= state[0]))
-        self._cursor = progress.cursor if self._queue and self._queue[0] == progress.region_id else None
-        self._command = self._unchanged = None
-        self._is_held = False
+        self.queue.clear()
+        for state in sorted(states):
+            if state[0] == progress.region_id and progress.cursor:
+                self.queue[state[0]] = _Collection(progress.cursor)
+            elif 0 < progress.region_id <= state[0]:
+                self.queue[state[0]] = _Collection(unchanged=state)
 
-    def run(self, store: StoreState) -> None:
-        """Read one slice of the first region. Pre: the step's batch is written."""
-        if not self._queue:
-            if store.read_times.safe_point > self._safe_point or store.now_ms >= self._next_look_ms:
-                self._look(store)
-            return
-        peer = store.peers.get(self._queue[0])
-        if peer is None or not peer.is_leader or (isinstance(peer, Peer) and peer.install is not None):
-            self._finish()
-            return
-        is_decided = self._command is None or self._command.answer is not None
-        if self._reads_again and isinstance(peer, Peer) and any(each.command is self._command for each in peer.parked):
-            is_decided = False  # Raft has dropped its entry, as during a transfer of the leadership
-        self._is_held = is_behind(store, peer) or not (is_decided or store.now_ms >= self._waits_until_ms)
-        if not self._is_held:
-            self._read(store, peer)
+    def poll(self, store: StoreState) -> bool:
+        """See Job."""
+        if store.read_times.safe_point > self._safe_point:
+            self._next_look_ms = 0
+        return bool(self.queue) or RegionJob.poll(self, store)
+
+    def is_blocked(self, store: StoreState) -> bool:
+        """See Job."""
+        region_id, scan = self.queue.first()
+        peer = store.peers.get(region_id)
+        if peer is not None and peer.is_leader:
+            # A decided command is parked if Raft has dropped its entry, as during a transfer of the leadership.
+            parked = {id(request.command) for request in peer.parked} if isinstance(peer, Peer) else set()
+            scan.commands = [
+                (command, until_ms)
+                for command, until_ms in scan.commands
+                if store.now_ms < until_ms and (command.answer is None or id(command) in parked)
+            ]
+            if len(scan.commands) >= (1 if scan.reads_again else UNDECIDED_MAX):
+                return True
+        return super().is_blocked(store) or self._is_congested(store)
 
     def _look(self, store: StoreState) -> None:
         """Queue the regions led here: all for a new safe point, else those that an election, split or merge brought.
 
         A pass is never begun again before its end, or the last regions of a large store would not get their turn.
         """
-        self._next_look_ms = store.now_ms + store.config.sweep_interval_ms
         if store.read_times.safe_point > self._safe_point:
             self._safe_point, self._queued = store.read_times.safe_point, set()
         if self._safe_point:
             states = {_state_of(peer) for peer in store.peers.values() if peer.is_leader}
             self._clean &= states
-            self._queue += sorted(state[0] for state in states - self._clean if state[:2] not in self._queued)
+            due = sorted(state for state in states - self._clean if state[:2] not in self._queued)
+            self.queue.update((state[0], _Collection(unchanged=state)) for state in due)
             self._queued = {state[:2] for state in states}
         if self._expiry_ts:
             self._announce_expiry(store)
@@ -145,34 +138,21 @@ class GarbageCollection:
         elif max(store.wall_ms, store.read_times.estimate_ms(store.now_ms)) > physical_ms(self._expiry_ts):
             store.pd_time.request()
 
-    def _finish(self) -> None:
-        self._queue.popleft()
-        self._cursor = self._command = None
-        self._is_held = False
-
-    def _read(self, store: StoreState, peer: Peer | Hibernated) -> None:
-        region = peer.region
-        view = Moment(store.engine, DELETED_MAX)
-        start = region.start_key if self._cursor is None else max(self._cursor, region.start_key)
-        try:
-            part = next_slice(CollectGarbage(self._safe_point), with_spans(view, peer.spans), start, region.end_key)
-        except TooManyDeleted as error:
-            store.emit(PurgeRange(region.id, view.scanned_cf, region.start_key, region.end_key or None, error.place))
-            self._finish()  # the next safe point comes soon enough
-            return
+    def _read(self, store: StoreState, peer: Peer | Hibernated, scan: _Collection, start: bytes, end: bytes) -> Work:
+        if not peer.is_leader:
+            scan.ranges.clear()
+            return Work()
+        part = next_slice(CollectGarbage(self._safe_point), with_spans(self._view, peer.spans), start, end)
         if part.command is not None:
-            self._command = command = TxnWrite(part.command, sum(map(len, part.command.keys)))
-            self._waits_until_ms = store.now_ms + WAIT_MS_MAX
-            version = region.epoch.version
-            take_request(store, Request(None, command, region.id, version, peer.meta.id, store.store_id))
+            command, region = TxnWrite(part.command, sum(map(len, part.command.keys))), peer.region
+            scan.commands.append((command, store.now_ms + WAIT_MS_MAX))
+            take_request(store, Request(None, command, region.id, region.epoch.version, peer.meta.id, store.store_id))
         if part.expiry_ts:
             self._expiry_ts = min(self._expiry_ts or part.expiry_ts, part.expiry_ts)
-        if self._cursor is None:
-            self._unchanged = _state_of(peer)
         if not part.is_clean:
-            self._unchanged = None
-        self._cursor, self._reads_again = part.next_start, part.next_start == start
-        if part.next_start is None:
-            if self._unchanged is not None:
-                self._clean.add(self._unchanged)
-            self._finish()
+            scan.unchanged = None
+        scan.reads_again = part.next_start == start
+        scan.advance(part.next_start)
+        if not scan.ranges and scan.unchanged is not None:
+            self._clean.add(scan.unchanged)
+        return Work(part.rows, part.size_bytes, part.old_rows)

@@ -17,6 +17,7 @@ from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.feature_checks import version_unknown
 from flaredb.store.messages import PurgeRange
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.scans import Job, Work
 from flaredb.store.state import StoreState
 from flaredb.store.watches.feeds import RegionFeeds
 from flaredb.store.watches.gap_times import await_date
@@ -154,10 +155,8 @@ def close_feeds(store: StoreState) -> None:
 
 
 def keep_feeds(store: StoreState) -> None:
-    """Run a slice of one scan, and what is due. Pre: the step's batch is written."""
+    """Do what is due by the clock. Pre: the step's batch is written."""
     followed = store.followed
-    if followed.scanning:
-        _scan(store, next(iter(followed.scanning)))
     if store.now_ms >= followed.next_tick_ms:
         followed.next_tick_ms = store.now_ms + TICK_MS
         for region_id, feeds in list(followed.regions.items()):
@@ -166,6 +165,23 @@ def keep_feeds(store: StoreState) -> None:
     if store.now_ms >= followed.next_tidy_ms:
         followed.next_tidy_ms = store.now_ms + TIDY_MS
         _tidy(store)
+
+
+class FeedScans(Job):
+    """The job that fills new feeds."""
+
+    def poll(self, store: StoreState) -> bool:
+        """See Job."""
+        return bool(store.followed.scanning)
+
+    def urgent_slices(self, _store: StoreState, /) -> int:
+        """A watch gets no event until its scan has ended."""
+        return 1
+
+    def run_slice(self, store: StoreState) -> Work:
+        """See Job."""
+        _scan(store, next(iter(store.followed.scanning)))
+        return Work()
 
 
 def _scan(store: StoreState, region_id: RegionId) -> None:
