@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from contextlib import closing
 from functools import partial
+from random import Random
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -148,5 +150,30 @@ def test_collecting_a_key_does_not_pass_over_the_deleted_rows_of_others(tmp_path
             batch.delete("txn-history", b"a%d" % number)
             batch.delete("txn-history", b"z%d" % number)
         engine.write(batch)
-        view = SimpleNamespace(get=engine.get, scan=partial(engine.scan, deleted_max=100))
+        view = SimpleNamespace(multi_get=engine.multi_get, scan=partial(engine.scan, deleted_max=100))
         assert len(garbage.decide_garbage(CollectGarbage(30, [K]), view).operations) == 1
+
+
+@pytest.mark.parametrize("keys", [20, 200])
+def test_neighbouring_keys_are_collected_with_one_scan(rows: Rows, keys: int) -> None:
+    for at in (10, 20):
+        rows.write(at, at + 5, {b"%03d" % number: b"" for number in range(keys)})
+    command, view = next_slice(CollectGarbage(30), rows, b"", b"").command, Mock(wraps=rows)
+    assert len(garbage.decide_garbage(command, view).operations) == keys
+    assert [call[0] for call in view.method_calls] == ["scan", "multi_get"]
+
+
+@pytest.mark.parametrize("key_rows_max", [2, 1_000])
+def test_the_same_is_collected_wherever_the_common_scan_ends(rows: Rows, monkeypatch, key_rows_max: int) -> None:
+    monkeypatch.setattr(garbage, "KEY_ROWS_MAX", key_rows_max)
+    rng, keys = Random(1), [K, A, K + b"\0", K * 9]
+    for at in range(10, 90, 10):
+        rows.write(at, at + 5, {key: rng.choice([b"v", LONG, None, Op.LOCK]) for key in keys})
+        rows.run(BatchRollback(rng.sample(keys, 2), at + 7))
+    for safe_point in (35, 57, 90):
+        decided = set()
+        for limit in range(1, count(rows)[1] + 2):
+            monkeypatch.setattr(garbage, "NEAR_ROWS_MAX", limit)
+            decided.add(tuple(garbage.decide_garbage(CollectGarbage(safe_point, keys), rows).operations))
+        assert len(decided) == 1
+        assert decided != {()}

@@ -12,6 +12,7 @@ from flaredb.txn.rows import (
     DELETE,
     LOCK,
     LONG_KINDS,
+    SUFFIX_BYTES,
     decode_version,
     encode_key,
     expiry_key,
@@ -30,26 +31,69 @@ KEY_ROWS_MAX = 1_000
 KEYS_BYTES_MAX = 1024 * 1024
 """Size of the keys that one command removes, because they are written in one log entry. The next round goes on."""
 
+READ_BYTES_MAX = 1024 * 1024
+"""A read of the history also ends after long values of this size: the engine reads them even for their keys alone."""
+
+NEAR_ROWS = 16
+NEAR_ROWS_MAX = 512
+"""One scan reads the history of all keys of a command, but only so many rows for each key, and in all."""
+
+Rows = list[tuple[bytes, bytes]]
+
+
+def read_history(view: View, start: bytes, end: bytes, limit: int) -> tuple[Rows, bool]:
+    """The first rows of a range of the history, and whether they are all."""
+    rows = []
+    left_bytes = READ_BYTES_MAX
+    for row in view.scan("txn-history", start, end or None, limit=limit):
+        rows.append(row)
+        left_bytes -= len(row[1])
+        if left_bytes <= 0:
+            return rows, False
+    return rows, len(rows) < limit
+
 
 def decide_garbage(command: CollectGarbage, view: View) -> Decision:
-    """Remove the garbage of each key."""
+    """Remove the garbage of each key. Pre: there is one.
+
+    The keys are usually neighbours, so one scan finds their rows. Keys that it does not reach need scans of their own.
+    """
+    keys, safe_point = [encode_key(key) for key in command.keys], command.safe_point
+    old_versions = version_key(b"", safe_point), versions_end(b"")
+    old_rollbacks = rollback_key(b"", safe_point - 1), rollback_key(b"", 0) + b"\x00"
+    end = max(keys) + old_rollbacks[1]
+    near, is_all = read_history(view, min(keys), end, min(NEAR_ROWS * len(keys), NEAR_ROWS_MAX))
+    reached = end if is_all else near[-1][0][:-SUFFIX_BYTES]
+    near_versions, near_rollbacks = _by_key(near, *old_versions), _by_key(near, *old_rollbacks)
     operations: list[Operation] = []
     left_bytes = KEYS_BYTES_MAX
-    for key in command.keys:
-        encoded = encode_key(key)
+    for encoded, latest in zip(keys, view.multi_get("txn-latest", keys), strict=True):
         rows_max = min(KEY_ROWS_MAX, left_bytes // len(encoded))
         if rows_max <= 0:
             break
-        found = _old_versions(view, encoded, command.safe_point, rows_max)
-        first, end = rollback_key(encoded, command.safe_point - 1), rollback_key(encoded, 0) + b"\x00"
-        for row_key, _ in _oldest(view, first, end, rows_max):
+        if encoded < reached:
+            versions, rollbacks = near_versions.get(encoded, []), near_rollbacks.get(encoded, [])
+        else:
+            versions = _oldest(view, encoded + old_versions[0], encoded + old_versions[1], rows_max + 1)
+            rollbacks = _oldest(view, encoded + old_rollbacks[0], encoded + old_rollbacks[1], rows_max)
+        found = _old_versions(encoded, latest, versions[:rows_max], len(versions) <= rows_max, safe_point)
+        for row_key, _ in rollbacks[:rows_max]:
             found.append((DELETE_ROW, TXN_HISTORY, row_key))
         operations += found
         left_bytes -= len(found) * len(encoded)
     return Decision(operations, GarbageAnswer(len(operations)))
 
 
-def _oldest(view: View, first: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+def _by_key(rows: Rows, first: bytes, end: bytes) -> dict[bytes, Rows]:
+    """The rows of each encoded key whose suffixes are in [first, end), the last one first."""
+    found: dict[bytes, Rows] = {}
+    for row in reversed(rows):
+        if first <= row[0][-SUFFIX_BYTES:] < end:
+            found.setdefault(row[0][:-SUFFIX_BYTES], []).append(row)
+    return found
+
+
+def _oldest(view: View, first: bytes, end: bytes, limit: int) -> Rows:
     """The last rows of a range of the history, the last one first.
 
     A reverse scan that finds too few passes over all deleted rows before the range: those of the keys just collected.
@@ -60,21 +104,20 @@ def _oldest(view: View, first: bytes, end: bytes, limit: int) -> list[tuple[byte
     return list(view.scan("txn-history", first, end, reverse=True, limit=limit))
 
 
-def _old_versions(view: View, encoded: bytes, safe_point: int, rows_max: int) -> list[Operation]:
-    """Delete the versions that no read sees any more. Older ones go first, so that none comes back to light."""
+def _old_versions(encoded: bytes, row: bytes | None, old: Rows, is_all: bool, safe_point: int) -> list[Operation]:
+    """Delete the versions that no read sees any more. Older ones go first, so that none comes back to light.
+
+    ``row`` is that of txn-latest. ``old`` are the oldest versions; ``is_all``: there is no other up to the safe point.
+    """
     operations: list[Operation] = []
-    row = view.get("txn-latest", encoded)
     latest = ABSENT if row is None else decode_version(row)
-    first, end = version_key(encoded, safe_point), versions_end(encoded)
-    found = _oldest(view, first, end, rows_max + 1)
-    is_all = len(found) <= rows_max
-    old = found[:rows_max]
-    kept = next((row_key for row_key, old_row in reversed(old) if old_row[0] != LOCK), None)
+    kept = None
     """The newest of them. A read at the safe point sees it, unless it has no value then or txn-latest is as old."""
+    if not is_all or latest.commit_ts > safe_point:
+        kept = next((row_key for row_key, old_row in reversed(old) if old_row[0] != LOCK), None)
     for row_key, old_row in old:
         # A newer delete is found by this row only, so it stays although it has no value.
-        is_unneeded = latest.commit_ts <= safe_point or not (has_value(old_row, safe_point) or latest.kind == DELETE)
-        if row_key == kept and not (is_all and is_unneeded):
+        if row_key == kept and (not is_all or has_value(old_row, safe_point) or latest.kind == DELETE):
             continue
         operations.append((DELETE_ROW, TXN_HISTORY, row_key))
         operations += _long_value(encoded, old_row)

@@ -6,6 +6,7 @@ from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.grants import Prefixes
 from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, RangeCommand, RangeMode, ResolveLock
 from flaredb.txn.confined import bounds_of
+from flaredb.txn.garbage import read_history
 from flaredb.txn.range_garbage import ROWS_MAX, next_range
 from flaredb.txn.rows import (
     SUFFIX_BYTES,
@@ -13,7 +14,9 @@ from flaredb.txn.rows import (
     decode_keys,
     decode_lock,
     encode_key,
+    is_expiry_key,
     parse_history_key,
+    version_key,
     without_values,
 )
 from flaredb.txn.span_view import SpanView, spans_in
@@ -28,10 +31,7 @@ READ_ROWS_MAX = 1_000
 """Rows that one slice reads, which takes about a millisecond."""
 
 HISTORY_ROWS_MAX = 256
-"""Rows in a slice of the history. To find, decide and apply their deletion takes about a millisecond each."""
-
-READ_BYTES_MAX = 1024 * 1024
-"""A slice of the history also ends after long values of this size: the engine reads them even for their keys alone."""
+"""Rows in a slice of the history. Three steps find, decide and apply their deletion, in a millisecond or two each."""
 
 
 @dataclass(slots=True)
@@ -107,29 +107,18 @@ def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> S
         return Slice(of_range, start, rows=2 * count, old_rows=count)
     found: dict[bytes, int] = {}
     expiry_ts = 0
-    rows, is_over = _read_history(view.rows if isinstance(view, SpanView) else view, start, end)
+    rows, is_over = read_history(view.rows if isinstance(view, SpanView) else view, start, end, HISTORY_ROWS_MAX)
     records = without_values(rows)
+    old = version_key(b"", command.safe_point)[1:]  # older timestamps sort behind this one
     for row_key in records:
-        place = parse_history_key(row_key)
-        if place.ts <= command.safe_point:
-            found[place.encoded] = found.get(place.encoded, 0) + 1
-        elif place.is_value:
-            expiry_ts = min(expiry_ts or place.ts, place.ts)
+        if row_key[-8:] >= old:
+            encoded = row_key[:-SUFFIX_BYTES]
+            found[encoded] = found.get(encoded, 0) + 1
+        elif is_expiry_key(row_key):
+            expiry_ts = min(expiry_ts or MAX_TS, parse_history_key(row_key).ts)
     next_start = None if is_over else rows[-1][0] + b"\x00"
     if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == HISTORY_ROWS_MAX:
         next_start = start  # one key fills the slice, and has more: all but one of these rows will be gone
     part = CollectGarbage(command.safe_point, decode_keys(found)) if found else None
     is_clean, size_bytes = not records and not isinstance(view, SpanView), sum([len(row) for _, row in rows])
     return Slice(part, next_start, expiry_ts, is_clean, len(rows), size_bytes, sum(found.values()))
-
-
-def _read_history(view: View, start: bytes, end: bytes) -> tuple[list[tuple[bytes, bytes]], bool]:
-    """The rows of one slice, and whether they are the last."""
-    rows = []
-    left_bytes = READ_BYTES_MAX
-    for row in view.scan("txn-history", start, end or None, limit=HISTORY_ROWS_MAX):
-        rows.append(row)
-        left_bytes -= len(row[1])
-        if left_bytes <= 0:
-            return rows, False
-    return rows, len(rows) < HISTORY_ROWS_MAX
