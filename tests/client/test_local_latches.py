@@ -183,7 +183,9 @@ def test_stores_find_the_conflicts_that_the_client_has_forgotten(client, monkeyp
 async def test_contended_transfers_of_one_client_need_no_rollback_and_no_lock(shared_cluster, monkeypatch):
     monkeypatch.setattr(local_latches, "HOLD_MS", 60_000)
     sent, encode = [], performer.encode_txn_request
-    monkeypatch.setattr(performer, "encode_txn_request", lambda *given: sent.append(given[0]) or encode(*given))
+    monkeypatch.setattr(
+        performer, "encode_txn_request", lambda *given, **named: sent.append(given[0]) or encode(*given, **named)
+    )
     keys = [b"A/latched", b"Z/latched"]
 
     async def move(txn):

@@ -10,6 +10,7 @@ from flaredb.errors import RequestRefusedError
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Counter, Lock, Queue, RateLimiter
 from flaredb.server.rights.table import LINES_MAX
+from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
@@ -55,6 +56,7 @@ def test_recipes(rig, kind):
 
 
 @pytest.mark.parametrize("reads", ["key", "range"])
+@conflicts_with_itself
 def test_a_transaction_that_loses_on_keys_which_it_may_only_read(rig, reads):
     a, b, attempts = rig.db("a"), rig.db("b"), []
 
