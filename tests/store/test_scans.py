@@ -2,6 +2,7 @@
 
 from collections import Counter
 from contextlib import contextmanager
+from types import SimpleNamespace
 
 import pytest
 
@@ -135,6 +136,27 @@ def test_a_check_reads_in_every_step_if_it_disturbs_nobody_or_is_urgent(why):
         rig.has_client = True
         rig.leader.store.split_checks.start(rig.region, halve=True)
     assert rig.run_jobs() <= 11
+
+
+def test_a_growing_region_hurries_the_check_that_it_waits_behind():
+    rig = Scanned()
+    rig.give("split", 2_000)
+    checks, behind = rig.leader.store.split_checks, SimpleNamespace(stats=SimpleNamespace(grown_bytes=0))
+    checks.start(region(2))
+    assert not checks.is_outrun(rig.leader.store.awake | {2: behind})
+    behind.stats.grown_bytes = 1_000
+    assert checks.is_outrun(rig.leader.store.awake | {2: behind})
+
+
+def test_a_check_that_renews_its_snapshot_keeps_the_growth_since_its_start():
+    rig = Scanned()
+    rig.give("split", 2_000)
+    _, check = rig.leader.store.split_checks.checks.first()
+    done = check.read_slice(rig.leader.engine, (1, 1))
+    while done is None:
+        done = check.read_slice(rig.leader.engine, (2, 2))
+        check.release()
+    assert done.estimated == (1, 1)
 
 
 def test_an_idle_leader_spares_its_followers_and_sleeps_between_slices():

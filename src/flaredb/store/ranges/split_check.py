@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
+from itertools import islice
 
 from flaredb.engine.base import Engine, Snapshot, TooManyDeleted
 from flaredb.lazy_dataclasses import dataclass
@@ -35,6 +36,9 @@ FIRST_SLICE_ROWS = 8
 GROWTH_SHARE = 16
 READ_AHEAD = 4
 """A check reads so many times as fast as its region is written to, or the region would multiply meanwhile."""
+
+PACING_MAX = 64
+"""So many of the queued regions set that pace, by the one that grows most."""
 
 Rows = list[tuple[bytes, bytes]]
 
@@ -68,7 +72,7 @@ class CheckDone:
     """(bytes, keys) of each resulting region; empty if unknown."""
 
     estimated: tuple[int, int] = (0, 0)
-    """(bytes, keys) that the replica had estimated when the snapshot was taken."""
+    """(bytes, keys) that the replica had estimated when the check began."""
 
 
 class Cutter:
@@ -201,7 +205,7 @@ class SplitCheck(Scan):
         self.cf = ""
         """The column family that is being read."""
         self._snapshot: Snapshot | None = None
-        self._estimated = (0, 0)
+        self._estimated: tuple[int, int] | None = None
         self._cursors = dict.fromkeys(DATA_CFS, region.start_key)
         """Where to go on in each column family that may have more rows."""
         self._unread: dict[str, Rows] = {}
@@ -211,7 +215,8 @@ class SplitCheck(Scan):
     def read_slice(self, engine: Engine, estimated: tuple[int, int]) -> CheckDone | None:
         """Returns the result after the last slice. ``estimated``: see CheckDone. Errors: TooManyDeleted."""
         if self._snapshot is None:
-            self._snapshot, self._estimated = engine.snapshot(DELETED_MAX, fills_cache=False), estimated
+            self._snapshot = engine.snapshot(DELETED_MAX, fills_cache=False)
+        self._estimated = self._estimated or estimated  # a later snapshot does not show the writes behind the cursor
         try:
             state = self._read(self._snapshot)
         except TooManyDeleted:
@@ -284,10 +289,10 @@ class SplitChecks:
         self.limits = self._config.coprocessor.grown(regions)
 
     def is_outrun(self, peers: Mapping[RegionId, Peer]) -> bool:
-        """True if the region that is being read grows too fast for the pace of its check."""
-        check = self.checks.first()[1] if self.checks else None
-        peer = peers.get(check.region.id) if check is not None and check.reason == "size" else None
-        return check is not None and peer is not None and check.cutter.size_bytes < READ_AHEAD * peer.stats.grown_bytes
+        """True if the region that is being read, or those that wait behind it, grow too fast for the check's pace."""
+        queued = (peers.get(at) for at, check in islice(self.checks.items(), PACING_MAX) if check.reason == "size")
+        grown_bytes = max((peer.stats.grown_bytes for peer in queued if peer is not None), default=0)
+        return grown_bytes > 0 and self.checks.first()[1].cutter.size_bytes < READ_AHEAD * grown_bytes
 
     def start(self, region: Region, *, halve: bool = False) -> bool:
         """Queue a region for a check. False if it is queued already. ``halve``: split it in half, whatever its size."""
