@@ -62,7 +62,6 @@ class FullRun:
         world.trace("all", "phase", "full disks")
         cluster.start()
         world.run_until(60 * SECOND, cluster.is_formed)
-        cluster.gc.start()
         self._fill_one(self._rng.choice(cluster.stores))
         ends_commit = self._begin_commit()
         refused = self._write_until_refused()
@@ -70,6 +69,7 @@ class FullRun:
             self._rng.choice(cluster.stores).die("synced", "crash")
             self._wait_until(lambda: all(node.store for node in cluster.stores), "a full store does not start")
         ends_commit()
+        cluster.gc.start()  # only now, because no barrier protects that commit
         for target, value in ((self._keys[0], _value(self._keys[0])), (self._keys[-1], _value(self._keys[-1]))):
             if self._get(target) != value:
                 raise Violation(f"the acknowledged write of {target!r} is lost")
