@@ -99,6 +99,8 @@ async def _list_regions(pd: Pd, page_size: int) -> tuple[Region, ...]:
     start_key = b""
     while True:
         page = await pd.scan_regions(start_key, b"", page_size)
+        while page and regions and regions[-1].end_key > page[0].region.start_key:
+            regions.pop()  # it was merged since its page
         regions += [route.region for route in page]
         if len(page) < page_size or not page[-1].region.end_key:
             return tuple(regions)
