@@ -115,7 +115,7 @@ def settle(store: StoreState, peer: Peer) -> bool:
     if txns.done:
         txns.settle()
         waits_ended(store, txns)
-    if not txns.has_work():
+    if not txns.has_work() or peer.is_destroyed:  # by this step, which has deleted its log
         return False
     if store.now_ms < store.delays.held_until(peer.region.id):
         store.delays.hold_txns(peer.region.id)
