@@ -20,6 +20,7 @@ from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.model.limits import KIB
 from flaredb.pd.cluster.config import PdConfig
+from flaredb.pd.cluster.messages import UpdateServiceSafePoint
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.sim.client import Driver
 from flaredb.sim.cluster import SimCluster
@@ -62,6 +63,7 @@ class FullRun:
         world.trace("all", "phase", "full disks")
         cluster.start()
         world.run_until(60 * SECOND, cluster.is_formed)
+        cluster.gc.start()
         self._fill_one(self._rng.choice(cluster.stores))
         ends_commit = self._begin_commit()
         refused = self._write_until_refused()
@@ -69,7 +71,6 @@ class FullRun:
             self._rng.choice(cluster.stores).die("synced", "crash")
             self._wait_until(lambda: all(node.store for node in cluster.stores), "a full store does not start")
         ends_commit()
-        cluster.gc.start()  # only now, because no barrier protects that commit
         for target, value in ((self._keys[0], _value(self._keys[0])), (self._keys[-1], _value(self._keys[-1]))):
             if self._get(target) != value:
                 raise Violation(f"the acknowledged write of {target!r} is lost")
@@ -99,10 +100,16 @@ class FullRun:
 
         start_ts, _ = send(lambda ts: Prewrite([Mutation(Op.PUT, target, value)], target, ts, 3_600_000))
 
+        def set_barrier(ttl_s: int) -> None:
+            """As a client does, or garbage collection would roll the commit back during a slow restart."""
+            self._cluster.pd.call("o0", UpdateServiceSafePoint(target, ttl_s, start_ts - 1), lambda _: None, 10_000)
+
         def end() -> None:
             if error := send(lambda ts: Commit([target], start_ts, ts))[1].error:
                 raise Violation(f"a begun commit fails on full disks: {error}")
+            set_barrier(0)
 
+        set_barrier(3_600)
         return end
 
     def _write_until_refused(self) -> bytes:
