@@ -36,27 +36,56 @@ if TYPE_CHECKING:
     from flaredb.client.tables.declaration import Unique as Unique
     from flaredb.client.tables.results import Progress as Progress
     from flaredb.client.tables.results import TableCheck as TableCheck
+    from flaredb.client.tables.sync_deletes import IndexWrites as IndexWrites
     from flaredb.client.tables.sync_reads import Index as Index
     from flaredb.client.tables.sync_reads import TableReads as TableReads
     from flaredb.client.tables.sync_table import Table as Table
     from flaredb.client.tables.sync_writes import TableWrites as TableWrites
     from flaredb.client.txn.sync_transaction import Snapshot as Snapshot
     from flaredb.client.txn.sync_transaction import Transaction as Transaction
+    from flaredb.client.views.events import TypedCommitted as TypedCommitted
+    from flaredb.client.views.events import TypedEvent as TypedEvent
     from flaredb.client.views.sync_transaction import TypedSnapshot as TypedSnapshot
     from flaredb.client.views.sync_transaction import TypedTransaction as TypedTransaction
     from flaredb.client.views.sync_view import View as View
+    from flaredb.client.views.sync_watch import TypedWatch as TypedWatch
+    from flaredb.codecs import Codec as Codec
     from flaredb.errors import BusyError as BusyError
     from flaredb.errors import ClientError as ClientError
     from flaredb.errors import ClosedError as ClosedError
+    from flaredb.errors import ClusterChangedError as ClusterChangedError
+    from flaredb.errors import CodecError as CodecError
     from flaredb.errors import ConfigError as ConfigError
     from flaredb.errors import ConflictError as ConflictError
     from flaredb.errors import ConnectionError as ConnectionError
+    from flaredb.errors import ConversionWarning as ConversionWarning
+    from flaredb.errors import DeadlockError as DeadlockError
     from flaredb.errors import DiskFullError as DiskFullError
     from flaredb.errors import FlareDBError as FlareDBError
+    from flaredb.errors import ForkError as ForkError
+    from flaredb.errors import GreenThreadsError as GreenThreadsError
+    from flaredb.errors import IndexNotReadyError as IndexNotReadyError
+    from flaredb.errors import KeyExistsError as KeyExistsError
+    from flaredb.errors import KeyTooLargeError as KeyTooLargeError
     from flaredb.errors import LimitError as LimitError
+    from flaredb.errors import LockTimeoutError as LockTimeoutError
+    from flaredb.errors import NotSupportedError as NotSupportedError
+    from flaredb.errors import PartialWriteError as PartialWriteError
     from flaredb.errors import RequestRefusedError as RequestRefusedError
+    from flaredb.errors import SelfConflictWarning as SelfConflictWarning
+    from flaredb.errors import SnapshotTooOldError as SnapshotTooOldError
+    from flaredb.errors import TableError as TableError
+    from flaredb.errors import TableWarning as TableWarning
     from flaredb.errors import TimeoutError as TimeoutError
+    from flaredb.errors import TransactionError as TransactionError
+    from flaredb.errors import TransactionTooLargeError as TransactionTooLargeError
+    from flaredb.errors import TtlNotEnabledError as TtlNotEnabledError
     from flaredb.errors import UndeterminedError as UndeterminedError
+    from flaredb.errors import UniqueError as UniqueError
+    from flaredb.errors import ValueTooLargeError as ValueTooLargeError
+    from flaredb.errors import WatchLostError as WatchLostError
+    from flaredb.errors import WrongLoopError as WrongLoopError
+    from flaredb.testing import MemoryDatabase as MemoryDatabase
 
 __version__ = "0.5.0"
 
@@ -85,23 +114,52 @@ _HOMES = {
     "Progress": "flaredb.client.tables.results",
     "TableCheck": "flaredb.client.tables.results",
     "SwapResult": "flaredb.client.core.results",
+    "IndexWrites": "flaredb.client.tables.sync_deletes",
+    "TypedWatch": "flaredb.client.views.sync_watch",
+    "TypedEvent": "flaredb.client.views.events",
+    "TypedCommitted": "flaredb.client.views.events",
+    "Codec": "flaredb.codecs",
+    "MemoryDatabase": "flaredb.testing",
     "BusyError": "flaredb.errors",
     "ClientError": "flaredb.errors",
     "ClosedError": "flaredb.errors",
+    "ClusterChangedError": "flaredb.errors",
+    "CodecError": "flaredb.errors",
     "ConfigError": "flaredb.errors",
     "ConflictError": "flaredb.errors",
     "ConnectionError": "flaredb.errors",
+    "ConversionWarning": "flaredb.errors",
+    "DeadlockError": "flaredb.errors",
     "DiskFullError": "flaredb.errors",
     "FlareDBError": "flaredb.errors",
+    "ForkError": "flaredb.errors",
+    "GreenThreadsError": "flaredb.errors",
+    "IndexNotReadyError": "flaredb.errors",
+    "KeyExistsError": "flaredb.errors",
+    "KeyTooLargeError": "flaredb.errors",
     "LimitError": "flaredb.errors",
+    "LockTimeoutError": "flaredb.errors",
+    "NotSupportedError": "flaredb.errors",
+    "PartialWriteError": "flaredb.errors",
     "RequestRefusedError": "flaredb.errors",
+    "SelfConflictWarning": "flaredb.errors",
+    "SnapshotTooOldError": "flaredb.errors",
+    "TableError": "flaredb.errors",
+    "TableWarning": "flaredb.errors",
     "TimeoutError": "flaredb.errors",
+    "TransactionError": "flaredb.errors",
+    "TransactionTooLargeError": "flaredb.errors",
+    "TtlNotEnabledError": "flaredb.errors",
     "UndeterminedError": "flaredb.errors",
+    "UniqueError": "flaredb.errors",
+    "ValueTooLargeError": "flaredb.errors",
+    "WatchLostError": "flaredb.errors",
+    "WrongLoopError": "flaredb.errors",
 }
 _MODULES = ("aio", "codecs", "errors", "recipes", "testing", "tuples")
 
 
-def __getattr__(name: str) -> Any:
+def _load(name: str) -> Any:
     if name in _MODULES:
         return importlib.import_module(f"flaredb.{name}")
     home = _HOMES.get(name)
@@ -111,6 +169,10 @@ def __getattr__(name: str) -> Any:
     if name != "open":  # "import *" takes what is kept here, and would hide the built-in one
         globals()[name] = value
     return value
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = _load
 
 
 def __dir__() -> list[str]:

@@ -9,18 +9,21 @@ if TYPE_CHECKING:
     from flaredb.client.aio_typed import TypedDatabase
     from flaredb.client.database.aio_database import Database
     from flaredb.client.database.aio_opening import open as open
+    from flaredb.client.tables.aio_deletes import IndexWrites
     from flaredb.client.tables.aio_reads import Index, TableReads
     from flaredb.client.tables.aio_table import Table
     from flaredb.client.tables.aio_writes import TableWrites
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction
     from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
     from flaredb.client.views.aio_view import View
+    from flaredb.client.views.aio_watch import TypedWatch
 
 # Without open: "import *" would hide the built-in one from programs that do it.
 __all__ = [
     "Client",
     "Database",
     "Index",
+    "IndexWrites",
     "Snapshot",
     "Table",
     "TableReads",
@@ -29,6 +32,7 @@ __all__ = [
     "TypedDatabase",
     "TypedSnapshot",
     "TypedTransaction",
+    "TypedWatch",
     "View",
     "connect",
 ]
@@ -39,17 +43,21 @@ _HOMES = {
     "Snapshot": "flaredb.client.txn.aio_transaction",
     "Table": "flaredb.client.tables.aio_table",
     "Index": "flaredb.client.tables.aio_reads",
+    "IndexWrites": "flaredb.client.tables.aio_deletes",
     "TableReads": "flaredb.client.tables.aio_reads",
     "TableWrites": "flaredb.client.tables.aio_writes",
     "Transaction": "flaredb.client.txn.aio_transaction",
     "TypedDatabase": "flaredb.client.aio_typed",
     "TypedSnapshot": "flaredb.client.views.aio_transaction",
     "TypedTransaction": "flaredb.client.views.aio_transaction",
+    "TypedWatch": "flaredb.client.views.aio_watch",
     "View": "flaredb.client.views.aio_view",
 }
 
 
-def __getattr__(name: str) -> Any:
-    if name in _HOMES:
-        return getattr(importlib.import_module(_HOMES[name]), name)
-    raise AttributeError(f"module 'flaredb.aio' has no attribute {name!r}")
+if not TYPE_CHECKING:  # or type checkers would accept any name
+
+    def __getattr__(name: str) -> Any:
+        if name in _HOMES:
+            return getattr(importlib.import_module(_HOMES[name]), name)
+        raise AttributeError(f"module 'flaredb.aio' has no attribute {name!r}")

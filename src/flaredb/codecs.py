@@ -6,24 +6,20 @@ A codec turns keys and values into bytes and back. None of them runs code from t
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
-from json import JSONEncoder
 from typing import Any, Generic, Literal, TypeVar, cast, overload
 
 import msgspec
 
-from flaredb.ordering import encode_msgpack, ordered
 from flaredb.tuples import Key, pack, unpack
+from flaredb.values.comparing import check_same
+from flaredb.values.formats import decoder, encode_json, encode_msgpack
 
 K = TypeVar("K")
 V = TypeVar("V")
 
 Name = Literal["utf-8", "json", "msgpack"]
-
-_FINITE = JSONEncoder(allow_nan=False, skipkeys=True, check_circular=False, default=bool)
-"""Raises ValueError for infinity and NaN, at any depth."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +35,8 @@ class Codec(Generic[K, V]):
     decode_key: Callable[[bytes], K]
     encode_value: Callable[[V], bytes]
     decode_value: Callable[[bytes], V]
+    check_value: Callable[[V, V], object] | None = None
+    """Is given a value and what it reads back as, and raises to refuse the write."""
 
 
 def binary() -> Codec[bytes, bytes]:
@@ -52,18 +50,19 @@ def text() -> Codec[str, str]:
 
 
 def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
-    """Keys are str; values are ``kind``, as JSON: a dataclass, a TypedDict, list[int] ...; by default anything in JSON.
+    """Keys are str; values are ``kind``, as JSON: a dataclass, a Pydantic model, list[int] ...; by default any JSON.
 
-    A value that does not fit ``kind`` is an error when it is written or read. JSON has no infinity and no NaN. It
-    stores a dict's integer keys as text, so ``kind`` must declare them, as in dict[int, str].
+    A value that does not fit ``kind`` is an error when it is written or read, and so is writing one that would read
+    back with other content or as another class. JSON has no infinity and no NaN. It stores a dict's integer keys as
+    text, so ``kind`` must declare them, as in dict[int, str].
     """
-    decode = msgspec.json.Decoder(_any(kind)).decode
-    return _typed(partial(_encode_json, decode), decode)
+    decode = decoder(msgspec.json, kind)
+    return _typed(kind, partial(encode_json, decode), decode)
 
 
 def msgpack(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     """Like json, but as MessagePack: smaller, and it holds bytes, datetimes and integer keys without a ``kind``."""
-    return _typed(encode_msgpack, msgspec.msgpack.Decoder(_any(kind)).decode)
+    return _typed(kind, encode_msgpack, decoder(msgspec.msgpack, kind))
 
 
 @overload
@@ -79,8 +78,8 @@ def tuple_keys(values: Name | Codec[Any, Any] | None = None) -> Codec[Key, Any]:
 
     A prefix matches whole parts: ("a",) matches ("a",) and ("a", 1), but not ("ab",).
     """
-    codec = binary() if values is None else codec_of(values)
-    return Codec(pack, unpack, codec.encode_value, codec.decode_value)
+    codec: Codec[Any, Any] = binary() if values is None else codec_of(values)
+    return replace(codec, encode_key=pack, decode_key=unpack)
 
 
 def codec_of(codec: Name | Codec[Any, Any]) -> Codec[Any, Any]:
@@ -93,43 +92,8 @@ def codec_of(codec: Name | Codec[Any, Any]) -> Codec[Any, Any]:
     return named[codec]()
 
 
-def _any(kind: Any) -> Any:
-    return Any if kind is object else kind
-
-
-def _typed(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Codec[str, Any]:
-    return Codec(_encode_text, bytes.decode, encode, decode)
-
-
-def _encode_json(decode: Callable[[bytes], Any], given: Any) -> bytes:
-    try:
-        data = msgspec.json.encode(given, order="deterministic")
-    except TypeError:
-        data = b""
-    if not data:
-        data = msgspec.json.encode(ordered(given))
-        with suppress(msgspec.ValidationError):  # the view reports that
-            if _count_number_keys(_plain(decode(data))) < _count_number_keys(_plain(given)):
-                raise TypeError(
-                    "JSON would give the number keys of a dict back as text: declare them in the codec's type, as in "
-                    "codecs.json(dict[int, str]), or use msgpack"
-                )
-    if b"null" in data:  # which is also what msgspec writes for a float that is not finite
-        try:
-            _FINITE.encode(_plain(given))
-        except ValueError:
-            raise ValueError("JSON cannot hold infinity or NaN: write None in its place, or use msgpack") from None
-    return data
-
-
-def _plain(given: Any) -> Any:
-    return msgspec.to_builtins(given, builtin_types=[bytes], enc_hook=repr)
-
-
-def _count_number_keys(plain: Any) -> int:
-    if isinstance(plain, dict):
-        return sum(isinstance(key, int | float) + _count_number_keys(value) for key, value in plain.items())
-    return sum(map(_count_number_keys, plain)) if isinstance(plain, list | tuple) else 0
+def _typed(kind: Any, encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Codec[str, Any]:
+    return Codec(_encode_text, bytes.decode, encode, decode, None if kind in (object, Any) else check_same)
 
 
 def _encode_text(given: str) -> bytes:

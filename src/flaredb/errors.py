@@ -23,6 +23,7 @@ from flaredb.client.core.errors import (
     SelfConflictWarning,
     SnapshotTooOldError,
     TableError,
+    TableWarning,
     TimeoutError,
     TransactionError,
     TransactionTooLargeError,
@@ -34,6 +35,7 @@ from flaredb.client.core.errors import (
     WrongLoopError,
 )
 from flaredb.model.errors import ConfigError, FlareDBError
+from flaredb.values.errors import ConversionWarning
 
 __all__ = [
     "BusyError",
@@ -44,6 +46,7 @@ __all__ = [
     "ConfigError",
     "ConflictError",
     "ConnectionError",
+    "ConversionWarning",
     "DeadlockError",
     "DiskFullError",
     "FlareDBError",
@@ -60,6 +63,7 @@ __all__ = [
     "SelfConflictWarning",
     "SnapshotTooOldError",
     "TableError",
+    "TableWarning",
     "TimeoutError",
     "TransactionError",
     "TransactionTooLargeError",

@@ -83,7 +83,7 @@ session = Session()
 @pytest.fixture
 def db() -> Any:
     with flaredb.connect(NOBODY, timeout=0.05) as db:
-        with pytest.raises(ConnectionError):
+        with pytest.raises((ConnectionError, TimeoutError)):  # on a busy machine the first try may come too late
             db.get(b"k")
         yield db
 

@@ -200,7 +200,13 @@ def test_a_prewritten_lock_of_a_live_client_is_pushed():
 
 @pytest.mark.parametrize("seed", range(6))
 def test_a_snapshot_and_its_watch_equal_every_later_snapshot(seed, monkeypatch):
-    for name, small in (("ENTRIES_MAX", 8), ("SCAN_ROWS", 4), ("READ_ENTRIES", 3)):
+    for name, small in (
+        ("ENTRIES_MAX", 8),
+        ("FILL_ENTRIES", 2),
+        ("PAGE_ROWS", 4),
+        ("NARROW_ROWS", 99 * (seed % 2)),
+        ("READ_ENTRIES", 3),
+    ):
         monkeypatch.setattr(feed, name, small)
     rng, now = random.Random(seed), [1e9]
     db = MemoryDatabase(MemoryStore(lambda: now[0]))

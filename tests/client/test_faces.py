@@ -155,7 +155,7 @@ def test_one_loop_per_asyncio_client() -> None:
             await db.get(b"k")
 
     async def call_elsewhere() -> None:
-        with pytest.raises(WrongLoopError, match="one client per loop"):
+        with pytest.raises(WrongLoopError, match="one per loop"):
             await db.get(b"k")
 
     async def end() -> None:

@@ -83,12 +83,12 @@ def test_a_batch_whose_answer_would_be_too_large_is_cut() -> None:
 def test_a_page_whose_rows_are_too_large_is_asked_for_again_with_fewer() -> None:
     script = Script(route(region(7)))
     cursor = Cursor(0, b"", b"", None)
-    step = script.start(next_page(script.core, cursor, 6_000))
+    step = script.start(next_page(script.core, cursor, script.core.deadline(5)))
     assert isinstance(step.command, Scan)
     assert step.command.limit == FIRST_PAGE_ROWS
     step = script.say(TOO_LARGE)
     assert (step.command.start, step.command.limit) == (b"", 4)
     rows = [(b"%d" % number, bytes(5 * MIB)) for number in range(4)]
     assert script.say(rows) == ("done", rows)
-    step = script.start(next_page(script.core, cursor, 6_000))
+    step = script.start(next_page(script.core, cursor, script.core.deadline(5)))
     assert (step.command.start, step.command.limit) == (b"3\0", 1)

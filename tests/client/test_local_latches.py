@@ -42,7 +42,7 @@ class Client(TimedDriver):
 
     def policy(self):
         policy = RetryPolicy()
-        policy.start(self.txn_core, self.script.now_ms + 10_000)
+        policy.start(self.txn_core, self.txn_core.deadline(10))
         return policy
 
     def increment(self, *keys, repeats=None, timeout=10, pessimistic=False):

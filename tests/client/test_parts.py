@@ -99,7 +99,7 @@ def test_reads_in_parts_have_no_effect_to_tell_of() -> None:
     script = Script(route(LEFT), route(RIGHT))
     calls = Operations(script.core)
     for plan, answer in (
-        (calls.checksum(None, None, None, None), ChecksumResult(1, 1, 1)),
+        (calls.checksum(None, None, None, 10), ChecksumResult(1, 1, 1)),
         (calls.get_many(list(PAIRS), None, None), []),
     ):
         with pytest.raises(TimeoutError) as caught:

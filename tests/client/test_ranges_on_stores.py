@@ -10,12 +10,13 @@ from itertools import count
 import pytest
 
 import flaredb
-from flaredb.client.core.txn import protocol
+from flaredb.client.core.txn import protocol, reads
 from flaredb.client.core.txn.locks import status_of
 from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import Op
+from flaredb.txn.reads import COUNT_ROWS
 from tests.client.test_journey import split
 from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
@@ -174,10 +175,20 @@ def test_a_reader_before_each_try_of_a_commit_does_not_starve_it(db, monkeypatch
         tries.append((yield from true(core, job)))
         assert len(tries) < 10
         lock = LockInfo(job.primary, job.primary, job.attempt.start_ts, 1, 1, Op.DELETE)
-        yield from status_of(core, lock, (yield from core.timestamp(job.deadline_ms)), job.deadline_ms)
+        yield from status_of(core, lock, (yield from core.timestamp(job.deadline.ms)), job.deadline.ms)
         return tries[-1]
 
     monkeypatch.setattr(protocol, "_commit_timestamp", read_meanwhile)
     delete(db)
     assert len(tries) >= 2
     assert not db.count()
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_scan_goes_on_where_the_store_has_stopped(db, reverse, monkeypatch):
+    stops, advance = [], reads.advance
+    monkeypatch.setattr(reads, "advance", lambda *given: stops.append(given[3]) or advance(*given))
+    with db.snapshot() as before:
+        db.put_many({b"2/100/%05d" % number: b"" for number in range(COUNT_ROWS + 2_000)})
+        assert list(before.scan(keys_only=True, reverse=reverse)) == sorted(KEYS, reverse=reverse)
+    assert any(stops)

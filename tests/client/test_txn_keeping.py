@@ -11,7 +11,14 @@ from flaredb.errors import ClosedError, RequestRefusedError, SnapshotTooOldError
 from flaredb.model.outcomes import Cause, NotSent, Rejected
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.gc import BARRIERS_MAX
-from flaredb.pd.cluster.messages import AdvanceTxnSafePoint, GetGcState, PdError, TakeTimestamps, UpdateServiceSafePoint
+from flaredb.pd.cluster.messages import (
+    AdvanceTxnSafePoint,
+    EndGcBarrier,
+    GetGcState,
+    PdError,
+    TakeTimestamps,
+    UpdateServiceSafePoint,
+)
 from flaredb.txn.answers import HeartBeatAnswer
 from tests.client.driving import TimedDriver, region, route
 from tests.pd.helpers import Driver
@@ -150,12 +157,13 @@ def test_a_snapshot_of_the_past_that_is_too_old_leaves_the_barrier_to_the_others
 def test_a_snapshot_of_the_past_ends_if_its_barrier_has_lapsed():
     rig = Rig()
     snapshot = rig.open(rig.timestamp())
+    snapshot.txn.is_snapshot = True
     rig.is_cut_off = True
     rig.idle(VERSIONS_TTL_S + 1)
     rig.collect()
     rig.is_cut_off = False
     rig.idle(7)
-    with pytest.raises(ClosedError, match="too old"):
+    with pytest.raises(ClosedError, match=r"this snapshot is too old.* or an operator has ended its hold"):
         rig.run(snapshot.get(b"k")).result(0)
 
 
@@ -220,3 +228,31 @@ def test_a_driver_that_has_closed_leaves_the_transactions_to_the_next():
     rig.pass_time(TICK_MS)
     assert list(rig.txns.kept) == [snapshot.txn.id]
     assert not rig.txns.is_keeping
+
+
+@pytest.mark.parametrize("is_past", [False, True])
+def test_an_ended_barrier_stays_so_and_younger_snapshots_are_still_protected(is_past):
+    rig = Rig()
+    forgotten = [rig.open(rig.timestamp() if is_past else None)]
+    rig.idle(5)
+    forgotten.append(rig.open())
+    rig.idle(610)
+    young = rig.open()
+    rig.idle(2)
+    assert rig.pd.ask(EndGcBarrier(rig.txns.barrier.name.encode()))
+    rig.pd = rig.pd.restart(power_cut=True)
+    rig.idle(15)
+    assert rig.barriers() == [young.txn.start_ts - 1] == [rig.collect()]
+
+
+def test_the_barrier_says_what_it_is_for(monkeypatch):
+    rig, said = Rig(), []
+    monkeypatch.setattr(rig, "claim", lambda step: said.append(step.purpose) or 0)
+    watch = watch_barrier.WatchBarrier(rig.txns)
+    rig.run(watch.hold(rig.timestamp(), is_old=True)).result(0)
+    snapshot, txn = rig.open(), rig.open()
+    snapshot.txn.is_snapshot, txn.txn.is_snapshot = True, False
+    for end in (watch.release, snapshot.txn.abandon, txn.txn.abandon):
+        rig.idle(7)
+        end()
+    assert list(dict.fromkeys(said)) == ["a watch", "a snapshot", "a transaction"]

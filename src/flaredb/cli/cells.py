@@ -33,6 +33,11 @@ class Guard:
             return True
         return False
 
+    def summary(self) -> str:
+        """What to tell the user if there were formulas."""
+        text = f"escaped {self.formulas:,} of the cells, which a spreadsheet would run as formulas"
+        return f"{text}; import reverses that, and other programs need --keep-formulas"
+
 
 def literal(raw: bytes) -> str:
     """A bytes literal that is not active."""

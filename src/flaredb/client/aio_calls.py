@@ -59,7 +59,8 @@ class AsyncCalls(AsyncBegin, AsyncWrites, Viewing):
     ) -> RangeChecksum:
         """Checksum, number and size of the rows in [start, end) or with a prefix, in column family default.
 
-        The stores compute it. FlareDB needs about 100 us per row, so give large ranges a longer ``timeout``.
+        The stores compute it. Without ``timeout`` it goes on for as long as it makes progress, and fetches the keys to
+        divide the work. With one it is faster, because each region gets a single request.
         """
         return await self._run(self._operations.checksum(start, end, prefix, timeout), timeout)
 

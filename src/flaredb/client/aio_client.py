@@ -129,8 +129,8 @@ class Client(AsyncCalls):
             driver = self._driver = Driver(self._core, asyncio.get_running_loop())
         elif driver.loop is not asyncio.get_running_loop():
             raise WrongLoopError(
-                "this client has its connections on another event loop; make one client per loop (per asyncio.run), "
-                "or use flaredb.Client, which works anywhere"
+                "this client has its connections on another event loop; open one per loop (per asyncio.run), or use "
+                "the synchronous one, which works anywhere: flaredb.open, or flaredb.connect for raw data"
             )
         return driver
 

@@ -76,6 +76,7 @@ class AsyncReads:
         """The number of keys in [start, end) or with a prefix, by default of all.
 
         In a database, the stores do the counting. On raw data and on TiKV, the client has to fetch the keys.
+        Without ``timeout`` it goes on for as long as it makes progress.
         """
         return await self._run(self._operations.count(start, end, prefix, cf, timeout), timeout)
 
@@ -132,7 +133,7 @@ class AsyncReads:
 
         Rows are fetched lazily in pages, the next page while you use the current one. Splits and moves of regions do
         not disturb a scan. If ``end`` is None or b"", there is no upper bound. ``reverse`` returns the same rows in
-        descending order. ``timeout`` applies to each page.
+        descending order. ``timeout`` applies to each page; without it, a page may take as long as it makes progress.
 
         On raw data, pages are read at different moments. Otherwise all rows come from one snapshot, however long the
         scan takes. In a transaction, the scan sees only those of its writes that had finished before this call.

@@ -23,6 +23,10 @@ class AsyncScan(AsyncIterator[Any]):
         self._rows: list[Any] = []
         """The rest of the current page in reverse, so that pop() returns the next row."""
 
+    def __del__(self) -> None:
+        if hasattr(self, "_cursor"):
+            self._cursor.is_dropped = True
+
     def __aiter__(self) -> AsyncScan:
         return self
 

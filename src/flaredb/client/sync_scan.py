@@ -23,6 +23,10 @@ class SyncScan(Iterator[Any]):
         self._rows: list[Any] = []
         """The rest of the current page in reverse, so that pop() returns the next row."""
 
+    def __del__(self) -> None:
+        if hasattr(self, "_cursor"):
+            self._cursor.is_dropped = True
+
     def __iter__(self) -> SyncScan:
         return self
 

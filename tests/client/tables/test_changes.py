@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass, field, make_dataclass, replace
+from decimal import Decimal
+from functools import partial
 
 import pytest
 
@@ -14,6 +16,7 @@ from flaredb.errors import (
     IndexNotReadyError,
     KeyExistsError,
     TableError,
+    TableWarning,
     UniqueError,
 )
 from flaredb.testing import MemoryDatabase
@@ -21,6 +24,7 @@ from flaredb.tuples import pack
 from tests.client.tables.issues import Issue, declare, issue, numbers
 from tests.client.tables.test_tables import MODES
 from tests.marks import conflicts_with_itself
+from tests.patience import HANG_S
 
 BY_STATE = {"by_state": ("project", "state")}
 SLUG = {"slug": flaredb.Unique("slug")}
@@ -224,7 +228,7 @@ def test_a_rewrite_goes_on_after_an_interruption_and_changes_each_row_once(db, o
 
 @conflicts_with_itself
 def test_two_programs_share_a_rewrite(db, old):
-    others = [lambda: declare(db).rewrite("vote", vote, batch=1)]
+    others = [lambda: declare(db, {}).rewrite("vote", vote, batch=1)]
 
     def meeting_the_other(found):
         if found.number == 3 and others:
@@ -241,7 +245,7 @@ def test_a_program_leaves_a_job_to_another_for_as_long_as_that_advances_it(db, o
 
     def other_goes_on(report):
         if report.rows < 4:
-            one_batch(declare(db).rewrite, "vote", vote, batch=1)
+            one_batch(declare(db, {}).rewrite, "vote", vote, batch=1)
 
     old.rewrite("vote", lambda found: own.append(found.number) or vote(found), batch=1, progress=other_goes_on)
     assert own == [0, 4, 5]
@@ -268,49 +272,107 @@ def test_a_rewrite_from_an_old_class_renames_a_field(db):
     new.put(after("web", 2, ["c"]))
     with pytest.raises(CodecError, match=r"row \('web', 1\) of table 'issues' is not a valid After"):
         new.get(("web", 1))
-    new.rewrite("words", lambda found: after(found.project, found.number, found.title.split()), old=before)
+    assert new.rewrite("words", lambda it: after(it.project, it.number, it.title.split()), old=before) == 1
     assert [found.words for found in new.scan()] == [["a", "b"], ["c"]]
     assert b"title" not in db[pack(("table", "issues", "row", "web", 1))]
 
 
-def test_a_rewrite_from_an_old_class_keeps_what_newer_programs_have_written(db):
+def test_a_rewrite_from_an_old_class_keeps_newer_values_of_fields_that_it_leaves_to_their_default(db):
     before = make_dataclass("Before", [("name", str, "")], bases=(Short,))
     after = make_dataclass("After", [("title", str, ""), ("votes", int, 0)], bases=(Short,))
-    declare(db, {}, before).put_many(before("web", number, "old") for number in range(3))
+    declare(db, {}, before).put_many(before("web", number, "old") for number in range(2))
     new = declare(db, {}, after)
-    new.update(("web", 1), lambda found: replace(found, votes=7))  # this stores the default title
-    new.put_many([after("web", 2, "edited"), after("web", 3, "added")])
+    new.put_many([after("web", 1, "old", 7), after("web", 2, "added")])
     new.rewrite("title", lambda found: after(found.project, found.number, found.name), old=before)
-    assert [(found.title, found.votes) for found in new.scan()] == [("old", 0), ("old", 7), ("edited", 0), ("added", 0)]
+    assert [(found.title, found.votes) for found in new.scan()] == [("old", 0), ("old", 7), ("added", 0)]
 
 
-def test_a_rewrite_does_not_choose_between_an_old_value_and_one_that_a_factory_may_have_made(db):
-    before = make_dataclass("Before", [("name", str)], bases=(Short,))
-    title = ("title", str, field(default_factory=lambda: "made up"))
-    after = make_dataclass("After", [title], bases=(Short,))
-    declare(db, {}, before).put(before("web", 1, "old"))
+OWNER, NEWER_OWNER = (make_dataclass("Owner", [(name, str, "")]) for name in ("name", "login"))
+UNCLEAR = {  # the fields before and after, their values in an old and in a new row, and the conversion
+    "unit": (("price", float), ("price", int), 19.99, 1999, lambda price: round(price * 100)),
+    "type": (("price", int), ("price", Decimal), 1999, Decimal(1999), lambda price: Decimal(price) / 100),
+    "default or value": (("mails", bool, False), ("news", bool, False), True, False, bool),
+    "required": (("name", str), ("title", str), "old", "edited", str),
+    "factory": (("name", str), ("title", str, field(default_factory=lambda: "?")), "old", "?", str),
+    "nested": (("owner", OWNER), ("owner", NEWER_OWNER), OWNER("a"), NEWER_OWNER("b"), lambda it: NEWER_OWNER(it.name)),
+}
+
+
+@pytest.mark.parametrize("case", UNCLEAR)
+def test_a_rewrite_from_an_old_class_changes_nothing_if_the_form_of_a_row_is_unclear(db, case):
+    *fields, old_value, new_value, convert = UNCLEAR[case]
+    before, after = (make_dataclass("Kind", [each], bases=(Short,)) for each in fields)
+    declare(db, {}, before).put_many(before("web", number, old_value) for number in range(3))
     new = declare(db, {}, after)
-    new.update(("web", 1), lambda found: found)
+    new.put(after("web", 2, new_value))
+    stored = list(db.scan())
 
-    def rename(found):
-        return after(found.project, found.number, found.name)
+    def rewrite():
+        return new.rewrite("it", lambda it: after("web", it.number, convert(value_of(it))), old=before, batch=1)
 
-    with pytest.raises(CodecError, match="give Before the field title"):
-        new.rewrite("title", rename, old=before)
-    new.rewrite("title", rename, old=make_dataclass("Both", [title], bases=(before,)))
-    assert new.get(("web", 1)).title == "old"
+    def value_of(record):
+        return getattr(record, fields[0][0])
+
+    with pytest.raises(CodecError, match=r"row \('web', 2\) .* declare version=2 and an upgrade"):
+        rewrite()
+    assert list(db.scan()) == stored
+    new.delete(("web", 2))
+    assert rewrite() == 2
+    assert list(new.scan()) == [after("web", number, convert(old_value)) for number in range(2)]
 
 
-def test_a_rewrite_keeps_a_newer_required_field_and_does_not_overwrite_one_of_a_nested_object(db):
-    owner, newer = (make_dataclass("Owner", [(name, str, "")]) for name in ("name", "login"))
-    before = make_dataclass("Before", [("name", str), ("owner", owner)], bases=(Short,))
-    after = make_dataclass("After", [("title", str), ("owner", newer)], bases=(Short,))
-    declare(db, {}, before).put_many(before("web", number, "old", owner("ann")) for number in (1, 2))
+def test_a_rewrite_does_not_skip_the_rows_that_its_old_class_refuses(db):
+    before, strict = (make_dataclass("Before", [("name", kind)], bases=(Short,)) for kind in (str | None, str))
+    after = make_dataclass("After", [("title", str, "")], bases=(Short,))
+    declare(db, {}, before).put_many([before("web", 1, "a"), before("web", 2, None)])
     new = declare(db, {}, after)
-    new.put_many([after("web", 1, "edited", newer("ann")), after("web", 2, "old", newer("bob"))])
-    with pytest.raises(CodecError, match=r"give Before the field owner\.login"):
-        new.rewrite("names", lambda it: after("web", it.number, it.name, newer(it.owner.name)), old=before, batch=1)
-    assert [(found.title, found.owner.login) for found in new.scan()] == [("edited", "ann"), ("old", "bob")]
+    with pytest.raises(CodecError, match="correct the old class"):
+        new.rewrite("title", lambda it: after("web", it.number, str(it.name)), old=strict)
+    assert new.rewrite("title", lambda it: after("web", it.number, str(it.name)), old=before) == 2
+    assert [found.title for found in new.scan()] == ["a", "None"]
+
+
+@pytest.mark.parametrize("move", [lambda n: n + 1, lambda n: n + 7, lambda n: 29 - n, lambda n: n * 7 % 30])
+def test_a_rewrite_moves_rows_to_keys_that_later_rows_give_up(db, move):
+    issues = declare(db)
+    issues.put_many(map(issue, range(30)))
+    assert issues.rewrite("move", lambda found: replace(found, number=move(found.number)), batch=4) == 30
+    assert {found.slug: found.number for found in issues.scan()} == {f"s{n}": move(n) for n in range(30)}
+    assert issues.check()
+    assert db.count(prefix=pack(("table", "issues", "moved"))) == 0
+
+
+def test_a_rewrite_refuses_to_move_too_many_rows_at_once_and_two_rows_to_one_key(db, old, monkeypatch):
+    with pytest.raises(KeyExistsError, match="already has a row"):
+        old.rewrite("collide", lambda found: replace(found, number=found.number or 5), batch=1)
+    monkeypatch.setattr("flaredb.client.tables.sync_jobs.MOVED_ROWS_MAX", 2)
+    with pytest.raises(KeyExistsError, match="move them to unused keys first"):
+        old.rewrite("move", lambda found: replace(found, number=found.number + 1), batch=1)
+    assert list(old.scan()) == list(map(issue, range(6)))
+
+
+@pytest.mark.parametrize("is_refilled", [False, True])
+def test_a_job_ends_when_its_table_is_dropped(db, old, is_refilled):
+    def drop(_progress):
+        old.drop()
+        if is_refilled:
+            old.put_many(map(issue, range(6)))
+
+    for job in (partial(old.rewrite, "vote", vote), declare(db, BY_STATE).build_indexes):
+        old.put_many(map(issue, range(6)))
+        with pytest.raises(TableError, match="was dropped"):
+            job(batch=2, progress=drop)
+        assert list(old.scan()) == list(map(issue, range(6 * is_refilled)))
+        assert db.count() == 7 * is_refilled
+
+
+def test_a_write_cannot_commit_into_a_table_that_was_created_again(db, old):
+    txn = db.transaction(isolation="snapshot")
+    old.within(txn).put(issue(20))
+    old.drop()
+    old.put(issue(1))
+    with pytest.raises(ConflictError):
+        txn.commit()
 
 
 def test_rows_that_outlive_the_definition_are_indexed_before_an_index_is_used(db):
@@ -320,7 +382,8 @@ def test_rows_that_outlive_the_definition_are_indexed_before_an_index_is_used(db
     with db.transaction(isolation="snapshot") as txn:
         txn.delete_range(prefix=tenant.prefix)
         issues.put(issue(2))
-    issues.put(issue(3))
+    with pytest.warns(TableWarning):
+        issues.put(issue(3))
     with pytest.raises(IndexNotReadyError):
         issues.index("slug").get("s2")
     issues.build_indexes()
@@ -344,3 +407,53 @@ def test_a_check_names_what_is_wrong(db):
         "the entry ('web', 'open', 'web', 1) for row ('web', 1) expires at another time than the row",
         "the entry ('web', 'open', 'web', 2) for row ('web', 2) is stray",
     ]
+
+
+def test_a_rewrite_locks_out_earlier_versions_before_it_looks_for_rows(db, old):
+    def meeting_an_old_writer(found):
+        if found.number == 0:
+            with suppress(TableError):
+                old.put(issue(9))
+        return found
+
+    declared = partial(db.table, "issues", Issue, key=("project", "number"), version=2)
+    declared(upgrades={2: {"votes": lambda _row: 1}}).rewrite("version-2", meeting_an_old_writer)
+    assert {found.votes for found in declared().scan()} == {1}
+
+
+def test_a_delete_in_batches_spares_a_table_that_was_created_again(db, old, monkeypatch):
+    run = db.run_transaction
+
+    def after_a_new_table(*arguments, **options):
+        monkeypatch.undo()
+        old.drop()
+        old.put(issue(1))
+        return run(*arguments, **options)
+
+    monkeypatch.setattr(db, "run_transaction", after_a_new_table)
+    with pytest.raises(TableError, match="dropped during the delete"):
+        old.delete_range("web", in_batches=True)
+    assert numbers(old.scan()) == [1]
+
+
+@conflicts_with_itself
+def test_a_single_write_is_retried_if_another_adds_fields_to_the_definition(db, old):
+    newer = declare(db, {}, make_dataclass("Newer", [("level", int, 0)], bases=(Issue,)))
+    others = [lambda: newer.update(("web", 1), vote)]
+
+    def meeting_the_other(found):
+        while others:
+            others.pop()()
+        return vote(found)
+
+    newer.update(("web", 0), meeting_the_other)
+    assert [found.votes for found in old.scan(limit=2)] == [1, 1]
+
+
+def test_check_and_drop_take_a_timeout(db, old):
+    for call in (old.check, old.drop):
+        with pytest.raises(ValueError, match="timeout"):
+            call(timeout=-1)
+    assert old.check(timeout=HANG_S).rows == 6
+    old.drop(timeout=HANG_S)
+    assert db.count() == 0

@@ -12,8 +12,9 @@ from uuid import UUID
 import pytest
 
 import flaredb
-from flaredb.errors import TableError, UniqueError
+from flaredb.errors import IndexNotReadyError, TableError, UniqueError
 from flaredb.tuples import pack
+from tests.client.tables.accounts import account, accounts
 from tests.client.tables.test_changes import one_batch
 
 STORED = Path(__file__).with_name("format-1.json")
@@ -66,10 +67,40 @@ def test_a_table_of_format_1_is_read_and_its_jobs_go_on(db):
         sales.insert(replace(SALES[1], id=99))
 
 
+def test_the_definition_learns_the_fields_from_the_first_write_that_stores_a_row(db):
+    db.put_many({bytes.fromhex(key): value.encode() for key, value in json.loads(STORED.read_text()).items()})
+    sales, name = db.table("sales", Sale, key="id"), pack(("table", "sales", "definition"))
+    before = db[name]
+    sales.delete(10)
+    assert db[name] == before
+    sales.put(SALES[1])
+    stored = json.loads(db[name])
+    assert (stored["format"], stored["fields"][1], stored["fields"][-1]) == (
+        1,
+        {"name": "token", "type": "uuid", "nullable": True, "required": True},
+        {"name": "tags", "type": "str", "each": True, "default": []},
+    )
+
+
+def test_a_table_of_format_2_is_read_and_its_upgrade_goes_on(db):
+    """Rows of three versions, and indexes that the last upgrade has reset. The file never changes."""
+    pairs = json.loads(STORED.with_name("format-2.json").read_text())
+    db.put_many({bytes.fromhex(key): value.encode() for key, value in pairs.items()})
+    table, expected = accounts(db, 3), [account(3, n, f"{n}@x", n) for n in range(4)]
+    assert list(table.scan()) == expected
+    with pytest.raises(TableError, match="has version 3"):
+        accounts(db, 2).get(0)
+    with pytest.raises(IndexNotReadyError):
+        table.insert(account(3, 9, "3@x", 0))
+    table.build_indexes()
+    assert [list(table.index(name).scan()) for name in ("email", "money")] == [expected] * 2
+    assert table.check()
+
+
 def test_a_later_format_is_refused(db):
     fill(db)
-    db.put(pack(("table", "sales", "definition")), b'{"format": 2}')
+    db.put(pack(("table", "sales", "definition")), b'{"format": 3}')
     sales = db.table("sales", Sale, key="id")
     for call in (lambda: sales.put(SALES[0]), lambda: sales.get(0), sales.check, lambda: sales.drop_index("all")):
-        with pytest.raises(TableError, match=r"format 2, .* upgrade the client"):
+        with pytest.raises(TableError, match=r"format 3, .* upgrade the client"):
             call()

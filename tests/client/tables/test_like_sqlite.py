@@ -220,6 +220,7 @@ class Library(RuleBasedStateMachine):
         return [Book(*row[:4], list(row[4])) for row in rows]
 
 
+@pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize("examples", [12, pytest.param(300, marks=pytest.mark.thorough)])
 def test_a_table_answers_as_sqlite_does(examples):
     run_state_machine_as_test(Library, settings=settings(max_examples=examples, stateful_step_count=40, deadline=None))

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 import flaredb
 from flaredb.client.tables.stored import Column, values_of
-from flaredb.errors import CodecError, UniqueError
+from flaredb.errors import CodecError, ConversionWarning, UniqueError
 from flaredb.tuples import pack
 
 NOON = datetime(2026, 1, 5, 12, tzinfo=UTC)
@@ -175,7 +175,8 @@ def test_a_record_is_refused_that_would_be_read_with_another_key_or_indexed_valu
     things = db.table("things", kind, key="id", indexes={"times": flaredb.Each("times")})
     with pytest.raises(CodecError, match="another value of times"):  # JSON has no seconds in an offset
         things.put(kind(UUID(int=1), [NOON.replace(tzinfo=timezone(timedelta(minutes=19, seconds=32)))]))
-    things.put(kind(str(UUID(int=1)), (NOON,)))
+    with pytest.warns(ConversionWarning, match="UUID in place of str"):
+        things.put(kind(str(UUID(int=1)), (NOON,)))
     assert things.get(UUID(int=1)) == kind(UUID(int=1), [NOON])
 
 
@@ -202,5 +203,6 @@ def test_an_earlier_field_that_a_validator_reads_does_not_undo_a_write(db):
     things.put(Named(id=1, title="new"))
     assert things.get(1).title == "new"
     strict = pydantic.create_model("Strict", __config__={"extra": "forbid"}, id=(int, ...), title=(str, ...))
-    db.table("things", strict, key="id").put(strict(id=1, title="newer"))
-    assert msgspec.json.decode(db[pack(("table", "things", "row", 1))]) == {"id": 1, "title": "newer", "other": 7}
+    with pytest.raises(CodecError, match="must keep fields that Strict refuses"):
+        db.table("things", strict, key="id").put(strict(id=1, title="newer"))
+    assert msgspec.json.decode(db[pack(("table", "things", "row", 1))]) == {"id": 1, "title": "new", "other": 7}

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 FAMILIES = ("default", "lock", "write")
 NO_FAMILIES = "the database has no column families: leave --cf out, or use --data raw"
 TXN_HELP = "the same as --data database / --data raw"
+_FAMILY_HELP = "column family of raw data  [default: default]"
 
 
 @dataclass(slots=True)
@@ -134,33 +135,38 @@ def data_command(
     is_bulk: bool = False,
     help: str = "",
     has_txn: bool = False,
-    creates: bool = False,
+    has_raw: bool = True,
+    creates: bool | str = False,
     command_class: type[click.Command] = CommonCommand,
 ) -> Callable[[DataCommand], click.Command]:
     """Decorator that makes a command of an async function.
 
     The function takes a Call and the command's own parameters and returns the exit status. Its ValueErrors, which mean
     invalid arguments, are shown as usage errors. ``has_txn``: its ``db`` is the database if the options choose
-    that. ``creates``: it makes a database directory that is missing. With a parameter ``dry_run`` that is
-    true, it opens no directory, and its ``db`` may be None.
+    that. ``has_raw``: it has --data and --cf. ``creates``: it makes a database directory that is missing, always or if
+    the parameter of this name is given. With a parameter ``dry_run`` that is true, it opens no directory, and its
+    ``db`` may be None.
     """
 
     def decorate(work: DataCommand) -> click.Command:
-        @data_option
-        @click.option("--timeout", "timeout_s", type=SECONDS, help="deadline of each call  [default: 5s]")
-        @click.option("--cf", type=click.Choice(FAMILIES), help="column family of raw data  [default: default]")
         @pass_session
         @functools.wraps(work)
         @naming_timeout_option()
         def run(
-            session: Session, /, timeout_s: float | None, cf: str | None, txn: bool | None = None, **parameters: Any
+            session: Session,
+            /,
+            timeout_s: float | None,
+            cf: str | None = None,
+            txn: bool | None = None,
+            **parameters: Any,
         ) -> int | None:
             uses_database, txn = session.uses_database, session.chosen_data(txn)
             caller: Caller = session.caller or OneCall(session.location)
             if caller.addresses != session.location:
                 raise click.UsageError(f"this shell stays with its cluster at {caller.addresses}: leave --pd out")
             is_dry = bool(parameters.get("dry_run")) and session.caller is None and is_directory(session.location)
-            if creates and not is_dry and is_directory(session.location):
+            may_create = parameters[creates] if isinstance(creates, str) else creates
+            if may_create and not is_dry and is_directory(session.location):
                 from flaredb.cli.directories import served
 
                 served(session.location, create=True)
@@ -190,6 +196,11 @@ def data_command(
                 raise click.UsageError(str(error)) from error
             return status
 
+        if has_raw:
+            run = click.option("--cf", type=click.Choice(FAMILIES), help=_FAMILY_HELP)(run)
+        run = click.option("--timeout", "timeout_s", type=SECONDS, help="deadline of each call  [default: 5s]")(run)
+        if has_raw:
+            run = data_option(run)
         if has_txn:
             run = click.option("--txn/--no-txn", default=None, help=TXN_HELP)(run)
         return click.command(name, cls=command_class, help=help or work.__doc__)(run)

@@ -22,7 +22,7 @@ COMMANDS: Places = {
     "count": (f"{_HERE}.read:count", "count the keys of a range"),
     "size": (f"{_HERE}.read:size", "estimate the keys and bytes of a range of a database"),
     "watch": (f"{_HERE}.watching:watch", "print the changes of a range as they happen"),
-    "check-table": (f"{_HERE}.table_check:check_table", "compare a table of a database with its indexes"),
+    "check-table": ("flaredb.cli.table.describe:check_table", "compare a table of a database with its indexes"),
     "import": (f"{_HERE}.importing:import_", "import a csv, tsv or jsonl file"),
     "export": (f"{_HERE}.exporting:export", "export a range to a csv or jsonl file"),
 }

@@ -52,6 +52,12 @@ class Reading:
     prefers_tabs: bool = False
     """The file's name says tsv, so tabs separate its columns unless most lines have none."""
 
+    key_source: str = "--key-column"
+    """What to check if no column has the key's name."""
+
+    on_layout: Callable[[Layout], None] | None = None
+    """Is called before the first row."""
+
     @property
     def quote(self) -> str | None:
         """The ``quotechar`` of the csv module."""
@@ -70,6 +76,12 @@ class Layout:
     """A space follows each delimiter, and is not part of the cell."""
 
 
+class Escaped(str):
+    """The text of a cell that is escaped in the file. An empty one is text, where an empty cell may mean None."""
+
+    __slots__ = ()
+
+
 def escaped(text: str) -> str:
     """A cell of a file of objects that stands for ``text``, and is neither a formula nor a heading."""
     return ESCAPED + printable(text)[1:].replace(";", r"\u003b")
@@ -79,7 +91,7 @@ def unescaped(cell: str) -> str:
     """The reverse of :func:`escaped`; other cells stay as they are."""
     if cell.startswith(ESCAPED):
         with contextlib.suppress(ValueError):
-            return str(json.loads(cell[len(ESCAPED) - 1 :]))
+            return Escaped(json.loads(cell[len(ESCAPED) - 1 :]))
     return cell
 
 
@@ -139,7 +151,7 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
     if reading.key_field is not None and all(tables.values()):
         line, row = max((rows[0] for rows in tables.values()), key=lambda first: len(first[1]))
         _check_decoded(line, row)
-        flags = "--key-column" if len(row) > 1 else "--key-column and --delimiter"
+        flags = reading.key_source + " and --delimiter" * (len(row) == 1)
         raise BadFile(line, f'there is no "{reading.key_field}", only {", ".join(row)[:200]}; check {flags}')
     if reading.key_field is not None:
         return Layout(named or ",", [], before)

@@ -40,6 +40,8 @@ def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, d
     csv.field_size_limit(LINE_BYTES_MAX)
     head, rest = _split_head(iter(lines))
     layout = find_layout([_masked(line[:HEAD_BYTES].decode(errors="surrogateescape")) for line in head], reading)
+    if reading.on_layout is not None:
+        reading.on_layout(layout)
     may_be_exported = bool(head) and reading.key_field is not None and b"\r" not in head[0]
     rows = _parsed(itertools.chain(head[layout.lines_before :], rest), layout, reading, may_be_exported)
     notation = _EXPORT_STARTS.get(head[0]) if head and reading.key_field is None else None

@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from dataclasses import dataclass
 from typing import Any
 
 from flaredb.cli.cells import CONTROL
+from flaredb.model.limits import ENTRY_ROOM_BYTES, ENTRY_SIZE_BYTES_MAX
 
 NESTING_MAX = 200
 _TOO_DEEP = f"arrays and objects are nested more than {NESTING_MAX} deep"
+
+STRUCTURE_BYTES_MAX = ENTRY_SIZE_BYTES_MAX + ENTRY_ROOM_BYTES
+"""No value can hold more. Parsed, brackets, numbers and short strings take up to 40 times their size."""
+
+_TOKEN = re.compile(r'(")[^"\\]{0,16}+()(?:[^"\\]++|\\.)*+"?|[^\s"]++', re.DOTALL)
+"""Of a string, only the beginning is measured: a long one takes no more than its size, and may be hexadecimal."""
 
 
 @dataclass(slots=True)
@@ -33,7 +41,9 @@ _encode = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def load(text: str) -> Any:
-    """Parse JSON. Errors: JSONDecodeError; ValueError for a repeated field and for nesting beyond NESTING_MAX."""
+    """Parse JSON. Errors: JSONDecodeError; ValueError for a repeated field, and beyond the limits above."""
+    if len(text) > STRUCTURE_BYTES_MAX:
+        _check_size(text)
     try:
         value = _decode(text)
     except RecursionError:
@@ -41,6 +51,14 @@ def load(text: str) -> Any:
     if text.count("[") + text.count("{") > NESTING_MAX:
         _check_nesting(value, 1)
     return value
+
+
+def _check_size(text: str) -> None:
+    size_bytes = 0
+    for token in _TOKEN.finditer(text):
+        size_bytes += (token.end(2) + 1 if token[1] else token.end()) - token.start()
+        if size_bytes > STRUCTURE_BYTES_MAX:
+            raise ValueError(f"this JSON is larger than the {STRUCTURE_BYTES_MAX:,} bytes of one write")
 
 
 def _check_nesting(value: Any, depth: int) -> None:

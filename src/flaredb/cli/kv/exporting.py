@@ -107,8 +107,7 @@ async def export(
         how = "an export without --objects has them" if are_objects else "use --expiry"
         echo(f"flaredb: not exported: the times at which {times_lost:,} of the values expire; {how}", err=True)
     if guard.formulas and (are_objects or name == "-"):  # a file of pairs is for import, which reads literals
-        text = f"escaped {guard.formulas:,} of the cells, which a spreadsheet would run as formulas"
-        echo(f"flaredb: {text}; import reverses that, and other programs need --keep-formulas", err=True)
+        echo(f"flaredb: {guard.summary()}", err=True)
     if isinstance(writer, ObjectWriter) and writer.inexact:
         lost = "types, order or spacing" if chosen == "csv" else "spacing or escapes"
         text = f"an import would change the {lost} in {writer.inexact:,} of the objects"

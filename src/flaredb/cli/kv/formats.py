@@ -25,6 +25,7 @@ from flaredb.cli.kv.csv_layout import (
     FIELDS,
     KIND,
     SPLIT_ARRAY,
+    Escaped,
     Note,
     Reading,
     ambiguous,
@@ -91,7 +92,7 @@ def read_objects(
     has_quotes: bool = True,
 ) -> Iterator[Entry]:
     """Read the objects of a file one at a time. A key is ``prefix`` and the text of ``key_field``. Errors: BadLine."""
-    for line, fields in _records(lines, form, Reading(key_field, delimiter, skip, is_plain, note, has_quotes)):
+    for line, fields in read_records(lines, form, Reading(key_field, delimiter, skip, is_plain, note, has_quotes)):
         names = columns_named(key_field, fields)
         if not names:
             raise BadLine(line, f'there is no "{key_field}", only {", ".join(fields)[:200]}')
@@ -125,15 +126,16 @@ def read_entries(
     left out, but a csv header among them is still used. Errors: BadLine.
     """
     read: Read = str.encode if is_plain else parse_key
-    for line, fields in _records(lines, form, Reading(None, delimiter, skip, is_plain, note, has_quotes)):
+    for line, fields in read_records(lines, form, Reading(None, delimiter, skip, is_plain, note, has_quotes)):
         kind = fields.get(KIND) or ""
         if kind not in ("", PLAIN, TXN):
             raise BadLine(line, f'"{KIND}" is {exact_json.dump(kind)[:40]}: write {PLAIN} or {TXN}')
         key, value = _bytes(line, fields, "key", read), _bytes(line, fields, "value", read)
-        yield Entry(line, key, value, kind, _expires_ms(line, fields.get(EXPIRES)))
+        yield Entry(line, key, value, kind, read_expiry(line, fields.get(EXPIRES)))
 
 
-def _records(lines: Iterable[bytes], form: str, reading: Reading) -> Iterator[tuple[int, dict[str, Any]]]:
+def read_records(lines: Iterable[bytes], form: str, reading: Reading) -> Iterator[tuple[int, dict[str, Any]]]:
+    """The last line and the fields of each row or object. Errors: BadLine."""
     if form == "jsonl":
         return _json_records(lines, reading.skip)
     return read_rows(lines, replace(reading, prefers_tabs=form == TSV))
@@ -163,7 +165,8 @@ def _json_records(lines: Iterable[bytes], skip: int) -> Iterator[tuple[int, dict
         yield number, fields
 
 
-def _expires_ms(line: int, text: Any) -> int | None:
+def read_expiry(line: int, text: Any) -> int | None:
+    """The Unix time in milliseconds in a cell of the column EXPIRES. Errors: BadLine."""
     if text is None or text == "":
         return None
     try:
@@ -263,20 +266,29 @@ class ObjectWriter:
 
     def _write_row(self, key: bytes, fields: dict[str, Any]) -> dict[str, str]:
         if self._names is None:
-            self._names = list(fields)
-            self._headings = {"", "sep=", *map(folded, fields)}
-            names = [self._cell(name, not name or name != name.strip() or not name.isprintable()) for name in fields]
-            self._target.write(_csv_line(names))
-        if fields.keys() != set(self._names):
+            self.write_headings(list(fields))
+        if fields.keys() != set(self._names or ()):
             raise FlareDBError(f"{format_key(key)} has other fields than the first object: export to jsonl")
-        texts = {name: _text(fields[name]) for name in self._names}
-        is_like_headings = all(folded(text) in self._headings for text in texts.values())
-        self._target.write(_csv_line([self._cell(text, is_like_headings and text != "") for text in texts.values()]))
+        texts = {name: _text(fields[name]) for name in self._names or ()}
+        self.write_cells(list(texts.values()))
         return texts
+
+    def write_headings(self, names: list[str]) -> None:
+        """Write the header row of a csv."""
+        self._names = names
+        self._headings = {"", "sep=", *map(folded, names)}
+        cells = [self._cell(name, not name or name != name.strip() or not name.isprintable()) for name in names]
+        self._target.write(_csv_line(cells))
+
+    def write_cells(self, texts: list[str]) -> None:
+        """Write a row of a csv."""
+        is_like_headings = all(folded(text) in self._headings for text in texts)
+        self._target.write(_csv_line([self._cell(text, is_like_headings and text != "") for text in texts]))
 
     def _cell(self, text: str, must_escape: bool) -> str:
         if (
             must_escape
+            or isinstance(text, Escaped)
             or self._guard.is_active(text)
             or text.startswith(ESCAPED)
             or (self._is_terminal and "\r" in text)

@@ -14,7 +14,7 @@ import re
 import sys
 import time
 from collections import Counter, defaultdict, deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from time import monotonic
@@ -32,6 +32,7 @@ from flaredb.cli.kv.formats import FORMATS, TSV, Entry, format_of, format_time, 
 from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
 from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadFile, BadLine, Lines
 from flaredb.cli.kv.progress import Progress
+from flaredb.cli.kv.table_pairs import TablePairs
 from flaredb.cli.notation import KEY
 from flaredb.cli.terminal import echo
 from flaredb.client.core.errors import LimitError, UndeterminedError
@@ -56,7 +57,7 @@ _CUT_OFF = "the last line has no line end, so the file may be cut off, and its l
 _DELIMITER_NAMES = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";", "space": " "}
 
 
-class _ImportCommand(CommonCommand):
+class ImportCommand(CommonCommand):
     """Notices --key, the common option for TLS, where --key-column is meant."""
 
     def invoke(self, context: click.Context) -> Any:
@@ -86,7 +87,15 @@ def _encoding(_context: click.Context, _option: click.Parameter, name: str | Non
     return name
 
 
-@data_command("import", is_bulk=True, creates=True, command_class=_ImportCommand)
+delimiter_option = click.option(
+    "--delimiter", callback=_delimiter, metavar="CHAR", help="csv delimiter, such as ';' or tab  [default: detected]"
+)
+encoding_option = click.option(
+    "--encoding", callback=_encoding, metavar="NAME", help="such as cp1252  [default: by byte order mark, or UTF-8]"
+)
+
+
+@data_command("import", is_bulk=True, creates=True, command_class=ImportCommand)
 @click.argument("name", metavar="FILE", shell_complete=complete_files)
 @click.option("--format", "form", type=click.Choice(FORMATS), help="file format  [default: by the file's extension]")
 @click.option("--skip", type=click.IntRange(min=0), default=0, metavar="N", help="leave out the first N lines")
@@ -94,12 +103,8 @@ def _encoding(_context: click.Context, _option: click.Parameter, name: str | Non
 @click.option("--key-column", "key_field", metavar="NAME", help="take the key from this column; the row is the value")
 @click.option("--prefix", type=KEY, default=b"", metavar="KEY", help="with --key-column: put this before every key")
 @click.option("--dry-run", is_flag=True, help="check the file, and write nothing")
-@click.option(
-    "--delimiter", callback=_delimiter, metavar="CHAR", help="csv delimiter, such as ';' or tab  [default: detected]"
-)
-@click.option(
-    "--encoding", callback=_encoding, metavar="NAME", help="such as cp1252  [default: by byte order mark, or UTF-8]"
-)
+@delimiter_option
+@encoding_option
 @click.option("--txn/--no-txn", "is_txn", default=None, help=TXN_HELP)
 @click.option("--into-prefix", type=KEY, default=b"", metavar="KEY", help="put this before every key of any file")
 @click.option("--no-expiry", is_flag=True, help="ignore the file's expiry times: all pairs stay")
@@ -129,7 +134,7 @@ async def import_(
     exported file are restored, and so is its choice between the database and raw data.
 
     An import is not atomic, but it is safe to run again. After an error it names the last line that was written, and
-    --skip continues from there.
+    --skip continues from there. The rows of tables are written as a program writes them, with their index entries.
     """
     if name == "-":
         check_may_read_stdin(call.session)
@@ -142,6 +147,21 @@ async def import_(
         check_no_family(call.cf)
     if prefix and key_field is None:
         _tell("--prefix has no effect without --key-column; --into-prefix applies to any file")
+    chosen = chosen_format(name, form, delimiter)
+
+    def read(source: Lines, note: Note) -> Iterator[Entry]:
+        entries = (
+            read_entries(source, chosen, plain, skip, delimiter, note, not no_quotes)
+            if key_field is None
+            else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
+        )
+        return (_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix) for entry in entries)
+
+    return await import_file(name, encoding, read, Writing(call, dry_run, skip, TablePairs(call, if_absent), if_absent))
+
+
+def chosen_format(name: str, form: str | None, delimiter: str | None) -> str:
+    """The format to read a file in, by its name and the options. Errors: UsageError, ValueError."""
     suffix = os.path.splitext(name)[1].lower()
     if form is None and suffix in (".jsonl", ".ndjson"):
         form = "jsonl"
@@ -150,27 +170,27 @@ async def import_(
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
     if delimiter and chosen == "jsonl":
         raise click.UsageError("--delimiter is for csv: leave it out, or add --format csv")
-    what = "standard input" if name == "-" else name
+    return chosen
+
+
+async def import_file(
+    name: str, encoding: str | None, read: Callable[[Lines, Note], Iterator[Entry]], writing: Writing
+) -> int | None:
+    """Write what ``read`` makes of a file, and report progress, errors and the result. Returns the exit status."""
+    what, noun = "standard input" if name == "-" else name, writing.noun
     with _opened(name) as (file, size_bytes), _noting(what) as note:
-        source = Lines(file, encoding, skip, LINE_BYTES_MAX)
-        verb = "read" if dry_run else "imported"
-        with Progress(verb, "pair", size_bytes) as progress:
-            writing = _Writing(call, dry_run, skip, if_absent)
+        source, writing.tables.note = Lines(file, encoding, writing.line_done, LINE_BYTES_MAX), note
+        with Progress("read" if writing.dry_run else "imported", noun, size_bytes) as progress:
             try:
-                entries = (
-                    read_entries(source, chosen, plain, skip, delimiter, note, not no_quotes)
-                    if key_field is None
-                    else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
-                )
-                for entry in writing.timed(entries):
-                    await writing.add(_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix))
+                for entry in writing.timed(read(source, note)):
+                    await writing.add(entry)
                     if not writing.taken % BATCH_PAIRS:
                         progress.tell(writing.written, source.bytes_read)
                 await writing.end()
                 if source.unended_line and _EXPORTED_HEADER.fullmatch(source.first_line):
                     note("cut off", source.unended_line, _CUT_OFF)
-            except (FlareDBError, OSError) as error:
-                await writing.give_up()
+            except (FlareDBError, OSError) as found:
+                error = await writing.give_up() or found
                 _tell(f"{what}{', ' if isinstance(error, BadLine) else ': '}{with_timeout_option(error)}")
                 if isinstance(error, BadLine) and error.line == source.unended_line:
                     _tell(_CUT_OFF)
@@ -187,12 +207,13 @@ async def import_(
                 await writing.cancel()
                 if writing.expired:
                     now = format_time(int(time.time() * 1000))
-                    left_out = f"{count(writing.expired, 'pair')} that expired before {now}, by this machine's clock"
+                    left_out = f"{count(writing.expired, noun)} that expired before {now}, by this machine's clock"
                     _tell(f"not imported: {left_out}; --no-expiry imports all")
-        call.session.show(
-            {"pairs": writing.written, "lines": source.lines_read, "seconds": round(progress.took_s, 3)},
+        writing.call.session.show(
+            {f"{noun}s": writing.written, "lines": source.lines_read, "seconds": round(progress.took_s, 3)},
             progress.summary(writing.written)
-            + (f"; {writing.present:,} had a value already" if writing.present else ""),
+            + (f"; {writing.present:,} had a value already" if writing.present else "")
+            + writing.tables.summary(writing.repeated),
         )
     return None
 
@@ -234,11 +255,11 @@ def _noting(what: str) -> Iterator[Note]:
             _tell(text + (f" (and {times[topic] - 1:,} more like it)" if times[topic] > 1 else ""))
 
 
-def _tell_reached(writing: _Writing, progress: Progress, bad_line: int = 0) -> None:
+def _tell_reached(writing: Writing, progress: Progress, bad_line: int = 0) -> None:
     """Say how to go on. ``bad_line``: the last line of what cannot be imported; 0 if the file is not the cause."""
     if not writing.dry_run:
         at = writing.line_done
-        done = f"every pair up to line {at:,} is written" if writing.written else "nothing was written"
+        done = f"every {writing.noun} up to line {at:,} is written" if writing.written else "nothing was written"
         how = f"go on with --skip {at}" if at else "import it again"
         if bad_line and writing.is_done:
             lines = f"line {bad_line:,}" if bad_line == at + 1 else f"lines {at + 1:,} to {bad_line:,}"
@@ -262,16 +283,17 @@ _Place = tuple[bool, bytes]
 class _Batch:
     last_line: int
     count: int
-    keys: set[_Place]
+    entries: dict[_Place, Entry]
+    has_tables: bool
     task: asyncio.Task[tuple[int, int]]
 
 
 @dataclass(slots=True)
-class _Writing:
+class Writing:
     """Collects pairs into batches and writes them. ``_batches`` are those being written, oldest first.
 
     Invariants: at most BATCHES_AT_ONCE batches are being written; no key is in two of them, so the last line of a key
-    decides its value.
+    decides its value; at most one has keys of tables, so a definition is written before its rows.
     """
 
     call: Call
@@ -279,11 +301,16 @@ class _Writing:
     line_done: int
     """Every pair up to this line is written."""
 
+    tables: TablePairs
     if_absent: bool = False
+    noun: str = "pair"
     present: int = 0
     written: int = 0
     taken: int = 0
     expired: int = 0
+    repeated: int = 0
+    """How many pairs have replaced an earlier one of their batch."""
+
     _pairs: dict[_Place, Entry] = field(default_factory=dict)
     _pairs_count: int = 0
     _pairs_bytes: int = 0
@@ -315,6 +342,9 @@ class _Writing:
             check_pair(entry.key, entry.value, _LIMITS)
         except LimitError as error:
             raise BadLine(entry.line, str(error)) from error
+        if (earlier := self._pairs.get((entry.kind == TXN, entry.key))) is not None:
+            self.repeated += 1
+            entry = self.tables.combined(earlier, entry)
         self._pairs[entry.kind == TXN, entry.key] = entry
         self._pairs_count += 1
         self._pairs_bytes += len(entry.key) + len(entry.value)
@@ -330,10 +360,13 @@ class _Writing:
         while self._batches:
             await self._finish_oldest()
 
-    async def give_up(self) -> None:
-        """After an error, write the pairs before it as far as possible."""
-        with contextlib.suppress(FlareDBError):
+    async def give_up(self) -> BadLine | None:
+        """After an error, write the pairs before it as far as possible. Returns the error of an earlier line."""
+        try:
             await self.end()
+        except FlareDBError as error:
+            return error if isinstance(error, BadLine) else None
+        return None
 
     async def cancel(self) -> None:
         """Cancel the batches that are being written."""
@@ -343,17 +376,27 @@ class _Writing:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _begin(self) -> None:
-        keys = set(self._pairs)
-        while len(self._batches) >= BATCHES_AT_ONCE or any(not keys.isdisjoint(item.keys) for item in self._batches):
+        keys, has_tables = self._pairs.keys(), any(map(self.tables.takes, self._pairs.values()))
+        while len(self._batches) >= BATCHES_AT_ONCE or any(
+            (has_tables and item.has_tables) or not keys.isdisjoint(item.entries.keys()) for item in self._batches
+        ):
             await self._finish_oldest()
         task = asyncio.create_task(self._write_despite_stalls(self._pairs))
-        self._batches.append(_Batch(self._last_line, self._pairs_count, keys, task))
+        self._batches.append(_Batch(self._last_line, self._pairs_count, self._pairs, has_tables, task))
         self._pairs = {}
         self._pairs_count = self._pairs_bytes = 0
 
     async def _finish_oldest(self) -> None:
         batch = self._batches[0]
-        await batch.task
+        try:
+            await batch.task
+        except BadLine as error:  # a table has refused a row, and has taken those before it
+            before = [entry.line for entry in batch.entries.values() if entry.line < error.line]
+            self.line_done, self.written = max(before, default=self.line_done), self.written + len(before)
+            await self.cancel()
+            self._batches.clear()
+            self._pairs_count = 0
+            raise
         self._pop_oldest()
 
     def count_done(self) -> None:
@@ -385,15 +428,21 @@ class _Writing:
         """Returns how many pairs were left out because they have expired, and because their keys have a value."""
         in_txn: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
         by_ttl: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
-        now_s = time.time()
-        for _, key, value, kind, expires_ms in entries.values():
+        of_tables, now_s = [], time.time()
+        for entry in entries.values():
+            _, key, value, kind, expires_ms = entry
             ttl_s = None if expires_ms is None else max(math.ceil(expires_ms / 1000 - now_s), 0)
-            (in_txn[expires_ms] if kind == TXN and ttl_s != 0 else by_ttl[ttl_s])[key] = value
+            if ttl_s != 0 and self.tables.takes(entry):
+                of_tables.append(entry)
+            else:
+                (in_txn[expires_ms] if kind == TXN and ttl_s != 0 else by_ttl[ttl_s])[key] = value
         expired = len(by_ttl.pop(0, ()))
         if self.dry_run:
             return expired, 0
-        if self.if_absent:
-            return expired, await self._write_absent(by_ttl, in_txn)
+        present = await (self._write_absent if self.if_absent else self._write_all)(by_ttl, in_txn)
+        return expired, present + await self.tables.write(sorted(of_tables))
+
+    async def _write_all(self, by_ttl: _ByTime, in_txn: _ByTime) -> int:
         put, options = self.call.db.put_many, {"idempotent": True, **self.call.options}
         if None in by_ttl:
             await put(by_ttl.pop(None), **options)
@@ -402,7 +451,7 @@ class _Writing:
             await asyncio.gather(*(put(pairs, ttl=ttl, **options) for ttl, pairs in groups[at : at + TTLS_AT_ONCE]))
         if in_txn:
             await self.call.commit(partial(_put_timed, in_txn))
-        return expired, 0
+        return 0
 
     async def _write_absent(self, by_ttl: _ByTime, in_txn: _ByTime) -> int:
         """Returns how many keys have a value."""
@@ -426,8 +475,10 @@ class _Writing:
 
 
 async def _put_timed(by_expiry: dict[int | None, dict[bytes, bytes]], txn: Any) -> None:
+    if expiring := [key for expires_ms, pairs in by_expiry.items() if expires_ms is not None for key in pairs]:
+        await txn.get(expiring[0])  # as expiry_at needs
     for expires_ms, pairs in by_expiry.items():
-        await txn.put_many(pairs, ttl=None if expires_ms is None else max(expires_ms / 1000 - time.time(), 0.001))
+        await txn.put_many(pairs, ttl=txn.join().expiry_at(expires_ms))
 
 
 @contextlib.contextmanager

@@ -32,10 +32,10 @@ codecs.register_error("flaredb.mark", lambda error: (_UNDECODABLE, error.end))  
 class BadLine(FlareDBError):
     """A line that is not a valid pair. ``line`` counts from 1."""
 
-    def __init__(self, line: int, reason: str) -> None:
+    def __init__(self, line: int, reason: str, column: str | None = None) -> None:
         if len(reason) > _REASON_MAX:
             reason = f"{reason[: _REASON_MAX // 2]} ... {reason[-_REASON_MAX // 2 :]}"
-        super().__init__(f"line {line:,}: {reason}")
+        super().__init__(f"line {line:,}" + ("" if column is None else f', column "{column:.80}"') + f": {reason}")
         self.line = line
 
 

@@ -128,7 +128,7 @@ async def count(call: Call, bounds: Bounds, kinds: tuple[str, ...]) -> None:
 
 
 async def _count_transactional(call: Call, bounds: Bounds) -> int:
-    """In a snapshot or a transaction, the timeout is that of each request."""
+    """The timeout of a snapshot limits only the time without progress."""
     if call.is_in_transaction:
         return int(await call.db.count(**bounds, timeout=call.timeout_s))
     async with call.client.snapshot(timeout=call.timeout_s) as snapshot:

@@ -28,7 +28,7 @@ async def put(call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s
     call.session.met(key)
     if isinstance(value, str):
         check_may_read_stdin(call.session)
-        value = sys.stdin.buffer.read()
+        value = _read_stdin()
     if if_absent:
         if not await call.db.put_if_absent(key, value, ttl=ttl_s, **call.options):
             echo(f"flaredb: {shown_key(key)} has a value already; nothing was written", err=True)
@@ -37,6 +37,17 @@ async def put(call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s
         await call.db.put(key, value, ttl=ttl_s, **call.options)
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
+
+
+def _read_stdin() -> bytes:
+    """Errors: FlareDBError as soon as there is more than a value can have."""
+    from flaredb.client.core.limits import ClientOptions
+
+    bytes_max = ClientOptions().write_size_bytes_max
+    value = sys.stdin.buffer.read(bytes_max + 1)
+    if len(value) > bytes_max:
+        raise FlareDBError(f"standard input has more than the {bytes_max:,} bytes of one write; nothing was written")
+    return value
 
 
 @data_command("cas", has_txn=True, creates=True)

@@ -23,7 +23,7 @@ def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> in
     a terminal, it reads lines from standard input, and the exit status is 0 only if none of them fails.
     """
     from flaredb.cli.shell.caller import ShellCaller
-    from flaredb.cli.shell.lines import Lines, run_all
+    from flaredb.cli.shell.lines import Lines, read_lines, run_all
 
     # The choice becomes the default of all lines, which may have a --data of their own.
     session.is_database, session.data, session.default_data = session.uses_database, "", ""
@@ -36,7 +36,7 @@ def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> in
         if execute:
             return run_all(lines, execute, stop_on_error)
         if not sys.stdin.isatty():
-            return run_all(lines, sys.stdin, stop_on_error)
+            return run_all(lines, read_lines(sys.stdin), stop_on_error)
         from flaredb.cli.shell.greeting import greet
         from flaredb.cli.shell.prompt import talk
 

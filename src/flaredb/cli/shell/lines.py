@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 from collections import deque
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Iterable, Iterator
+from typing import Any, TextIO
 
 import click
 
@@ -13,6 +13,7 @@ from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE, EXIT_NO
 from flaredb.cli.grammar import Session
 from flaredb.cli.guard import guarded
 from flaredb.cli.kv.command import COMMANDS as KV_COMMANDS
+from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadLine
 from flaredb.cli.lazy import LazyCommands, Places
 from flaredb.cli.shell.caller import ShellCaller
 from flaredb.cli.shell.words import word_of, words_of
@@ -104,6 +105,14 @@ class Lines:
         if self.recent and self.recent[-1] == word:
             return
         self.recent.append(word)
+
+
+def read_lines(file: TextIO) -> Iterator[str]:
+    """The lines of a script. Errors: BadLine for one that is too long, which ends the script."""
+    for number, line in enumerate(iter(lambda: file.readline(LINE_BYTES_MAX), ""), 1):
+        if len(line) == LINE_BYTES_MAX:
+            raise BadLine(number, f"longer than {LINE_BYTES_MAX:,} characters; the lines from here on were not run")
+        yield line
 
 
 def run_all(lines: Lines, texts: Iterable[str], stop_on_error: bool) -> int:

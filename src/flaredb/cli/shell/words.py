@@ -7,12 +7,14 @@ import re
 from flaredb.model.keys import LITERAL_KEY, format_key, is_tuple_key
 from flaredb.model.notation import shown_key
 
+WORDS_MAX = 1_000_000
+
 _WORD = re.compile(
     rf"""\s*
     (?P<option>--?[a-z][-a-z]*=)?
     (?: (?P<literal>{LITERAL_KEY})
       | '(?P<single>[^']*)'
-      | "(?P<double>(?:\\["\\]|[^"])*)"
+      | "(?P<double>(?:\\["\\]|[^"])*+|[^"]*+)"
       | (?P<plain>[^\s]+)
     )(?=\s|$)""",
     re.VERBOSE,
@@ -20,10 +22,15 @@ _WORD = re.compile(
 
 
 def words_of(line: str) -> list[str]:
-    """Split a line such as: get b'a b' "two words" --prefix='x y'. Errors: ValueError for an unclosed quote."""
+    """Split a line such as: get b'a b' "two words" --prefix='x y'.
+
+    Errors: ValueError for an unclosed quote, and for more than WORDS_MAX words.
+    """
     words: list[str] = []
     position, line = 0, line.rstrip()
     while position < len(line):
+        if len(words) == WORDS_MAX:
+            raise ValueError(f"a line can have at most {WORDS_MAX:,} words")
         found = _WORD.match(line, position)
         assert found is not None
         plain = found["plain"]

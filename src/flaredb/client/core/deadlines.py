@@ -1,4 +1,4 @@
-"""Says what has used up a call's time.
+"""The deadline of a call that reads ranges, and errors that say what has used up a call's time.
 
 The request that is under way at the deadline gets no answer, however well its server works. If that request had little
 time, the error names what took the time before it: the size of the call, or conflicts.
@@ -6,7 +6,7 @@ time, the error names what took the time before it: the size of the call, or con
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from flaredb.client.core.errors import ClientError, TimeoutError, UndeterminedError, shown
 
@@ -19,6 +19,40 @@ LARGE_ANSWER_MS = 1_500
 KEYS_PER_MS = 5
 BYTES_PER_MS = 5_000
 """About the least that a client and a healthy store get through."""
+
+
+class Deadline:
+    """When a call must end. Unless it is fixed, the timeout starts again whenever a read of a range makes progress."""
+
+    __slots__ = ("_due_ms", "_has_progressed", "_limit", "_now_ms", "_timeout_ms", "is_fixed")
+
+    def __init__(
+        self, now_ms: Callable[[], int], timeout_ms: int, is_fixed: bool, limit: Deadline | None = None
+    ) -> None:
+        """``is_fixed``: the caller has passed the timeout to this call. ``limit``: that of the work around the call."""
+        self._now_ms, self._timeout_ms, self._limit = now_ms, timeout_ms, limit
+        self.is_fixed = is_fixed
+        self._due_ms = now_ms() + timeout_ms
+        self._has_progressed = False
+
+    @property
+    def ms(self) -> int:
+        """The deadline of the next request."""
+        return self._due_ms if self._limit is None else min(self._due_ms, self._limit.ms)
+
+    def note_progress(self) -> None:
+        """Note that a part of a range has been read, and that more is left."""
+        self._has_progressed = True
+        if not self.is_fixed:
+            self._due_ms = self._now_ms() + self._timeout_ms
+        if self._limit is not None:
+            self._limit.note_progress()
+
+    def explain(self, error: ClientError) -> ClientError:
+        """The error to raise for a failed request. Earlier parts of the range may have used up its time."""
+        if self._limit is not None and self._limit.ms <= self._due_ms:
+            return self._limit.explain(error)
+        return range_too_large(error) if self.is_fixed and self._has_progressed else error
 
 
 def explained(error: ClientError, why: str, needed_ms: float) -> ClientError:

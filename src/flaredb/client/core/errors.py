@@ -234,6 +234,10 @@ class SelfConflictWarning(RuntimeWarning):
     """
 
 
+class TableWarning(RuntimeWarning):
+    """A write to a table is likely a mistake: a declared unique index is not enforced yet, or a key has None."""
+
+
 def partial_write(cause: ClientError, what_was_done: str) -> PartialWriteError:
     """The error for a write that ``cause`` stopped after a part of it had been applied."""
     error = PartialWriteError(
@@ -244,9 +248,14 @@ def partial_write(cause: ClientError, what_was_done: str) -> PartialWriteError:
 
 
 def shown(key: bytes) -> str:
-    """A key for an error's text, shortened."""
+    """A key for an error's text, shortened. That of a table is shown by its values and the table's name."""
     if sys.is_finalizing():  # every import fails
         return repr(key[:KEY_BYTES_SHOWN])
     from flaredb.model.keys import format_key  # the launch of a directory does not wait for it
 
+    if (at := key.find(b"\x02table\x00\x02")) >= 0:
+        from flaredb.client.core.table_keys import shown_in_table
+
+        if text := shown_in_table(key, at):
+            return text
     return format_key(key) if len(key) <= KEY_BYTES_SHOWN else f"{format_key(key[:KEY_BYTES_SHOWN])}..."

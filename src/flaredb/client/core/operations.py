@@ -10,7 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.batches import Batch, run_batch
-from flaredb.client.core.deadlines import explained, range_too_large
+from flaredb.client.core.deadlines import Deadline, explained, range_too_large
 from flaredb.client.core.errors import ClientError, partial_write, shown
 from flaredb.client.core.limits import (
     Duration,
@@ -269,15 +269,24 @@ class Operations:
     def checksum(self, start: Any, end: Any, prefix: Any, timeout: float | None) -> Plan[RangeChecksum]:
         """Have the stores compute the checksum of a range."""
         low, high = check_range(start, end, prefix, self._options)
-        return self._checksum(low, high, self._deadline(timeout))
+        return self._checksum(low, high, self._core.deadline(timeout))
 
-    def _checksum(self, low: bytes, high: bytes, deadline_ms: int) -> Plan[RangeChecksum]:
-        try:
-            parts = yield from self._walk(low, high, lambda a, b: Checksum([(a, b)]), deadline_ms)
-        except ClientError as error:
-            # A store answers only once it has read its whole region, which may take any time.
-            why = "the checksum was not computed yet: the range may be too large for this timeout"
-            raise explained(error, why, inf) from error.__cause__
+    def _checksum(self, low: bytes, high: bytes, deadline: Deadline) -> Plan[RangeChecksum]:
+        """A store answers only once it has read all that it is asked for. To see progress, ask for a page of keys."""
+        cursor, parts = Cursor(0, low, high, None, keys_only=True), []
+        while not cursor.finished:
+            if deadline.is_fixed:
+                cursor.finished = True
+            else:
+                yield from next_page(self._core, cursor, deadline)
+            end = high if cursor.finished else cursor.low
+            try:
+                parts += yield from self._walk(low, end, lambda a, b: Checksum([(a, b)]), deadline.ms)
+            except ClientError as error:
+                why = "the checksum was not computed yet: the range may be too large for this timeout"
+                raise explained(error, why, inf if deadline.is_fixed else 0) from error.__cause__
+            low = end
+            deadline.note_progress()
         checksum = rows = size_bytes = 0
         for part in parts:
             checksum ^= part.checksum
@@ -288,12 +297,12 @@ class Operations:
     def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: float | None) -> Plan[int]:
         """Count the keys of a range."""
         low, high = check_range(start, end, prefix, self._options)
-        return self._count(low, high, self._cf(cf), self._deadline(timeout))
+        return self._count(low, high, self._cf(cf), self._core.deadline(timeout))
 
-    def _count(self, low: bytes, high: bytes, cf: int, deadline_ms: int) -> Plan[int]:
+    def _count(self, low: bytes, high: bytes, cf: int, deadline: Deadline) -> Plan[int]:
         cursor = Cursor(cf, low, high, None, keys_only=True)
         rows = 0
-        while page := (yield from next_page(self._core, cursor, deadline_ms)):
+        while page := (yield from next_page(self._core, cursor, deadline)):
             rows += len(page)
         return rows
 
@@ -347,21 +356,22 @@ class Operations:
         limit: int | None,
         cf: str | None,
         timeout: float | None,
-    ) -> tuple[Cursor, int]:
-        """A scan's cursor, and how many milliseconds each of its pages may take."""
+    ) -> Cursor:
+        """A scan's cursor."""
         low, high = check_range(start, end, prefix, self._options)
         if limit is not None and (isinstance(limit, bool) or not isinstance(limit, int) or limit < 0):
             raise ValueError(f"limit must be an integer of at least 0, or None for all rows, not {limit!r}")
-        return Cursor(self._cf(cf), low, high, limit, reverse, keys_only), check_timeout(timeout, self._options)
+        check_timeout(timeout, self._options)
+        return Cursor(self._cf(cf), low, high, limit, reverse, keys_only)
 
     def scan(self, *arguments: Any) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
         """A cursor, with the arguments of :meth:`cursor`, and what makes the plan of its next page."""
-        cursor, timeout_ms = self.cursor(*arguments)
-        return cursor, lambda: self.page(cursor, timeout_ms)
+        cursor = self.cursor(*arguments)
+        return cursor, lambda: self.page(cursor, arguments[-1])
 
-    def page(self, cursor: Cursor, timeout_ms: int) -> Plan[list[Row]]:
+    def page(self, cursor: Cursor, timeout: float | None) -> Plan[list[Row]]:
         """The cursor's next page. Result: [] at the end."""
-        return next_page(self._core, cursor, self._core.now_ms() + timeout_ms)
+        return next_page(self._core, cursor, self._core.deadline(timeout))
 
     # ------------------------------------------------------------ watches
 

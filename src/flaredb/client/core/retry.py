@@ -17,7 +17,7 @@ from flaredb.client.core.backoff import (
     Where,
     wait_ms,
 )
-from flaredb.client.core.deadlines import ANSWER_MS, explained
+from flaredb.client.core.deadlines import ANSWER_MS, Deadline, explained
 from flaredb.client.core.errors import (
     ClientError,
     ClusterChangedError,
@@ -31,7 +31,7 @@ from flaredb.client.core.errors import (
     shown,
 )
 from flaredb.client.core.history import History
-from flaredb.client.core.limits import ClientOptions, value_too_large
+from flaredb.client.core.limits import ClientOptions, check_timeout, value_too_large
 from flaredb.client.core.region_cache import RegionCache, Route
 from flaredb.client.core.steps import AskPd, AskStore, Plan, Query, T, Wait
 from flaredb.model.cluster import RegionRoute
@@ -114,6 +114,10 @@ class Core:
         """What tikv.py has found out; None: not yet."""
         self.swapped: dict[bytes, tuple[int, int]] = {}
         """Of values that modifying.py has swapped: when they are to expire, and their hash."""
+
+    def deadline(self, timeout: float | None) -> Deadline:
+        """The deadline of a call that begins now, with its own ``timeout``. Errors: ValueError, TypeError."""
+        return Deadline(self.now_ms, check_timeout(timeout, self.options), timeout is not None)
 
     def learn(self, found: list[RegionRoute]) -> None:
         """Put PD's answer into the cache."""

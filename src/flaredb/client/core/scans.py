@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from flaredb.client.core.deadlines import range_too_large
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, Core
@@ -35,8 +35,8 @@ class Cursor:
     keys_only: bool = False
     page_rows: int = FIRST_PAGE_ROWS
     finished: bool = False
-    answered_for_ms: int = 0
-    """The deadline of the last request that was answered."""
+    is_dropped: bool = False
+    """Nobody will ask for the page that is being fetched."""
 
     def __post_init__(self) -> None:
         if self.reverse and not self.high:
@@ -48,12 +48,8 @@ class Cursor:
         """The command that reads up to ``limit`` rows of [low, high), which is within one region."""
         return Scan(self.cf, low, high, limit, self.reverse, self.keys_only)
 
-    def explain(self, error: ClientError, deadline_ms: int) -> ClientError:
-        """The error to raise for a failed page. Earlier pages may have used up its time."""
-        return range_too_large(error) if deadline_ms == self.answered_for_ms else error
 
-
-def next_page(core: Core, cursor: Cursor, deadline_ms: int) -> Plan[list[Row]]:
+def next_page(core: Core, cursor: Cursor, deadline: Deadline) -> Plan[list[Row]]:
     """Fetch the next rows in the scan's order and advance the cursor.
 
     Result: [] at the end. Errors: ClientError; the cursor has then not moved, so the caller can try again.
@@ -62,16 +58,17 @@ def next_page(core: Core, cursor: Cursor, deadline_ms: int) -> Plan[list[Row]]:
         asked = PageRequest(cursor)
         try:
             if cursor.reverse:
-                rows: list[Row] = yield from core.call_with_retry(cursor.high, asked.make, deadline_ms, below=True)
+                rows: list[Row] = yield from core.call_with_retry(cursor.high, asked.make, deadline.ms, below=True)
             else:
-                rows = yield from core.call_with_retry(cursor.low, asked.make, deadline_ms)
+                rows = yield from core.call_with_retry(cursor.low, asked.make, deadline.ms)
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
         except ClientError as error:
-            raise cursor.explain(error, deadline_ms) from error.__cause__
-        cursor.answered_for_ms = deadline_ms
+            raise deadline.explain(error) from error.__cause__
         advance(cursor, asked, rows)
+        if not cursor.finished:
+            deadline.note_progress()
         if rows:
             resize(core, cursor, rows)
             return rows
@@ -99,18 +96,22 @@ class PageRequest:
         return cursor.command(low, high, self.limit)
 
 
-def advance(cursor: Cursor, asked: PageRequest, rows: list[Row]) -> None:
-    """Move the cursor behind the rows that a request has returned. Fewer than asked for: the region has no more."""
+def advance(cursor: Cursor, asked: PageRequest, rows: list[Row], rest: bytes | None = None) -> None:
+    """Move the cursor behind the rows that a request has returned.
+
+    With fewer than asked for, the region has no more, unless the store has stopped at the bound ``rest``.
+    """
     region = asked.region
     assert region is not None
     if cursor.rows_left is not None:
         cursor.rows_left -= len(rows)
     if len(rows) >= asked.limit:
-        last = rows[-1][0]
+        rest = rows[-1][0] if cursor.reverse else rows[-1][0] + b"\x00"
+    if rest is not None:
         if cursor.reverse:
-            cursor.high = last
+            cursor.high = rest
         else:
-            cursor.low = last + b"\x00"
+            cursor.low = rest
     elif cursor.reverse:
         cursor.high = region.start_key
         cursor.finished = not region.start_key

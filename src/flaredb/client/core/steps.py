@@ -137,6 +137,8 @@ class KeepVersions:
     ts: int
     ttl_s: int
     due_ms: int
+    purpose: str = ""
+    """What needs them, for operators: "a snapshot", "a transaction" or "a watch"."""
 
 
 @dataclass(slots=True)

@@ -28,6 +28,7 @@ from flaredb.client.views.aio_viewing import Viewing
 if TYPE_CHECKING:
     from flaredb.client.tables.aio_table import Table
     from flaredb.client.tables.declaration import Indexes
+    from flaredb.client.tables.versions import Upgrades
 
 R = TypeVar("R")
 T = TypeVar("T")
@@ -127,19 +128,35 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
         return await self._run(self._operations.new_id(timeout), timeout)
 
     def table(
-        self, name: str, record: type[R], *, key: str | Sequence[str], indexes: Indexes | None = None
+        self,
+        name: str,
+        record: type[R],
+        *,
+        key: str | Sequence[str],
+        indexes: Indexes | None = None,
+        version: int = 1,
+        upgrades: Upgrades | None = None,
     ) -> Table[R]:
         """A table of ``record``: a dataclass, a msgspec Struct or a Pydantic model. Does no I/O.
 
         ``key``: the fields of the primary key. ``indexes``: a dict from each index's name to its fields, or to
         ``flaredb.Unique(fields)``; ``flaredb.Each(field)`` stands for the items of a list. The first write creates the
-        table with these indexes; ``build_indexes`` adds later ones. Errors: ValueError and TypeError for fields that
-        cannot be used.
+        table with these indexes; ``build_indexes`` adds later ones.
+
+        ``version``: of the class. ``upgrades``: for each version from 2 on, a function that takes the previous
+        version's row as a dict and returns the new one; or a dict from each field that changes to a function that
+        returns its value, or to None to remove it. Errors: ValueError and TypeError for what cannot be used.
         """
         from flaredb.client.tables.aio_table import Table
         from flaredb.client.tables.declaration import Declaration
 
-        return Table(self, Declaration(b"", name, record, key, {} if indexes is None else indexes))
+        return Table(self, Declaration(b"", name, record, key, {} if indexes is None else indexes, version, upgrades))
+
+    async def tables(self, *, timeout: float | None = None) -> list[str]:
+        """The names of the stored tables, sorted. Those under the prefix of a view are listed by that view."""
+        from flaredb.client.tables.aio_names import table_names
+
+        return await table_names(self, b"", timeout)
 
     # ------------------------------------------------------------ transactions
 
@@ -164,13 +181,15 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
         *,
         pessimistic: bool = False,
         isolation: Isolation | None = None,
-        timeout: float = 30.0,
+        timeout: float | None = None,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``.
 
         After a conflict or deadlock it starts again, until ``timeout`` seconds have passed; then the last error is
         raised. So ``work`` must have no side effects outside its transaction. After two conflicts it locks the
         conflicting keys and ranges before it retries, so that it cannot starve.
+
+        Without ``timeout`` it has 30 seconds, which start again whenever the read of a long range makes progress.
         """
         serializable = is_serializable(self.isolation if isolation is None else isolation)
         return await run(self._client, work, pessimistic, timeout, serializable)
@@ -189,7 +208,10 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
         prefix: Buffer | None = None,
         timeout: float | None = None,
     ) -> RangeChecksum:
-        """Checksum, number and size of the rows in [start, end) or with a prefix. Fetches them, as scan does."""
+        """Checksum, number and size of the rows in [start, end) or with a prefix. Fetches them, as scan does.
+
+        ``timeout`` applies to each page.
+        """
         from flaredb.wire.crc64 import crc64_xz  # most programs never need it
 
         checksum = rows = size_bytes = 0

@@ -83,7 +83,9 @@ class Locks:
 
     def has_users(self) -> bool:
         """True if any process has the database open."""
-        return not self._is_free(self.run / USERS, fcntl.LOCK_EX) and self._is_free(self.run / USERS)
+        path = self.run / USERS
+        # Servers that end between the first two looks would pass for a user.
+        return not self._is_free(path, fcntl.LOCK_EX) and self._is_free(path) and not self._is_free(path, fcntl.LOCK_EX)
 
     def has_servers(self) -> bool:
         """True from their launch to their end. They also lock the directory store/, which outlasts run/."""

@@ -8,20 +8,29 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any, Generic, TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError, KeyTooLargeError, TableError, TransactionTooLargeError, UniqueError
+from flaredb.client.core.errors import (
+    CodecError,
+    KeyExistsError,
+    KeyTooLargeError,
+    TableError,
+    TransactionTooLargeError,
+    UniqueError,
+)
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.old_class import converted
 from flaredb.client.tables.records import RecordType
 from flaredb.client.tables.results import Progress
-from flaredb.client.tables.stored import Definition, Job, StoredIndex, span
+from flaredb.client.tables.stored import Definition, Job, Row, StoredIndex, shown_key, span
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.client.views.joining import client_of
 from flaredb.tuples import unpack
@@ -30,11 +39,14 @@ R = TypeVar("R")
 
 BATCH_ROWS = 200
 
+MOVED_ROWS_MAX = 10_000
+"""So many rows can join a batch because they have the new keys of its rows."""
+
 FOLLOW_MS = 500
 """After so long without another program's progress, this one goes on with a job."""
 
 LONG_CALL_S = 600
-"""The timeout of a count or delete that covers a whole table."""
+"""The timeout of a delete that covers a whole table."""
 
 
 @dataclass
@@ -71,24 +83,31 @@ class Jobs(Generic[R]):
     # ------------------------------------------------------------ indexes
 
     async def build_indexes(self) -> None:
-        """Add and fill the declared indexes, one after the other."""
-        definition = await self._db.run_transaction(self._definition)
-        stored = {name: self._declared.stored_index(definition, name) for name in self._declared.indexes}
-        for name, index in stored.items():
+        """Add and fill the declared indexes, and those that an upgrade has reset, one after the other."""
+        declared = self._declared
+
+        async def describe(txn: Transaction) -> Definition:
+            rows = await self._opened(txn)
+            await rows.redefine(declared.with_fields(rows.definition, replaces=True))
+            return rows.definition
+
+        definition = await self._db.run_transaction(describe)
+        stored = {index.name: index for index in definition.indexes if index.rebuilding}
+        for name, index in (stored | {n: declared.stored_index(definition, n) for n in declared.indexes}).items():
             if index is None or not index.ready:
-                await self._build(name)
+                await self._build(name, index)
         await self._sweep()
 
-    async def _definition(self, txn: Transaction) -> Definition:
+    async def _opened(self, txn: Transaction) -> Rows[R]:
         rows = Rows(txn, self._declared)
         await rows.read(())
-        return rows.definition
+        return rows
 
-    async def _build(self, name: str) -> None:
+    async def _build(self, name: str, stored: StoredIndex | None) -> None:
         declared, layout = self._declared, self._layout
 
         async def add(txn: Transaction) -> StoredIndex:
-            definition = await self._definition(txn)
+            definition = (await self._opened(txn)).definition
             index = declared.stored_index(definition, name)
             if index is None:
                 index = replace(declared.indexes[name], version=txn.start_ts, ready=False)
@@ -104,22 +123,44 @@ class Jobs(Generic[R]):
             if now.ready:  # by another program
                 batch.job.start, batch.job.rows = batch.job.end, self._rows_done
                 return
-            for key, change in rows.changes.items():
-                if change.data and change.old and any(column.name not in change.old for column in index.columns):
-                    whole = declared.records.row(declared.decode(key, change.data))
-                    change.new = {c.name: whole[c.name] for c in index.columns if c.name in whole} | change.old
-            await rows.write(index)
+            await self._fill_in(rows, index)
+            await rows.write(now)
             if batch.job.is_done:
-                await batch.txn.put(layout.definition, rows.definition.encoded_with(name, replace(index, ready=True)))
+                done = replace(rows.definition.index(name) or now, ready=True, rebuilding=False)
+                await batch.txn.put(layout.definition, rows.definition.encoded_with(name, done))
 
-        index = await self._db.run_transaction(add)
+        if stored is None:
+            index = await self._db.run_transaction(add)
+        else:
+            index = stored
         try:
             if not index.ready:
                 await self._run(name, "build", step)
         except (UniqueError, CodecError, KeyTooLargeError) as error:
+            if index.rebuilding:  # programs rely on it
+                error.args = (f"index {name!r} cannot be built again; correct the upgrade, or drop the index: {error}",)
+                raise
             await self.drop_index(name, index.version)  # or it would go on refusing writes
             error.args = (f"index {name!r} cannot be built, and was dropped again: {error}",)
             raise
+
+    async def _fill_in(self, rows: Rows[R], index: StoredIndex) -> None:
+        """Give the rows the values that their records have in the fields of an index."""
+        declared, whole = self._declared, None
+        names = [c.name for c in index.columns if all(c.name != each.name for each in declared.key)]
+        for key, change in rows.changes.items():
+            if change.old is None or change.error is not None:
+                continue
+            if (lacks := any(name not in change.old for name in names)) or declared.records.has_hooks:
+                try:
+                    whole = declared.records.row(declared.record(key, msgspec.json.encode(change.old)))
+                except CodecError:
+                    if lacks:
+                        raise
+                    continue
+                change.new = change.old | {name: whole[name] for name in names if name in whole}
+        if whole is not None:
+            await rows.note_derived(whole)
 
     async def drop_index(self, name: str, version: int | None = None) -> bool:
         """Remove an index, or only this version of it."""
@@ -130,6 +171,7 @@ class Jobs(Generic[R]):
             index = None if data is None else layout.parse(data).index(name)
             if data is None or index is None or (version is not None and (index.ready or index.version != version)):
                 return False
+            self._declared.check_version(layout.parse(data).version)
             await txn.put(layout.definition, layout.parse(data).encoded_with(name, None))
             await txn.delete(layout.below("build", name))
             return True
@@ -138,11 +180,11 @@ class Jobs(Generic[R]):
         await self._sweep()
         return was_there
 
-    async def _sweep(self) -> None:
+    async def _sweep(self, timeout: float | None = None) -> None:
         """Delete the entries of dropped indexes. Nobody can write them any more, and no version is used again."""
         layout = self._layout
         stem, end = span(layout.below("index"))
-        async with self._db.snapshot() as moment:
+        async with self._db.snapshot(timeout=timeout) as moment:
             data = await moment.get(layout.definition)
             kept = {layout.entries_of(index) for index in layout.parse(data).indexes} if data else set()
             start, dropped = stem, []
@@ -151,30 +193,74 @@ class Jobs(Generic[R]):
                 dropped += [(low, start)] * (low not in kept)
         for low, high in dropped:
             try:
-                await self._db.delete_range(low, high, timeout=LONG_CALL_S)
+                await self._db.delete_range(low, high, timeout=LONG_CALL_S if timeout is None else timeout)
             except TransactionTooLargeError:  # where stores cannot delete a range as a whole
-                await self._db.delete_range(low, high, in_batches=True)
+                await self._db.delete_range(low, high, in_batches=True, timeout=timeout)
 
     # ------------------------------------------------------------ rows
 
-    async def rewrite(self, name: str, change: Callable[[Any], R], source: RecordType[Any]) -> int:
+    async def rewrite(self, name: str, change: Callable[[Any], R], source: RecordType[Any] | None) -> int:
         """Change each row once. One that moves to a key which the job has yet to reach gets a mark."""
-        marks = self._layout.below("moved", name)
+        declared, marks = self._declared, self._layout.below("moved", name)
+        convert: Callable[[bytes, Row], tuple[Row, R] | None] = partial(declared.changed, change)
+        if declared.versions.current > 1:  # or the first batch would miss rows that older programs add meanwhile
+            await self._db.run_transaction(self._opened)
+        if source is not None:
+            convert = partial(converted, declared, source, change)
+            await self._try_out(name, convert)
 
         async def step(batch: _Batch[R]) -> None:
             txn, job, rows = batch.txn, batch.job, batch.rows
             found = txn.scan(marks + batch.begin, marks + job.start, keys_only=True)
             passed = [mark async for mark in found]
+            job.rows -= len(rows.changes)
             for mark in passed:
-                job.rows -= rows.changes.pop(mark[len(marks) :], None) is not None
-            made = await rows.update(change, source)
+                rows.changes.pop(mark[len(marks) :], None)
+            made = await rows.update(convert, partial(self._rows_in_the_way, batch, marks, set()))
+            job.rows += len(made)
             await rows.write()
             await txn.delete_many(passed)
             await txn.put_many({marks + key: b"" for key in made if job.start <= key < job.end})
+            if job.is_done and source is not None:
+                await rows.redefine(replace(rows.definition, fields=declared.fields))
 
         return (await self._run(name, "rewrite", step)).rows
 
-    async def drop(self) -> None:
+    async def _try_out(self, name: str, convert: Callable[[bytes, Row], object]) -> None:
+        """Convert all rows without writing, so that a refusal does not leave some of them converted."""
+        layout = self._layout
+        async with self._db.snapshot() as moment:
+            job, definition = await moment.get_many([layout.below("rewrite", name), layout.definition])
+            self._declared.definition(definition)
+            if job is None:
+                async for stored_key, data in moment.scan(*span(layout.rows)):
+                    key = stored_key[len(layout.rows) :]
+                    convert(key, layout.row(key, data))
+
+    async def _rows_in_the_way(
+        self, batch: _Batch[R], marks: bytes, joined: set[bytes], taken: list[bytes]
+    ) -> list[bytes]:
+        """The rows at these keys that the rewrite has yet to change, which it must now do in this batch.
+
+        Rows behind them come along, ever more, since they are likely to be in the way of those.
+        """
+        txn, job = batch.txn, batch.job
+        if not (keys := [key for key in taken if job.start <= key < job.end and key not in joined]):
+            return []
+        if len(joined) >= MOVED_ROWS_MAX:
+            raise KeyExistsError(
+                f"in table {self._layout.name!r}, more than {MOVED_ROWS_MAX:,} rows would each take the key of the "
+                f"next, such as {shown_key(keys[0])}: move them to unused keys first, and back in a second rewrite",
+                key=self._layout.rows + keys[0],
+            )
+        if joined:
+            keys += await self._keys(txn, Job(max(keys), job.end), min(len(joined), MOVED_ROWS_MAX - len(joined)) + 1)
+        keys = sorted(set(keys) - joined)
+        joined.update(keys)
+        marked = await txn.get_many([marks + key for key in keys])
+        return [key for key, mark in zip(keys, marked, strict=True) if mark is None]
+
+    async def drop(self, timeout: float | None) -> None:
         """Remove everything in one transaction. Where that is too large, the rows go first, in batches."""
 
         async def step(batch: _Batch[R]) -> None:
@@ -182,25 +268,41 @@ class Jobs(Generic[R]):
                 change.new = None
             await batch.rows.write()
 
+        data = await self._db.get(self._layout.definition, timeout=timeout)
         try:
-            await self._db.delete_range(*span(self._layout.stem), timeout=LONG_CALL_S)
+            version = 1 if data is None else self._layout.parse(data).version
+        except TableError:  # a table with a damaged definition can still be dropped
+            version = 1
+        self._declared.check_version(version)
+        limit = LONG_CALL_S if timeout is None else timeout
+        try:
+            await self._db.delete_range(*span(self._layout.stem), timeout=limit)
         except TransactionTooLargeError:
-            await self._run("rows", "drop", step)
-            await self._sweep()
-            await self._db.delete_range(*span(self._layout.stem), timeout=LONG_CALL_S)
+            await self._run("rows", "drop", step, timeout)
+            await self._sweep(timeout)
+            await self._db.delete_range(*span(self._layout.stem), timeout=limit)
 
     # ------------------------------------------------------------ batches
 
-    async def _run(self, name: str, kind: str, step: Callable[[_Batch[R]], Awaitable[None]]) -> Job:
+    async def _run(
+        self, name: str, kind: str, step: Callable[[_Batch[R]], Awaitable[None]], timeout: float | None = None
+    ) -> Job:
         """Call ``step`` for batch after batch, until the job is done."""
-        layout, size, attempts, total = self._layout, self._batch, 0, None
+        layout, size, attempts, total, is_begun = self._layout, self._batch, 0, None, False
         job_key = layout.below(kind, name)
         seen: Job | None = None
+        table_id: int | None = None
 
         async def one_batch(txn: Transaction) -> tuple[Job, bool]:
             """Returns the job, and whether another program has advanced it."""
-            nonlocal size, attempts, seen
-            data = await txn.get(job_key)
+            nonlocal size, attempts, seen, table_id
+            data, stored = await txn.get_many([job_key, layout.definition])
+            found_id = None if stored is None else layout.parse(stored).id
+            if table_id is None:
+                table_id = found_id
+            # Release 0.4 stores no id, but its drop also takes the position of a rewrite.
+            elif kind != "drop" and (found_id not in (0, table_id) or (kind == "rewrite" and is_begun and not data)):
+                raise TableError(f"table {layout.name!r} was dropped during the {kind} of {name!r}")
             job = Job() if data is None else msgspec.json.decode(data, type=Job)
             if data is not None and seen not in (None, job):
                 return job, True
@@ -226,16 +328,16 @@ class Jobs(Generic[R]):
             try:
                 # Rows are locked, and those that are inserted meanwhile do not count. Pessimistic locks would stop
                 # writers for much longer after a kill.
-                job, is_followed = await self._db.run_transaction(one_batch, isolation="snapshot")
+                job, is_followed = await self._db.run_transaction(one_batch, isolation="snapshot", timeout=timeout)
             except TransactionTooLargeError:
                 if size == 1:
                     raise
                 continue
             size, attempts = min(self._batch, size * 2 if attempts == 1 else size), 0
-            self._rows_done, seen = job.rows, job
+            self._rows_done, seen, is_begun = job.rows, job, True
             if self._progress is not None:
                 if total is None and not job.is_done:
-                    left = await self._db.count(layout.rows + job.start, layout.rows + job.end, timeout=LONG_CALL_S)
+                    left = await self._db.count(layout.rows + job.start, layout.rows + job.end)
                     total = job.rows + left
                 self._progress(Progress(name, job.rows, job.rows if job.is_done else max(total or 0, job.rows)))
             if job.is_done:

@@ -15,13 +15,13 @@ T = TypeVar("T")
 class Source(Protocol):
     """These calls of Database, which imports the tables."""
 
-    async def get(self, key: bytes) -> bytes | None:
+    async def get(self, key: bytes, *, timeout: float | None = ...) -> bytes | None:
         """As Database.get."""
 
-    async def get_many(self, keys: Iterable[bytes]) -> list[bytes | None]:
+    async def get_many(self, keys: Iterable[bytes], *, timeout: float | None = ...) -> list[bytes | None]:
         """As Database.get_many."""
 
-    async def ttl(self, key: bytes) -> float | None:
+    async def ttl(self, key: bytes, *, timeout: float | None = ...) -> float | None:
         """As Database.ttl."""
 
     async def count(self, start: bytes, end: bytes, *, timeout: float | None = ...) -> int:
@@ -33,7 +33,11 @@ class Source(Protocol):
         """As Database.delete_range."""
 
     async def run_transaction(
-        self, work: Callable[[Transaction], Awaitable[T]], *, isolation: Isolation | None = ...
+        self,
+        work: Callable[[Transaction], Awaitable[T]],
+        *,
+        isolation: Isolation | None = ...,
+        timeout: float | None = ...,
     ) -> T:
         """As Database.run_transaction."""
 
@@ -41,6 +45,12 @@ class Source(Protocol):
         """As Database.snapshot."""
 
     async def watch(
-        self, start: bytes, end: bytes, *, after: str | int | Snapshot | None, old_values: bool
+        self,
+        start: bytes,
+        end: bytes,
+        *,
+        after: str | int | Snapshot | None,
+        old_values: bool,
+        timeout: float | None = ...,
     ) -> DatabaseWatch:
         """As Database.watch."""

@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import math
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Generic, TypeVar
 
+import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import IndexNotReadyError, TableError
+from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError
+from flaredb.client.tables.factories import changing_default
 from flaredb.client.tables.records import RecordType, record_type, suggestion
-from flaredb.client.tables.stored import FORMAT, Column, Definition, Layout, Row, StoredIndex, described, key_of
-from flaredb.tuples import pack
+from flaredb.client.tables.stored import FORMAT, Column, Definition, Field, Layout, Row, StoredIndex, described, key_of
+from flaredb.client.tables.versions import Upgrades, Versions
+from flaredb.tuples import Key, pack
 
 R = TypeVar("R")
+
+CONFIRM_AGAIN_S = 1
+"""Reads by key that miss their row read the definition at most this often."""
+
+_SAVE = "call rewrite(name) once, which saves a value in each row"
 
 
 @dataclass(frozen=True)
@@ -39,13 +50,26 @@ Indexes = Mapping[str, str | Each | Unique | Sequence[str | Each]]
 class Declaration(Generic[R]):
     """The arguments of ``db.table``. Errors: TypeError, ValueError."""
 
-    def __init__(self, prefix: bytes, name: str, kind: type[R], key: str | Sequence[str], indexes: Indexes) -> None:
+    _key_attributes: Sequence[str] = ()
+    _confirmed_again = -math.inf
+
+    def __init__(
+        self,
+        prefix: bytes,
+        name: str,
+        kind: type[R],
+        key: str | Sequence[str],
+        indexes: Indexes,
+        version: int = 1,
+        upgrades: Upgrades | None = None,
+    ) -> None:
         self.layout = Layout(prefix, name)
         self.records = record_type(kind)
         self.has_plain_key = isinstance(key, str)
         self.key = self._columns(key, "the key")
         if any(column.each for column in self.key):
             raise ValueError("a row has one key: only an index can have Each")
+        self._key_attributes = (key,) if isinstance(key, str) else key
         if not isinstance(indexes, Mapping) or not all(isinstance(each, str) and each for each in indexes):
             raise TypeError('indexes must be a dict of names and fields, such as {"by_state": ("state", "created")}')
         self.indexes = {
@@ -53,7 +77,15 @@ class Declaration(Generic[R]):
             for each, fields in indexes.items()
         }
         self.confirmed: Definition | None = None
-        """The last stored definition that had this key."""
+        """The last stored definition that this program could use."""
+        self.versions = Versions(version, {} if upgrades is None else upgrades, self.key)
+        self._complete: Definition | None = None
+        self._derives: dict[str, bool] = {}
+
+    @cached_property
+    def fields(self) -> tuple[Field, ...]:
+        """Of the class."""
+        return self.records.stored_fields()
 
     def _columns(self, given: Any, what: str) -> tuple[Column, ...]:
         fields = given.fields if isinstance(given, Unique) else (given,) if isinstance(given, str | Each) else given
@@ -65,23 +97,79 @@ class Declaration(Generic[R]):
             raise ValueError(f"{what} can have each field once, and at most one Each")
         return columns
 
-    def new_definition(self, version: int, is_empty: bool = True) -> Definition:
-        """The definition of a table that has none. Without rows, its indexes are complete."""
-        indexes = tuple(replace(index, version=version, ready=is_empty) for index in self.indexes.values())
-        return Definition(FORMAT, self.key, indexes)
+    def new_definition(self, now: int, is_empty: bool = True) -> Definition:
+        """The definition of a table that has none at the timestamp ``now``. Without rows, its indexes are complete."""
+        indexes = tuple(replace(index, version=now, ready=is_empty) for index in self.indexes.values())
+        version = self.versions.current
+        return Definition(1 if version == 1 else FORMAT, self.key, indexes, version, now, self.fields)
 
-    def definition(self, data: bytes | None) -> Definition:
-        """The stored definition, or that of an empty table. Errors: TableError if it has another key."""
+    def definition(self, data: bytes | None, now: int = 0) -> Definition:
+        """The stored definition at this program's version, or that of an empty table.
+
+        Errors: TableError if it has another key, or a version that this program cannot use.
+        """
         if data is None:
-            return self.new_definition(0)
+            return self.new_definition(now)
         stored = self.layout.parse(data)
-        if stored is not self.confirmed and described(stored.key) != described(self.key):
-            raise TableError(
-                f"table {self.layout.name!r} has the key {described(stored.key)}, but this program declares "
-                f"{described(self.key)}: for another key, copy the rows into a new table"
-            )
-        self.confirmed = stored
+        if stored is not self.confirmed:
+            self.confirmed = None
+            if described(stored.key) != described(self.key):
+                raise TableError(
+                    f"table {self.layout.name!r} has the key {described(stored.key)}, but this program declares "
+                    f"{described(self.key)}: for another key, copy the rows into a new table"
+                )
+            self.check_version(stored.version)
+            if stored.version < self.versions.oldest:
+                raise TableError(
+                    f"table {self.layout.name!r} has version {stored.version}, and this program has no upgrade to "
+                    f"version {stored.version + 1}"
+                )
+            self.confirmed = stored
+        if stored.version < self.versions.current:
+            return self.versions.definition(stored, self.new_definition(now))
         return stored
+
+    def may_confirm_again(self) -> bool:
+        """True at most once in CONFIRM_AGAIN_S, so that look-ups of absent keys stay at one request."""
+        now = time.monotonic()
+        if is_due := now - self._confirmed_again >= CONFIRM_AGAIN_S:
+            self._confirmed_again = now
+        return is_due
+
+    def has_key(self, record: R | None, key: Any) -> bool:
+        """True if there is a record, and it has the values that a caller has given as its key."""
+        pairs = zip(self._key_attributes, as_tuple(key), strict=False)
+        return record is not None and all(getattr(record, name) == value for name, value in pairs)
+
+    def check_version(self, version: int) -> None:
+        """Errors: TableError if the table, or one of its rows, has a later version than this program."""
+        if version > self.versions.current:
+            raise TableError(
+                f"table {self.layout.name!r} has version {version}, but this program declares version "
+                f"{self.versions.current}: a newer program has upgraded the table"
+            )
+
+    def with_fields(self, definition: Definition, replaces: bool = False) -> Definition:
+        """``definition`` with the fields of the class that it lacks. ``replaces``: with today's types of all."""
+        if definition is self._complete and not replaces:
+            return definition
+        stored, own = ({field.name: field for field in fields} for fields in (definition.fields, self.fields))
+        fields = tuple((stored | own if replaces else stored | own | stored).values())
+        if msgspec.json.encode(fields) != msgspec.json.encode(definition.fields):
+            return replace(definition, fields=fields)
+        self._complete = definition
+        return definition
+
+    def newly_derived(self, definition: Definition, row: Row) -> set[str]:
+        """The indexed fields that the class computes, unknown to the definition. ``row``: one of the class."""
+        if not self.records.has_hooks:
+            return set()
+        columns = [c for index in definition.indexes for c in index.columns if not c.derived and c.name in row]
+        for column in columns:
+            if column.name not in self._derives:
+                is_key = any(column.name == each.name for each in self.key)
+                self._derives[column.name] = not is_key and self.records.derives(column, row)
+        return {column.name for column in columns if self._derives[column.name]}
 
     def index(self, name: str) -> StoredIndex:
         """A declared index. Errors: ValueError."""
@@ -104,50 +192,97 @@ class Declaration(Generic[R]):
         stored = self.stored_index(definition, name)
         if stored is None or not stored.ready:
             state = "was dropped, or never built" if stored is None else "is not complete yet"
+            state += " after an upgrade that may change its fields" * bool(stored and stored.rebuilding)
             raise IndexNotReadyError(f"index {name!r} of table {self.layout.name!r} {state}: call build_indexes()")
         return stored
 
     def packed_key(self, key: Any) -> bytes:
         """The primary key that a caller names. Errors: TypeError, ValueError."""
-        return packed(self.key, as_tuple(key), is_whole=True)
+        return pack(self.parts(self.key, as_tuple(key), is_whole=True))
+
+    def packed_keys(self, keys: Iterable[Any]) -> Iterator[bytes]:
+        """Like packed_key for many, lazily."""
+        if isinstance(keys, str | bytes):
+            raise TypeError("keys must be a list (or another iterable) of keys, not one key; write [key]")
+        return map(self.packed_key, keys)
+
+    def parts(self, columns: tuple[Column, ...], values: tuple[Any, ...], is_whole: bool = False) -> Key:
+        """The parts of keys for values of the first columns, or of all. Errors: TypeError, ValueError."""
+        if len(values) > len(columns) or (is_whole and len(values) < len(columns)):
+            raise ValueError(
+                f"table {self.layout.name!r}: {values!r:.200} does not have a value for each of {described(columns)}, "
+                "in a tuple"
+            )
+        try:
+            return tuple(map(self.records.part, columns, values))
+        except TypeError as error:
+            raise TypeError(f"table {self.layout.name!r}: {error}") from None
+
+    def row(self, record: R | None) -> Row:
+        """The row of a record. Errors: TypeError; CodecError if it would not read back equal."""
+        if record is None:
+            raise TypeError("a record is needed, not None: a function must return the changed record")
+        try:
+            return self.records.row(record)
+        except (TypeError, CodecError) as error:
+            key = ", ".join(repr(self.records.value_in(record, column)) for column in self.key)
+            row = f"row ({key:.200}) of " * isinstance(record, self.records.kind)
+            error.args = (f"{row}table {self.layout.name!r}: {error}",)
+            raise
+
+    def with_defaults(self, key: bytes, row: Row, defaults: Row) -> Row:
+        """A row with the defaults of indexed fields that it lacks. Errors: CodecError if they change its record."""
+        if self.records.differ(row, row | defaults):
+            raise self.layout.unfit(key, "would read back as another record with the defaults of its indexed fields")
+        return row | defaults
 
     def key_of(self, row: Row) -> bytes:
         """The primary key of a row."""
         return key_of(self.key, row)
 
-    def decode(self, key: bytes, data: bytes, records: RecordType[Any] | None = None) -> R:
-        """The record of a row, by default of the declared class. Errors: CodecError."""
+    def changed(self, function: Callable[[R], R], key: bytes, old: Row) -> tuple[Row, R]:
+        """The row and record that a caller's function makes of an upgraded row. Errors: CodecError; TypeError."""
+        record = function(self.record(key, msgspec.json.encode(old)))
+        return self.records.keeping_unknown(old, self.row(record)), record
+
+    def upgraded(self, key: bytes | None, version: int, row: Row) -> Row:
+        """A stored row in the form of this version. Errors: CodecError; TableError if its version is later."""
+        self.check_version(version)
+        try:
+            return self.versions.row(version, row)
+        except ValueError as error:
+            raise self.layout.unfit(key, str(error)) from error
+
+    def record(self, key: bytes | None, json: bytes, records: RecordType[Any] | None = None) -> R:
+        """The record of an upgraded row, by default of the declared class. Errors: CodecError."""
         records = records or self.records
         try:
-            return records.decode(data)
+            return records.decode(json)
         except Exception as error:
             unfit = self.layout.unfit(key, f"is not a valid {records.kind.__name__}: {error}")
-            unfit.data = data
+            unfit.data = json
             raise unfit from error
+
+    def decode(self, key: bytes | None, data: bytes) -> R:
+        """The record of a stored value, the same at every read. Errors: CodecError; TableError as upgraded."""
+        try:
+            json = data
+            if self.versions.current > 1 or data.startswith(b"["):
+                version, stored = self.layout.versioned_row(key, data)
+                row = self.upgraded(key, version, stored)
+                if row is not stored and row != self.upgraded(key, version, stored):
+                    raise self.layout.unfit(key, f"gets other values at each upgrade from version {version}: {_SAVE}")
+                json = msgspec.json.encode(row)
+            record = self.record(key, json)
+            if path := changing_default(record, json, self.records.decode):
+                why = f"lacks the field {path}, whose default_factory may give another value at each read: {_SAVE}"
+                raise self.layout.unfit(key, why)
+            return record
+        except CodecError as error:
+            error.data = data
+            raise
 
 
 def as_tuple(values: Any) -> tuple[Any, ...]:
     """One value may stand for a tuple of one."""
     return values if isinstance(values, tuple) else (values,)
-
-
-def packed(columns: tuple[Column, ...], values: tuple[Any, ...], is_whole: bool = False) -> bytes:
-    """The bytes for values of the first columns, or of all. Errors: TypeError, ValueError."""
-    if len(values) > len(columns) or (is_whole and len(values) < len(columns)):
-        raise ValueError(f"{values!r:.200} does not have a value for each of {described(columns)}, in a tuple")
-    for column, value in zip(columns, values, strict=False):
-        if column.type == "bytes" and isinstance(value, str):  # it would be taken for base64, as in a row
-            raise TypeError(f"{value!r:.80} does not fit the field {column}")
-    return pack(tuple(map(Column.part, columns, values)))
-
-
-def bounds(columns: tuple[Column, ...], prefix: Any, start: Any, end: Any) -> tuple[bytes, bytes]:
-    """The range of a query, below the stem of its rows or entries. Errors: TypeError, ValueError."""
-    values = as_tuple(prefix)
-    stem = packed(columns, values)
-    low, high = (
-        otherwise if bound is None else packed(columns, bound if isinstance(bound, tuple) else (*values, bound))
-        for bound, otherwise in ((start, stem), (end, stem + b"\xff"))
-    )
-    low = max(low, stem)
-    return low, max(low, min(high, stem + b"\xff"))

@@ -2,25 +2,39 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, is_dataclass
-from datetime import datetime
 from difflib import get_close_matches
-from enum import Enum
+from enum import Flag
 from typing import Any, Generic, TypeVar
+from uuid import UUID
 
 import msgspec
 from msgspec import NODEFAULT, UNSET, inspect
 
 from flaredb import codecs
 from flaredb.client.core.errors import CodecError
-from flaredb.client.tables.stored import TYPES, Column, Row
+from flaredb.client.tables.stored import TYPES, Column, Field, Row
 from flaredb.tuples import pack
+from flaredb.values.comparing import check_same, differences
+from flaredb.values.formats import real_time, time_base, to_builtin
+from flaredb.values.models import is_model, model_of
 
 R = TypeVar("R")
 
 _COLLECTIONS = (list, tuple, set, frozenset, dict)
+_SAMPLES: dict[str, tuple[Any, Any]] = {
+    **dict.fromkeys(("str", "utf8", "bytes"), ("abcd", "efgh")),
+    **dict.fromkeys(("int", "float"), (1, 2)),
+    "bool": (False, True),
+    "decimal": ("1", "2"),
+    "uuid": (str(UUID(int=1)), str(UUID(int=2))),
+    "date": ("2001-01-01", "2002-02-02"),
+    "datetime": ("2001-01-01T00:00:00Z", "2002-02-02T00:00:00Z"),
+}
+"""Two values of each type of column, as they are in a row."""
+
 _NAMES = {
     inspect.StrType: "str",
     inspect.IntType: "int",
@@ -47,6 +61,8 @@ class _Field:
 class RecordType(Generic[R]):
     """The records of a dataclass or Struct. ``record_type`` makes one."""
 
+    _has_serializers = False
+
     def __init__(self, kind: type[R]) -> None:
         self.kind = kind
         info = inspect.type_info(kind)
@@ -68,61 +84,86 @@ class RecordType(Generic[R]):
         return msgspec.json.encode(self.row(record))
 
     def row(self, record: R) -> Row:
-        """The row of a record. Errors: TypeError; CodecError if it could not be read back."""
+        """The row of a record. Errors: TypeError; CodecError if it would not read back equal."""
         if not isinstance(record, self.kind):
             raise TypeError(f"this table takes records of {self.kind.__name__}, not {type(record).__name__}")
         try:
-            return self._checked_row(record)
-        except ValueError as error:
+            row = self._row(record)
+            read = self.decode(msgspec.json.encode(row))
+            check_same(record, read)
+            self._check_columns(record, read, row)
+        except (ValueError, msgspec.DecodeError) as error:
             raise CodecError(
-                f"this {self.kind.__name__} could not be read back, so it was not written: {error}"
+                f"this {type(record).__name__} could not be read back, so it was not written: {error}"
             ) from error
+        return row
 
-    def _checked_row(self, record: R) -> Row:
-        data = self._codec.encode_value(record)
-        read = self.decode(data)
-        for name, column in self._columns.items():
-            given, found = getattr(record, name, UNSET), getattr(read, name, UNSET)
-            if given != found and _packed(column, given) != _packed(column, found):
-                raise ValueError(f"its JSON gives another value of {name}")
-        row: Row = msgspec.json.decode(data)
+    def _row(self, record: R) -> Row:
+        row: Row = msgspec.json.decode(self._codec.encode_value(record))
         for name, field in self._fields.items():
             if field.stored_name not in row and (omitted := getattr(record, name, UNSET)) is not UNSET:
                 row[field.stored_name] = self._plain(omitted)
         return row
 
+    def _check_columns(self, record: R, read: R, row: Row) -> None:
+        """Errors: ValueError unless a query for the record's own values would find it."""
+        for name, column in self._columns.items():
+            given = getattr(record, name, UNSET)
+            if column.name in row and (self._has_serializers or given != getattr(read, name, UNSET)):
+                try:
+                    stored = {pack((part,)) for part in column.parts(row)}
+                except TypeError:  # the key or the index reports that
+                    continue
+                if stored != {pack((self.part(column, item),)) for item in (given or () if column.each else [given])}:
+                    raise ValueError(f"its JSON has another value of {name} than a query would look for")
+
+    def value_in(self, record: R, column: Column) -> Any:
+        """What a record has in the field of a column."""
+        return next(getattr(record, name, None) for name, each in self._columns.items() if each.name == column.name)
+
+    def part(self, column: Column, value: Any) -> Any:
+        """The part of a key for a value in a query. Errors: TypeError."""
+        if column.type == "bytes" and isinstance(value, str):  # it would be taken for base64, as in a row
+            raise TypeError(f"{value!r:.80} does not fit the field {column}")
+        return column.part(real_time(value))
+
     def keeping_unknown(self, old: Row, new: Row) -> Row:
-        """``new`` with the fields of ``old`` that this class does not know. Errors: CodecError if that is ambiguous."""
-        merged: Row = self._merged(old, self._seen(old), new, "")
-        return merged
+        """``new`` with the fields of ``old`` that this class does not know. Errors: CodecError if that is ambiguous.
 
-    def keeping_newer(self, source: RecordType[Any], old: Row, new: Row) -> Row:
-        """``new``, which a function has made of ``old`` as a ``source``, with the values that it could not see.
-
-        A default is no such value, since every write stores it. Errors: CodecError where one cannot tell.
+        A validator may read a field that the class lacks, such as an earlier name. That one is not kept.
         """
-        fields, kept = {field.stored_name: field for field in self._fields.values()}, {}
-        for path in _replaced_unseen(old, source._seen(old), new):
-            field = fields.get(path[0]) if len(path) == 1 else None
-            if field and old[path[0]] == self._default(field):
-                continue
-            if not field or (callable(field.factory) and field.factory not in _COLLECTIONS and old.keys() - new.keys()):
-                raise CodecError(
-                    "this rewrite would replace a value that a newer program may have written: give "
-                    f"{source.kind.__name__} the field {'.'.join(path)}, so that the function can choose"
-                )
-            kept[path[0]] = old[path[0]]
-        return new | kept
+        merged: Row = self._merged(old, self.seen(old), new, "")
+        if merged == new or not self.differ(new, merged):
+            return merged
+        kept = {name: value for name, value in merged.items() if not self.differ(new, new | {name: value})}
+        if names := [name for name in new if name not in kept]:
+            raise CodecError(f"stored fields in {', '.join(names)} would undo this write: remove them by a rewrite")
+        return kept
 
-    def _seen(self, old: Row) -> Row:
+    def differ(self, row: Row, longer: Row) -> bool:
+        """True if more fields make another record of a row. Errors: CodecError if they make it invalid."""
+        try:
+            record, again = (self.decode(msgspec.json.encode(row)) for _ in range(2))
+        except Exception:
+            return False
+        try:
+            other = self.decode(msgspec.json.encode(longer))
+        except Exception as error:
+            raise CodecError(
+                f"the row must keep fields that {self.kind.__name__} refuses, so nothing was written: {error}"
+            ) from error
+        unstable = {each.path for each in differences(record, again)}  # such as a default from a factory
+        return any(each.path not in unstable for each in differences(record, other))
+
+    def seen(self, old: Row) -> Row:
         """What is left of a row after this class has read and written it."""
         try:
-            return self.row(self.decode(msgspec.json.encode(old)))
+            return self._row(self.decode(msgspec.json.encode(old)))
         except Exception:  # a row that does not decode can still be replaced
             return {field.stored_name: None for field in self._fields.values()}
 
     def _merged(self, old: Any, seen: Any, new: Any, path: str) -> Any:
-        if not _has_more(old, seen) or type(new) is not type(old):
+        if not has_more(old, seen) or type(new) is not type(old):
             return new
         if isinstance(old, list):
             if new[: len(seen)] != seen:
@@ -156,6 +197,49 @@ class RecordType(Generic[R]):
         self._columns[name] = Column(field.stored_name, names.pop(), each, self._default(field))
         return self._columns[name]
 
+    @property
+    def has_hooks(self) -> bool:
+        """True if code of the class may change a record when it is read."""
+        return hasattr(self.kind, "__post_init__") or is_model(self.kind)
+
+    def derives(self, column: Column, row: Row) -> bool:
+        """True if the class gives a field of this row its value, whatever is stored there."""
+        value = row.get(column.name)
+        rest = {name: each for name, each in row.items() if name != column.name}
+        other = next(each for each in _SAMPLES[column.type] if each != value and [each] != value)
+        with suppress(Exception):
+            return bool(self._seen_value(rest | {column.name: [other] if column.each else other}, column) == value)
+        with suppress(Exception):  # the class refuses that sample
+            return column.default != value == self._seen_value(rest, column) and column.default is not UNSET
+        return False
+
+    def _seen_value(self, row: Row, column: Column) -> Any:
+        """A field of a row after this class has read and written it. Errors: whatever the class raises."""
+        return self._row(self.decode(msgspec.json.encode(row)))[column.name]
+
+    def stored_fields(self) -> tuple[Field, ...]:
+        """What the table's definition says of the fields."""
+        return tuple(map(self._stored_field, self._fields.values()))
+
+    def _stored_field(self, field: _Field) -> Field:
+        try:
+            default = self._default(field)
+        except Exception:  # it has no JSON of its own
+            default = UNSET
+        required = field.default is NODEFAULT and field.factory not in _COLLECTIONS
+        try:
+            info = field.type if isinstance(field.type, inspect.Type) else inspect.type_info(field.type)
+            infos = _alternatives(info)
+            if each := all(isinstance(one, inspect.CollectionType) for one in infos):
+                infos = [item for one in infos for item in _alternatives(getattr(one, "item_type"))]  # noqa: B009
+            names = {found for one in infos for found in self._type_names(one)}
+        except Exception:  # a type that only Pydantic understands
+            return Field(field.stored_name, "json", False, True, required, default)
+        if len(names) != 1 or not names <= {*TYPES, "utf8"}:
+            return Field(field.stored_name, "json", False, _admits_none(info), required, default)
+        choices = tuple(value for one in infos for value in _choices(one)) if all(map(_choices, infos)) else ()
+        return Field(field.stored_name, names.pop(), each, _admits_none(info), required, default, choices)
+
     def _default(self, field: _Field) -> Any:
         """As it is in a row; UNSET if the field has no constant one."""
         default = field.factory() if field.factory in _COLLECTIONS else field.default
@@ -166,20 +250,20 @@ class RecordType(Generic[R]):
             return {type(member.value).__name__ for member in info.cls}
         if isinstance(info, inspect.LiteralType):
             return {type(value).__name__ for value in info.values if value is not None}
+        if base := time_base(getattr(info, "cls", None)):
+            return {base.__name__}
         return {_NAMES.get(type(info), "")}
 
     def _plain(self, value: Any) -> Any:
-        return msgspec.json.decode(msgspec.json.encode(value))
+        return msgspec.json.decode(msgspec.json.encode(value, enc_hook=to_builtin))
 
 
 class _PydanticType(RecordType[R]):
     """Rows have the names of fields, not their aliases."""
 
     def __init__(self, kind: Any) -> None:
-        from pydantic import TypeAdapter
-
         self.kind = kind
-        self._adapter: Any = TypeAdapter(kind)
+        self._model = model_of(kind)
         self._columns = {}
         self._fields = {
             name: _Field(
@@ -192,42 +276,34 @@ class _PydanticType(RecordType[R]):
         }
 
     def decode(self, data: bytes) -> R:
-        record: R = self._adapter.validate_json(data, by_alias=False, by_name=True)
+        record: R = self._model.decode(data)
         return record
 
-    def keeping_unknown(self, old: Row, new: Row) -> Row:
-        """A validator may read a field that the model lacks, such as an earlier name. That one is not kept."""
-        merged = super().keeping_unknown(old, new)
-        if merged == new or not self._differ(new, merged):
-            return merged
-        kept = {name: value for name, value in merged.items() if not self._differ(new, new | {name: value})}
-        if names := [name for name in new if name not in kept]:
-            raise CodecError(f"stored fields in {', '.join(names)} would undo this write: remove them by a rewrite")
-        return kept
-
-    def _differ(self, one: Row, other: Row) -> bool:
-        """True if both rows are records, but not the same."""
-        try:
-            first, second = (_comparable(self.decode(msgspec.json.encode(row))) for row in (one, other))
-        except Exception:
-            return False
-        return bool(first != second)
-
-    def _checked_row(self, record: R) -> Row:
-        data = self._adapter.dump_json(record, by_alias=False, round_trip=True, warnings=False)
-        given, read = _comparable(record), _comparable(self.decode(data))
-        if changed := [name for name in given if given[name] != read.get(name)]:  # as a SecretStr or exclude=True does
-            raise ValueError(f"its JSON gives another value of {', '.join(changed)}")
-        row: Row = msgspec.json.decode(data)
+    def _row(self, record: R) -> Row:
+        row: Row = self._model.plain(record)
         return row
+
+    @property
+    def _has_serializers(self) -> bool:  # type: ignore[override]
+        return self._model.has_serializers
+
+    def part(self, column: Column, value: Any) -> Any:
+        """A value of the field is looked for as its serializer stores it. Any other is taken for that stored form."""
+        if self._has_serializers and value is not None:
+            for wrap in (list, set, frozenset, tuple) if column.each else (None,):
+                if (stored := self._model.stored(column.name, wrap([value]) if wrap else value)) is not UNSET:
+                    return column.parts({column.name: stored})[0]
+        return super().part(column, value)
 
     def _type_names(self, info: inspect.Type) -> set[str]:
         if isinstance(info, inspect.BytesType):
             config = getattr(self.kind, "model_config", None) or getattr(self.kind, "__pydantic_config__", {})
             return {"utf8" if config.get("ser_json_bytes", "utf8") == "utf8" else ""}
-        if isinstance(info, inspect.CustomType):  # such as AwareDatetime and EmailStr
-            schema = type(self._adapter)(info.cls).json_schema(mode="serialization")
-            text = {"date-time": "datetime", "date": "date"}.get(schema.get("format"), "str")
+        if isinstance(info, inspect.CustomType) and not time_base(info.cls):  # such as AwareDatetime and EmailStr
+            from pydantic import TypeAdapter
+
+            schema = TypeAdapter(info.cls).json_schema(mode="serialization")
+            text = {"date-time": "datetime", "date": "date"}.get(schema.get("format", ""), "str")
             return {text if schema.get("type") == "string" else ""}
         return super()._type_names(info)
 
@@ -239,7 +315,7 @@ class _PydanticType(RecordType[R]):
 
 def record_type(kind: type[R]) -> RecordType[R]:
     """The translation for a class. Errors: TypeError."""
-    if isinstance(kind, type) and hasattr(kind, "__pydantic_fields__"):
+    if is_model(kind):
         return _PydanticType(kind)
     if isinstance(kind, type) and (is_dataclass(kind) or issubclass(kind, msgspec.Struct)):
         return RecordType(kind)
@@ -263,38 +339,22 @@ def _alternatives(info: inspect.Type) -> list[inspect.Type]:
     return [] if isinstance(info, inspect.NoneType) else [info]
 
 
-def _packed(column: Column, value: Any) -> set[bytes]:
-    return {pack((column.part(item),)) for item in ((value or ()) if column.each else [value])}
+def _admits_none(info: inspect.Type) -> bool:
+    if isinstance(info, inspect.Metadata):
+        return _admits_none(info.type)
+    if isinstance(info, inspect.UnionType):
+        return any(map(_admits_none, info.types))
+    return isinstance(info, inspect.NoneType | inspect.AnyType) or None in getattr(info, "values", ())
 
 
-def _comparable(value: Any) -> Any:
-    """The content of a record, whatever its serializers make of it. Objects that cannot be compared count by type."""
-    if names := getattr(type(value), "__pydantic_fields__", None) or getattr(type(value), "__dataclass_fields__", None):
-        value = {name: getattr(value, name, None) for name in names} | (getattr(value, "model_extra", None) or {})
-    if isinstance(value, Mapping):
-        return {name: _comparable(item) for name, item in value.items()}
-    if isinstance(value, list | tuple | deque):
-        return [_comparable(item) for item in value]
-    if isinstance(value, datetime):  # in an hour that its zone repeats, it equals no time of another zone
-        return pack((value,))
-    if isinstance(value, Enum):
-        return _comparable(value.value)
-    has_value = isinstance(value, Hashable) and type(value).__eq__ is not object.__eq__
-    return value if has_value or isinstance(value, set) else type(value)
+def _choices(info: inspect.Type) -> list[Any]:
+    if isinstance(info, inspect.EnumType):
+        return [] if issubclass(info.cls, Flag) else [member.value for member in info.cls]
+    return [value for value in info.values if value is not None] if isinstance(info, inspect.LiteralType) else []
 
 
-def _replaced_unseen(old: Any, seen: Any, new: Any) -> Iterator[tuple[str, ...]]:
-    """The paths of the fields that ``seen`` lacks, and that differ between ``old`` and ``new``."""
-    if isinstance(old, dict) and isinstance(seen, dict) and isinstance(new, dict):
-        for name in old:
-            if name in seen:
-                yield from ((name, *path) for path in _replaced_unseen(old[name], seen[name], new.get(name)))
-            elif name in new and new[name] != old[name]:
-                yield (name,)
-
-
-def _has_more(old: Any, seen: Any) -> bool:
+def has_more(old: Any, seen: Any) -> bool:
     """True if ``old`` has a field, at any depth, that ``seen`` lacks."""
     if isinstance(old, dict) and isinstance(seen, dict):
-        return any(name not in seen or _has_more(value, seen[name]) for name, value in old.items())
-    return isinstance(old, list) and isinstance(seen, list) and len(old) == len(seen) and any(map(_has_more, old, seen))
+        return any(name not in seen or has_more(value, seen[name]) for name, value in old.items())
+    return isinstance(old, list) and isinstance(seen, list) and len(old) == len(seen) and any(map(has_more, old, seen))

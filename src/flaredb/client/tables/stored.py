@@ -6,7 +6,6 @@ Entries follow from a row's JSON and the stored definition alone, so any program
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
@@ -15,21 +14,25 @@ from uuid import UUID
 
 import msgspec
 from msgspec import UNSET, Struct
+from msgspec.structs import replace
 
 from flaredb.client.core.errors import CodecError, TableError
-from flaredb.tuples import Key, pack, unpack
+from flaredb.client.core.table_keys import COMPLEMENT
+from flaredb.client.core.table_keys import shown_key as shown_key
+from flaredb.client.core.table_keys import values_of as values_of
+from flaredb.tuples import Key, pack
+from flaredb.values.formats import TIMES
 
-FORMAT = 1
+FORMAT = 2
+"""A table has format 1, which release 0.4 knows, until a second version of its class is declared."""
 
 Row = dict[str, Any]
 """A record as plain JSON."""
 
-TYPES: dict[str, type] = {
-    kind.__name__.lower(): kind for kind in (str, int, float, bool, bytes, UUID, datetime, date, Decimal)
-}
+TYPES: dict[str, type] = {kind.__name__.lower(): kind for kind in (str, int, float, bool, bytes, UUID, *TIMES, Decimal)}
 """The types of fields in keys, by their stored names. "bytes" are base64 in a row; "utf8" are bytes stored as text."""
 
-_COMPLEMENT = str.maketrans("0123456789", "9876543210")
+_VERSIONED = msgspec.json.Decoder(tuple[int, Row])
 
 
 class Column(Struct, frozen=True, omit_defaults=True):
@@ -42,6 +45,9 @@ class Column(Struct, frozen=True, omit_defaults=True):
 
     default: Any = UNSET
     """What a row gets whose writer does not know the field."""
+
+    derived: bool = False
+    """The class computes the field from others, so a writer that does not know it would leave it stale."""
 
     def __str__(self) -> str:
         return f"{'each ' * self.each}{self.name}: {self.type}"
@@ -69,6 +75,27 @@ class Column(Struct, frozen=True, omit_defaults=True):
         return [self.part(item) for item in value or ()] if self.each else [self.part(value)]
 
 
+class Field(Struct, frozen=True, omit_defaults=True):
+    """A field of the table's class, for programs that lack the class."""
+
+    name: str
+    type: str
+    """One of TYPES, "utf8", or "json" for everything else."""
+
+    each: bool = False
+    """The field is a list of that type."""
+
+    nullable: bool = False
+    """The field may be None."""
+
+    required: bool = False
+    """A row without this field cannot be read."""
+
+    default: Any = UNSET
+    choices: tuple[Any, ...] = ()
+    """The values of an enum or Literal."""
+
+
 class StoredIndex(Struct, frozen=True):
     """The definition of an index."""
 
@@ -81,25 +108,45 @@ class StoredIndex(Struct, frozen=True):
     ready: bool = True
     """False while it is built: writers maintain it, but readers cannot use it."""
 
+    rebuilding: bool = False
+    """It was complete before an upgrade. If it is unique, no row can be written until it is complete again."""
+
     def __str__(self) -> str:
         return f"{'unique ' * self.unique}{described(self.columns)}"
 
 
-class Definition(Struct, frozen=True):
+class Definition(Struct, frozen=True, omit_defaults=True):
     """The definition of a table. Every write depends on it."""
 
     format: int
     key: tuple[Column, ...]
     indexes: tuple[StoredIndex, ...]
+    version: int = 1
+    """Of the class. Rows are written with this version only, and stored ones may have any earlier one."""
+
+    id: int = 0
+    """Tells the table from earlier ones of its name. 0 if release 0.4 wrote the definition, which omits ``fields``."""
+
+    fields: tuple[Field, ...] = ()
+    """Of the classes of this version that have written the table."""
 
     def index(self, name: str) -> StoredIndex | None:
         """The index of this name."""
         return next((index for index in self.indexes if index.name == name), None)
 
+    def with_derived(self, names: set[str]) -> Definition:
+        """The definition in which the indexed fields of these names are derived."""
+
+        def marked(column: Column) -> Column:
+            return replace(column, default=UNSET, derived=True) if column.name in names else column
+
+        indexes = tuple(replace(index, columns=tuple(map(marked, index.columns))) for index in self.indexes)
+        return replace(self, indexes=indexes)
+
     def encoded_with(self, name: str, index: StoredIndex | None) -> bytes:
         """The stored value, with ``index`` in place of the one of this name."""
         others = tuple(each for each in self.indexes if each.name != name)
-        return msgspec.json.encode(Definition(self.format, self.key, (*others, index) if index else others))
+        return msgspec.json.encode(replace(self, indexes=(*others, index) if index else others))
 
 
 class Job(Struct):
@@ -142,9 +189,13 @@ class Layout:
             raise TableError(f"the definition of table {self.name!r} cannot be read: {error}") from None
 
     def row(self, key: bytes, data: bytes) -> Row:
-        """The row in a stored value. Errors: CodecError."""
+        """The row in a stored value, in the form of the version that wrote it. Errors: CodecError."""
+        return self.versioned_row(key, data)[1]
+
+    def versioned_row(self, key: bytes | None, data: bytes) -> tuple[int, Row]:
+        """The version of the class that wrote a stored value, and its row. Errors: CodecError."""
         try:
-            return msgspec.json.decode(data, type=dict)
+            return _VERSIONED.decode(data) if data.startswith(b"[") else (1, msgspec.json.decode(data, type=dict))
         except ValueError as error:
             raise self.unfit(key, f"does not decode: {error}") from error
 
@@ -166,9 +217,16 @@ class Layout:
             return [] if row is None else self.entries(index, key, row)
         return []
 
-    def unfit(self, key: bytes, why: str) -> CodecError:
-        """The error for a row that cannot be used."""
+    def unfit(self, key: bytes | None, why: str) -> CodecError:
+        """The error for a row that cannot be used. A watch does not know the key, and adds it."""
+        if key is None:
+            return CodecError(f"the row of table {self.name!r} {why}")
         return CodecError(f"row {shown_key(key)} of table {self.name!r} {why}", key=self.rows + key)
+
+
+def encode_row(version: int, row: Row) -> bytes:
+    """The stored value of a row. From version 2 on it is an array, which release 0.4 refuses to read."""
+    return msgspec.json.encode(row if version == 1 else (version, row))
 
 
 def span(stem: bytes) -> tuple[bytes, bytes]:
@@ -181,19 +239,6 @@ def key_of(columns: tuple[Column, ...], row: Row) -> bytes:
     return pack(tuple(column.parts(row)[0] for column in columns))
 
 
-def values_of(packed: bytes) -> Key:
-    """The values in a primary key or an entry. An enum is its value. Errors: ValueError."""
-    return tuple(_decimal_of(*part) if isinstance(part, tuple) else part for part in unpack(packed))
-
-
-def shown_key(packed: bytes) -> str:
-    """A primary key or the values of an entry, for a message."""
-    try:
-        return f"({', '.join(repr(each) if isinstance(each, str) else str(each) for each in values_of(packed)):.200})"
-    except (TypeError, ValueError, ArithmeticError):
-        return f"{packed!r:.200}"
-
-
 def described(columns: tuple[Column, ...]) -> str:
     """Names and types. Columns with the same text make the same keys."""
     return f"({', '.join(map(str, columns))})"
@@ -202,7 +247,7 @@ def described(columns: tuple[Column, ...]) -> str:
 @lru_cache(maxsize=256)
 def _parse(data: bytes) -> Definition:
     found = msgspec.json.decode(data, type=dict).get("format")
-    if found != FORMAT:
+    if found not in range(1, FORMAT + 1):
         raise ValueError(f"it has format {found}, and this version of FlareDB knows {FORMAT}: upgrade the client")
     return msgspec.json.decode(data, type=Definition)
 
@@ -213,11 +258,5 @@ def _decimal_part(number: Decimal) -> tuple[int, int, str]:
         raise ValueError("it is not finite")
     digits = "".join(map(str, number.as_tuple().digits)).rstrip("0")
     if number < 0:
-        return -1, -number.adjusted(), digits.translate(_COMPLEMENT) + "~"
+        return -1, -number.adjusted(), digits.translate(COMPLEMENT) + "~"
     return (1, number.adjusted(), digits) if number else (0, 0, "")
-
-
-def _decimal_of(sign: int, exponent: int, digits: str) -> Decimal:
-    if sign < 0:
-        return Decimal(f"-0.{digits[:-1].translate(_COMPLEMENT)}e{1 - exponent}")
-    return Decimal(f"0.{digits}e{exponent + 1}")

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext
 from typing import Any, Generic, TypeVar, overload
 
+from flaredb.client.core.errors import CodecError
 from flaredb.client.pages import Page, PageQuery
-from flaredb.client.tables.declaration import Declaration, as_tuple, bounds, packed
-from flaredb.client.tables.stored import StoredIndex
+from flaredb.client.tables.bounds import Bounds
+from flaredb.client.tables.declaration import Declaration, as_tuple
+from flaredb.client.tables.stored import StoredIndex, span
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.joining import client_of
@@ -17,6 +19,7 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 Reader = Transaction | Snapshot | UncheckedReads
+OnInvalid = Callable[[CodecError], object]
 
 ROWS_AT_ONCE = 256
 
@@ -26,9 +29,13 @@ class Query(Generic[R]):
 
     ``prefix``: values that the first fields equal; one value needs no tuple. ``start`` is included and ``end`` is not:
     each is a value of the field after the prefix, or a tuple of values from the first field on. None sorts first.
+    ``startswith``: the text or bytes that the field after the prefix begins with. ``skip_none``: leave out the records
+    that have None in that field. ``timeout``: seconds for each step of the call, such as a page of a scan.
+    ``on_invalid``: is called with the CodecError of each row that does not fit the class, which is left out.
 
-    Errors: TypeError and ValueError for values that do not fit the fields; CodecError for a row that does not fit the
-    class; TableError if the table is stored with another key or index; IndexNotReadyError; those of the database.
+    Errors: TypeError and ValueError for values that do not fit the fields, such as a naive bound on aware datetimes;
+    CodecError for a row that does not fit the class; TableError if the table is stored with another key or index;
+    IndexNotReadyError; those of the database.
     """
 
     def __init__(self, source: Source | Reader, declared: Declaration[R], index: str | None = None) -> None:
@@ -38,10 +45,21 @@ class Query(Generic[R]):
         self._columns = declared.key if index is None else declared.index(index).columns
 
     def scan(
-        self, prefix: Any = (), *, start: Any = None, end: Any = None, reverse: bool = False, limit: int | None = None
+        self,
+        prefix: Any = (),
+        *,
+        start: Any = None,
+        end: Any = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        startswith: str | bytes | None = None,
+        skip_none: bool = False,
+        timeout: float | None = None,
+        on_invalid: OnInvalid | None = None,
     ) -> Iterator[R]:
         """Iterate over the records. If several items of a record's list match, it comes once, at the first."""
-        return self._scan(bounds(self._columns, prefix, start, end), reverse, limit)
+        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
+        return self._scan(wanted, reverse, limit, timeout, on_invalid)
 
     def page(
         self,
@@ -52,46 +70,75 @@ class Query(Generic[R]):
         limit: int = 100,
         reverse: bool = False,
         after: str | None = None,
+        startswith: str | bytes | None = None,
+        skip_none: bool = False,
+        timeout: float | None = None,
+        on_invalid: OnInvalid | None = None,
     ) -> Page[R]:
         """The next ``limit`` records of a scan. ``after``: the cursor of the query's previous page."""
-        wanted = bounds(self._columns, prefix, start, end)
-        with self._moment() as reader:
-            index, low, high = self._range(reader, wanted)
+        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
+        with self._moment(timeout) as reader:
+            index, low, high = self._range(reader, wanted, timeout)
             query = PageQuery(low, high, None, reverse, limit, client_of(reader).options)
-            found = self._rows(reader, index, low, high, reverse, limit + 1, query.last_key(after))
+            found = self._rows(reader, index, low, high, reverse, limit + 1, timeout, query.last_key(after))
             rows = list(found)
         cursor = query.page([(place, data) for place, _, data in rows]).cursor
-        return Page([self._declared.decode(key, data) for _, key, data in rows[:limit]], cursor)
+        return Page([each for _, key, data in rows[:limit] for each in self._valid(key, data, on_invalid)], cursor)
 
-    def count(self, prefix: Any = (), *, start: Any = None, end: Any = None) -> int:
+    def count(
+        self,
+        prefix: Any = (),
+        *,
+        start: Any = None,
+        end: Any = None,
+        startswith: str | bytes | None = None,
+        skip_none: bool = False,
+        timeout: float | None = None,
+    ) -> int:
         """The number of records that a scan returns."""
-        wanted = bounds(self._columns, prefix, start, end)
-        with self._moment() as reader:
-            index, low, high = self._range(reader, wanted)
-            if not any(column.each for column in self._columns[len(as_tuple(prefix)) :]):
-                rows: int = reader.count(low, high)
+        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
+        with self._moment(timeout) as reader:
+            index, low, high = self._range(reader, wanted, timeout)
+            if not any(column.each for column in wanted.open_columns):
+                rows: int = reader.count(low, high, timeout=timeout)
                 return rows
             rows = 0
-            for _ in self._rows(reader, index, low, high, False, None):
+            for _ in self._rows(reader, index, low, high, False, None, timeout):
                 rows += 1
             return rows
 
-    def _moment(self) -> Any:
-        return nullcontext(self._source) if isinstance(self._source, Reader) else self._source.snapshot()
+    def _moment(self, timeout: float | None) -> Any:
+        return nullcontext(self._source) if isinstance(self._source, Reader) else self._source.snapshot(timeout=timeout)
 
-    def _range(self, reader: Any, wanted: tuple[bytes, bytes]) -> tuple[StoredIndex | None, bytes, bytes]:
+    def _range(self, reader: Any, wanted: Bounds, timeout: float | None) -> tuple[StoredIndex | None, bytes, bytes]:
         layout = self._declared.layout
-        definition = self._declared.definition(reader.get(layout.definition))
+        definition = self._declared.definition(reader.get(layout.definition, timeout=timeout))
         index = None if self._index is None else self._declared.ready_index(definition, self._index)
         stem = layout.rows if index is None else layout.entries_of(index)
-        return index, stem + wanted[0], stem + wanted[1]
+        for other, why in wanted.incomparable.items():
+            for _ in reader.scan(*span(stem + other), keys_only=True, limit=1, timeout=timeout):
+                raise TypeError(why)
+        return index, stem + wanted.low, stem + wanted.high
 
-    def _scan(self, wanted: tuple[bytes, bytes], reverse: bool, limit: int | None) -> Iterator[R]:
+    def _scan(
+        self, wanted: Bounds, reverse: bool, limit: int | None, timeout: float | None, on_invalid: OnInvalid | None
+    ) -> Iterator[R]:
         # Without "with": an iterator may be dropped half way, and the snapshot ends when it is collected.
-        reader = self._source if isinstance(self._source, Reader) else self._source.snapshot()
-        index, low, high = self._range(reader, wanted)
-        for _, key, data in self._rows(reader, index, low, high, reverse, limit):
-            yield self._declared.decode(key, data)
+        reader = self._source if isinstance(self._source, Reader) else self._source.snapshot(timeout=timeout)
+        index, low, high = self._range(reader, wanted, timeout)
+        for _, key, data in self._rows(reader, index, low, high, reverse, limit, timeout):
+            if valid := self._valid(key, data, on_invalid):
+                yield valid[0]
+
+    def _valid(self, key: bytes, data: bytes, on_invalid: OnInvalid | None) -> list[R]:
+        """The record of a row, unless ``on_invalid`` has taken its error."""
+        try:
+            return [self._declared.decode(key, data)]
+        except CodecError as error:
+            if on_invalid is None:
+                raise
+            on_invalid(error)
+            return []
 
     def _rows(
         self,
@@ -101,12 +148,14 @@ class Query(Generic[R]):
         high: bytes,
         reverse: bool,
         limit: int | None,
+        timeout: float | None,
         after: bytes | None = None,
     ) -> Iterator[tuple[bytes, bytes, bytes]]:
         """Iterate over (stored key in the range, primary key, stored row)."""
         layout = self._declared.layout
         if index is None:
-            for name, data in reader.scan(low, high, start_after=after, reverse=reverse, limit=limit):
+            rows = reader.scan(low, high, start_after=after, reverse=reverse, limit=limit, timeout=timeout)
+            for name, data in rows:
                 yield name, name[len(layout.rows) :], data
             return
         size = limit
@@ -114,8 +163,9 @@ class Query(Generic[R]):
         remembers, returned = not isinstance(reader, Snapshot) and after is None, set()
         while True:
             read = 0
-            for entries in _chunks(reader.scan(low, high, start_after=after, reverse=reverse, limit=size)):
-                found = reader.get_many([layout.rows + key for _, key in entries])
+            pairs = reader.scan(low, high, start_after=after, reverse=reverse, limit=size, timeout=timeout)
+            for entries in chunks(pairs, ROWS_AT_ONCE):
+                found = reader.get_many([layout.rows + key for _, key in entries], timeout=timeout)
                 for (entry, key), row in zip(entries, found, strict=True):
                     own = [] if row is None else layout.entries_if_any(index, key, layout.row(key, row))
                     matching = sorted((each for each in own if low <= each < high), reverse=reverse)
@@ -134,16 +184,16 @@ class Index(Query[R]):
     """A table's index, from ``table.index(name)``. Records with equal values are in the order of their keys."""
 
     @overload
-    def get(self, values: Any) -> R | None: ...
+    def get(self, values: Any, *, timeout: float | None = None) -> R | None: ...
     @overload
-    def get(self, values: Any, default: T) -> R | T: ...
-    def get(self, values: Any, default: Any = None) -> Any:
+    def get(self, values: Any, default: T, *, timeout: float | None = None) -> R | T: ...
+    def get(self, values: Any, default: Any = None, *, timeout: float | None = None) -> Any:
         """The record that has these values in a unique index; ``default`` if there is none."""
         assert self._index is not None
         if not self._declared.index(self._index).unique or None in as_tuple(values):
             raise ValueError(f"index {self._index!r} may have several records with {values!r:.200}: use scan or page")
-        packed(self._columns, as_tuple(values), is_whole=True)
-        return next(iter((self.page(values, limit=1)).records), default)
+        self._declared.parts(self._columns, as_tuple(values), is_whole=True)
+        return next(iter((self.page(values, limit=1, timeout=timeout)).records), default)
 
 
 class TableReads(Query[R]):
@@ -154,44 +204,67 @@ class TableReads(Query[R]):
         return Index(self._source, self._declared, self._declared.index(name).name)
 
     @overload
-    def get(self, key: Any) -> R | None: ...
+    def get(self, key: Any, *, timeout: float | None = None) -> R | None: ...
     @overload
-    def get(self, key: Any, default: T) -> R | T: ...
-    def get(self, key: Any, default: Any = None) -> Any:
+    def get(self, key: Any, default: T, *, timeout: float | None = None) -> R | T: ...
+    def get(self, key: Any, default: Any = None, *, timeout: float | None = None) -> Any:
         """The record of a key; ``default`` if there is none."""
         wanted = self._declared.packed_key(key)
-        self._confirm_key()
-        data = self._source.get(self._declared.layout.rows + wanted)
-        return default if data is None else self._declared.decode(wanted, data)
+        is_confirmed = self._confirm_key(timeout)
+        data = self._source.get(self._declared.layout.rows + wanted, timeout=timeout)
+        (record,) = self._records([key], [wanted], [data], is_confirmed, timeout)
+        return default if data is None else record
 
-    def get_many(self, keys: Iterable[Any]) -> list[R | None]:
+    def get_many(self, keys: Iterable[Any], *, timeout: float | None = None) -> list[R | None]:
         """The records of many keys, in the order of ``keys``; None for a key without one."""
-        if isinstance(keys, str | bytes):
-            raise TypeError("keys must be a list (or another iterable) of keys, not one key; write [key]")
-        wanted = [self._declared.packed_key(key) for key in keys]
-        self._confirm_key()
-        found = self._source.get_many([self._declared.layout.rows + key for key in wanted])
-        pairs = zip(wanted, found, strict=True)
-        return [None if data is None else self._declared.decode(key, data) for key, data in pairs]
+        given = keys if isinstance(keys, str | bytes) else list(keys)
+        wanted = list(self._declared.packed_keys(given))
+        is_confirmed = self._confirm_key(timeout)
+        found = self._source.get_many([self._declared.layout.rows + key for key in wanted], timeout=timeout)
+        return self._records(given, wanted, found, is_confirmed, timeout)
 
-    def ttl(self, key: Any) -> float | None:
+    def _records(
+        self,
+        given: Iterable[Any],
+        keys: list[bytes],
+        found: list[bytes | None],
+        is_confirmed: bool,
+        timeout: float | None,
+    ) -> list[R | None]:
+        """A missing or unexpected row may mean that the table was created again with another key."""
+        declared, is_expected = self._declared, False
+        try:
+            records = [
+                None if data is None else declared.decode(key, data) for key, data in zip(keys, found, strict=True)
+            ]
+            is_expected = all(map(declared.has_key, records, given))
+        finally:
+            if not is_expected and not is_confirmed:
+                self._confirm_key(timeout, in_doubt=True)
+        return records
+
+    def ttl(self, key: Any, *, timeout: float | None = None) -> float | None:
         """Seconds until a record expires; math.inf if it never does, and None if there is no such record."""
         name = self._declared.layout.rows + self._declared.packed_key(key)
-        self._confirm_key()
-        return self._source.ttl(name)
+        is_confirmed = self._confirm_key(timeout)
+        seconds = self._source.ttl(name, timeout=timeout)
+        if seconds is None and not is_confirmed:
+            self._confirm_key(timeout, in_doubt=True)
+        return seconds
 
-    def _confirm_key(self) -> None:
-        """With another key than the stored one, reads would find nothing. Errors: TableError."""
-        if self._declared.confirmed is None:
-            self._declared.definition(self._source.get(self._declared.layout.definition))
+    def _confirm_key(self, timeout: float | None, in_doubt: bool = False) -> bool:
+        """With another key than the stored one, reads would find nothing. True if it has asked. Errors: TableError."""
+        if asks := self._declared.confirmed is None or (in_doubt and self._declared.may_confirm_again()):
+            self._declared.definition(self._source.get(self._declared.layout.definition, timeout=timeout))
+        return asks
 
 
-def _chunks(pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[list[tuple[bytes, bytes]]]:
+def chunks(pairs: Iterator[T], size: int) -> Iterator[list[T]]:
     """The pairs of a scan, in lists."""
     chunk = []
     for pair in pairs:
         chunk.append(pair)
-        if len(chunk) == ROWS_AT_ONCE:
+        if len(chunk) == size:
             yield chunk
             chunk = []
     if chunk:

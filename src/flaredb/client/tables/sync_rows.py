@@ -11,6 +11,8 @@ import msgspec
 
 from flaredb.client.core.errors import (
     CodecError,
+    ConflictError,
+    IndexNotReadyError,
     KeyExistsError,
     NotSupportedError,
     TableError,
@@ -18,22 +20,33 @@ from flaredb.client.core.errors import (
     UniqueError,
 )
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.records import RecordType
-from flaredb.client.tables.stored import Definition, Row, StoredIndex, shown_key, span
+from flaredb.client.tables.stored import Definition, Row, StoredIndex, encode_row, shown_key, span
+from flaredb.client.tables.traps import warn_of_traps
 from flaredb.client.txn.sync_transaction import Transaction
 
 R = TypeVar("R")
 
+Keys = list[bytes]
+
 
 @dataclass
 class Change:
-    """A row before and after; None: there is none."""
+    """A row before and after, in the form of the program's version; None: there is none."""
 
     data: bytes | None
     old: Row | None
     new: Row | None
     ttl: Any
     """Of the new row and its entries."""
+
+    error: CodecError | None = None
+    """Why the row cannot be upgraded. Then ``old`` is as it was stored, and can only be replaced or deleted."""
+
+    version: int | None = None
+    """Of ``new``, if that is an older one. Only complete indexes hold such a row: a build upgrades it first."""
+
+    repairs: bool = False
+    """Write all of its entries, also those that the old row should have."""
 
 
 class _Guard:
@@ -64,21 +77,48 @@ class Rows(Generic[R]):
         self.changes: dict[bytes, Change] = {}
 
     def read(self, keys: Iterable[bytes]) -> None:
-        """Lock and read rows into ``changes``, and read the definition. A table that has none is created."""
-        txn, layout = self._txn, self._layout
+        """Lock and read rows into ``changes``, and read the definition. This creates or upgrades the table."""
+        txn, layout, declared = self._txn, self._layout, self._declared
         wanted = [key for key in keys if key not in self.changes]
         names = [layout.rows + key for key in wanted]
         txn.lock(*names)
         stored, *found = txn.get_many([layout.definition, *names])
         if stored is None:
             is_empty = not txn.count(*span(layout.rows))  # a delete of a range around it may have left rows
-            stored = msgspec.json.encode(self._declared.new_definition(txn.start_ts, is_empty))
+            stored = msgspec.json.encode(declared.new_definition(txn.start_ts, is_empty))
             txn.put(layout.definition, stored)
-        self.definition = self._declared.definition(stored)
+        upgraded = declared.definition(stored, txn.start_ts)
+        self.definition = layout.parse(stored)
         self._guard = txn.join().add(layout.definition, _Guard(layout.definition, stored))
+        self.redefine(upgraded)
         for key, name, data in zip(wanted, names, found, strict=True):
-            row = None if data is None else layout.row(key, data)
-            self.changes[key] = Change(data, row, row, txn.join().expiry_of(name))
+            row, error = (None, None) if data is None else self._upgraded(key, data)
+            self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error)
+
+    def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, CodecError | None]:
+        declared = self._declared
+        version, stored = self._layout.versioned_row(key, data)
+        if version == self.definition.version:
+            return stored, None
+        try:
+            row = declared.upgraded(key, version, stored)
+            declared.record(key, msgspec.json.encode(row))  # or a faulty upgrade would be saved
+        except CodecError as error:
+            return stored, error
+        return row, None
+
+    def redefine(self, new: Definition) -> None:
+        """Replace the definition that was read. Errors: ConflictError."""
+        txn, layout, old = self._txn, self._layout, self.definition
+        if new is old:
+            return
+        txn.lock(layout.definition)  # a pessimistic transaction now reads the newest one
+        if (data := txn.get(layout.definition)) is None or layout.parse(data) != old:
+            raise ConflictError(f"the definition of table {layout.name!r} has changed", key=layout.definition)
+        txn.put(layout.definition, data := msgspec.json.encode(new))
+        kept = {(index.name, index.version) for index in new.indexes}
+        txn.delete_many(layout.below("build", i.name) for i in old.indexes if (i.name, i.version) not in kept)
+        self.definition = layout.parse(data)
 
     def put(self, key: bytes, row: Row, ttl: Any, is_insert: bool) -> None:
         """Set the change of a row that was read. Errors: KeyExistsError for an insert; CodecError."""
@@ -86,43 +126,86 @@ class Rows(Generic[R]):
         if is_insert and change.new is not None:
             text = f"table {self._layout.name!r} already has a row with the key {shown_key(key)}"
             raise KeyExistsError(text, key=self._layout.rows + key)
-        change.new = row if change.new is None else self._declared.records.keeping_unknown(change.new, row)
-        change.ttl = ttl
+        is_merged = change.new is not None and change.error is None
+        change.new = self._declared.records.keeping_unknown(change.new or {}, row) if is_merged else row
+        change.ttl, change.error = ttl, None
 
-    def update(self, function: Callable[[Any], R], source: RecordType[Any]) -> dict[bytes, R]:
-        """Set the changes of all rows that were read, as records of ``source``. They keep their expiry.
+    def update(
+        self,
+        convert: Callable[[bytes, Row], tuple[Row, R] | None],
+        more: Callable[[Keys], Keys] | None = None,
+    ) -> dict[bytes, R]:
+        """Set the changes of all rows that were read, except where ``convert`` gives None. They keep their expiry.
 
-        Returns the new records by their keys, which may be others. Errors: KeyExistsError; CodecError; TypeError.
+        ``more`` gets the new keys that other rows have, and returns rows to change as well.
+        Returns the new records by their keys, which may be others. Errors: KeyExistsError; those of ``convert``.
         """
-        declared, made = self._declared, []
-        for key, change in self.changes.items():
-            if change.data is None or change.old is None:
-                continue
-            try:
-                before = declared.decode(key, change.data, source)
-            except CodecError:
-                declared.decode(key, change.data)
-                continue  # it has the new form already
-            if (record := function(before)) is None:
-                raise TypeError("the function must return the changed record, but has returned None")
-            row = source.keeping_unknown(change.old, declared.records.row(record))
-            if source is not declared.records:
-                row = declared.records.keeping_newer(source, change.old, row)
-            made.append((declared.key_of(row), row, change.ttl, record))
-            change.new = None
-        if moved := [key for key, *_ in made if key not in self.changes]:
-            self.read(moved)
+        made: list[tuple[bytes, Row, Any, R]] = []
+        keys = list(self.changes)
+        while keys:
+            begun = len(made)
+            for key in keys:
+                change = self.changes[key]
+                if change.error is not None:
+                    raise change.error
+                if change.old is not None and (result := convert(key, change.old)) is not None:
+                    made.append((self._declared.key_of(result[0]), result[0], change.ttl, result[1]))
+                    change.new = None
+            self._read_also(key for key, *_ in made[begun:])
+            taken = [key for key, *_ in made[begun:] if self.changes[key].new is not None]
+            keys = more(taken) if more and taken else []
+            self._read_also(keys)
         for key, row, ttl, _ in made:
             self.put(key, row, ttl, is_insert=True)
         return {key: record for key, _, _, record in made}
+
+    def _read_also(self, keys: Iterable[bytes]) -> None:
+        if missing := {key for key in keys if key not in self.changes}:
+            self.read(missing)
+
+    def _admit(self, is_build: bool) -> None:
+        """Refuse new rows that could leave an index wrong, or that cannot be upgraded. Warn of likely mistakes.
+
+        The definition learns of the class only here, so that a delete adds nothing to a full disk.
+        """
+        declared, name = self._declared, self._layout.name
+        written = [change for change in self.changes.values() if change.new is not None]
+        for change in written:
+            if change.error is not None:
+                raise change.error
+        if is_build or not (changed := [each.new for each in written if each.new and each.new != each.old]):
+            return
+        for index in self.definition.indexes:
+            if index.rebuilding and index.unique:
+                raise IndexNotReadyError(
+                    f"an upgrade may change the fields of the unique index {index.name!r} of table {name!r}: "
+                    "call build_indexes() before rows are written"
+                )
+            for column in index.columns:
+                if column.derived and all(field.name != column.name for field in declared.fields):
+                    raise TableError(
+                        f"a newer class computes the field {column.name} for the index {index.name!r} of table "
+                        f"{name!r}, so a class that lacks this field cannot write rows"
+                    )
+        warn_of_traps(name, declared.indexes.values(), self.definition, changed)
+        self.redefine(declared.with_fields(self.definition))
+        self.note_derived(changed[0])
+
+    def note_derived(self, row: Row) -> None:
+        """Let the definition say which indexed fields the class computes, as found with one of its rows."""
+        if names := self._declared.newly_derived(self.definition, row):
+            self.redefine(self.definition.with_derived(names))
 
     def write(self, built: StoredIndex | None = None) -> None:
         """Write all changes, or none. ``built``: maintain only this index, and refuse duplicates that it had before.
 
         Errors: UniqueError; CodecError for a row that does not fit an index; those of the transaction's writes.
         """
-        layout = self._layout
-        indexes = self.definition.indexes if built is None else (built,)
+        self._admit(built is not None)
+        layout, indexes = self._layout, self.definition.indexes
+        if built is not None:  # the build may have changed its fields, which complete indexes can have too
+            names = {column.name for column in built.columns}
+            indexes = (built, *(each for each in indexes if each.ready and any(c.name in names for c in each.columns)))
         defaults = {c.name: c.default for index in indexes for c in index.columns if c.default is not msgspec.UNSET}
         puts: defaultdict[Any, dict[bytes, bytes]] = defaultdict(dict)
         deletes: set[bytes] = set()
@@ -131,15 +214,20 @@ class Rows(Generic[R]):
         for key, change in self.changes.items():
             name = layout.rows + key
             keeps_expiry = change.ttl == self._txn.join().expiry_of(name)
-            row = change.new and change.new | {c: value for c, value in defaults.items() if c not in change.new}
+            row = change.new
+            if row and change.version is None and (lacking := {c: v for c, v in defaults.items() if c not in row}):
+                row = self._declared.with_defaults(key, row, lacking)
             if row is None:
                 deletes.update([name] if change.old is not None else [])
-            elif (data := msgspec.json.encode(row)) != change.data or not keeps_expiry:
+            elif (
+                data := encode_row(change.version or self.definition.version, row)
+            ) != change.data or not keeps_expiry:
                 puts[change.ttl][name] = data
             for index in indexes:
                 old = set(layout.entries_if_any(index, key, change.old))
-                new = set() if row is None else set(layout.entries(index, key, row))
-                added = new - old if index.ready and keeps_expiry else new
+                is_left_out = change.version is not None and not index.ready
+                new = set() if row is None or is_left_out else set(layout.entries(index, key, row))
+                added = new - old if index.ready and keeps_expiry and not change.repairs else new
                 if index.unique:
                     released.update((entry, key) for entry in old - new)
                     claims += [(entry, key, index, entry in old and not (index.ready or built)) for entry in added]

@@ -15,13 +15,13 @@ T = TypeVar("T")
 class Source(Protocol):
     """These calls of Database, which imports the tables."""
 
-    def get(self, key: bytes) -> bytes | None:
+    def get(self, key: bytes, *, timeout: float | None = ...) -> bytes | None:
         """As Database.get."""
 
-    def get_many(self, keys: Iterable[bytes]) -> list[bytes | None]:
+    def get_many(self, keys: Iterable[bytes], *, timeout: float | None = ...) -> list[bytes | None]:
         """As Database.get_many."""
 
-    def ttl(self, key: bytes) -> float | None:
+    def ttl(self, key: bytes, *, timeout: float | None = ...) -> float | None:
         """As Database.ttl."""
 
     def count(self, start: bytes, end: bytes, *, timeout: float | None = ...) -> int:
@@ -30,11 +30,25 @@ class Source(Protocol):
     def delete_range(self, start: bytes, end: bytes, *, in_batches: bool = ..., timeout: float | None = ...) -> None:
         """As Database.delete_range."""
 
-    def run_transaction(self, work: Callable[[Transaction], T], *, isolation: Isolation | None = ...) -> T:
+    def run_transaction(
+        self,
+        work: Callable[[Transaction], T],
+        *,
+        isolation: Isolation | None = ...,
+        timeout: float | None = ...,
+    ) -> T:
         """As Database.run_transaction."""
 
     def snapshot(self, *, timeout: float | None = ...) -> Snapshot:
         """As Database.snapshot."""
 
-    def watch(self, start: bytes, end: bytes, *, after: str | int | Snapshot | None, old_values: bool) -> DatabaseWatch:
+    def watch(
+        self,
+        start: bytes,
+        end: bytes,
+        *,
+        after: str | int | Snapshot | None,
+        old_values: bool,
+        timeout: float | None = ...,
+    ) -> DatabaseWatch:
         """As Database.watch."""

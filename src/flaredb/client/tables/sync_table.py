@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, TypeVar, overload
 
-from flaredb.client.tables.declaration import Declaration, bounds
+from flaredb.client.tables.bounds import Bounds
+from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import record_type
 from flaredb.client.tables.results import Progress, TableCheck
 from flaredb.client.tables.stored import values_of
@@ -69,24 +71,27 @@ class Table(TableWrites[R]):
         *,
         after: str | int | Snapshot | TypedSnapshot[Any, Any] | None = None,
         old_values: bool = False,
+        timeout: float | None = None,
     ) -> TypedWatch[Any, R]:
         """Begin to watch the records whose key begins with ``prefix``, as Database.watch does.
 
         An event's ``key`` is a tuple, or a plain value if the table's key was declared as one name.
         """
         declared, rows = self._declared, self._declared.layout.rows
-        low, high = bounds(declared.key, prefix, None, None)
-        self._confirm_key()
+        wanted = Bounds(declared, declared.key, prefix)
+        self._confirm_key(timeout)
         behind = after.raw if isinstance(after, TypedSnapshot) else after
-        watch = self._source.watch(rows + low, rows + high, after=behind, old_values=old_values)
+        watch = self._source.watch(
+            rows + wanted.low, rows + wanted.high, after=behind, old_values=old_values, timeout=timeout
+        )
         key: Callable[[bytes], Any] = (lambda data: values_of(data)[0]) if declared.has_plain_key else values_of
-        codec = Codec(declared.packed_key, key, declared.records.encode, declared.records.decode)
+        codec = Codec(declared.packed_key, key, declared.records.encode, partial(declared.decode, None))
         return TypedWatch(watch, Coding(codec, rows))
 
     # ------------------------------------------------------------ changes while others write
 
     def build_indexes(self, *, batch: int = BATCH_ROWS, progress: OnProgress | None = None) -> None:
-        """Create the table, and build the declared indexes that it lacks. Returns when all of them can be used.
+        """Create or upgrade the table, and build the declared indexes that it lacks. Returns when all can be used.
 
         It continues where an interrupted call stopped, and any number of programs may call it at once. ``progress`` is
         called after each ``batch`` of rows. Errors: UniqueError, CodecError or KeyTooLargeError if rows do not fit an
@@ -100,7 +105,7 @@ class Table(TableWrites[R]):
 
     @overload
     def rewrite(
-        self, name: str, change: Callable[[R], R], *, batch: int = ..., progress: OnProgress | None = None
+        self, name: str, change: Callable[[R], R] = ..., *, batch: int = ..., progress: OnProgress | None = None
     ) -> int: ...
     @overload
     def rewrite(
@@ -115,7 +120,7 @@ class Table(TableWrites[R]):
     def rewrite(
         self,
         name: str,
-        change: Callable[[Any], R],
+        change: Callable[[Any], R] | None = None,
         *,
         old: type[Any] | None = None,
         batch: int = BATCH_ROWS,
@@ -125,18 +130,29 @@ class Table(TableWrites[R]):
 
         The table saves the progress under ``name``. After a crash or an error, the same call continues from there, and
         once the rewrite has finished, it does nothing. Records that are written meanwhile may or may not be passed to
-        ``change``. ``old``: the class to read records as; its fields that the table's class lacks are removed. Errors:
-        as update.
+        ``change``. Without ``change``, it saves the results of upgrades and the defaults of new fields.
+
+        ``old``: the class to read records as, in a table without versions; its fields that the table's class lacks are
+        removed. Errors: as update; with ``old``, CodecError for a row that may be of either class.
         """
         if not isinstance(name, str) or not name:
             raise TypeError(f"a rewrite needs a name under which to save its progress, not {name!r}")
-        source = self._declared.records if old is None else record_type(old)
-        return Jobs(self._source, self._declared, batch, progress).rewrite(name, change, source)
+        source = None if old in (None, self._declared.records.kind) else record_type(old or object)
+        if source is not None and (change is None or self._declared.versions.current > 1):
+            raise TypeError("old= needs a function, and a table without versions: declare an upgrade instead")
+        jobs = Jobs(self._source, self._declared, batch, progress)
+        return jobs.rewrite(name, (lambda record: record) if change is None else change, source)
 
-    def check(self) -> TableCheck:
-        """Compare the rows with all stored indexes, at one moment. Errors: TableError if the table does not exist."""
-        return check_table(self._source, self._declared.layout)
+    def check(self, *, timeout: float | None = None) -> TableCheck:
+        """Compare the rows with all stored indexes, at one moment. ``timeout``: seconds for each step.
 
-    def drop(self) -> None:
-        """Remove the rows, the indexes and the definition. A later write creates the table again."""
-        Jobs(self._source, self._declared).drop()
+        Errors: TableError if the table does not exist.
+        """
+        return check_table(self._source, self._declared.layout, timeout)
+
+    def drop(self, *, timeout: float | None = None) -> None:
+        """Remove the rows, the indexes and the definition. A later write creates the table again.
+
+        ``timeout``: seconds for each step. By default, the delete may take ten minutes.
+        """
+        Jobs(self._source, self._declared).drop(timeout)

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from datetime import timedelta
+from functools import partial
 from typing import Any, TypeVar
 
+import msgspec
+
 from flaredb.client.core.limits import check_exact_ttl
+from flaredb.client.core.txn.write_buffer import WriteBuffer
+from flaredb.client.tables.stored import Row
+from flaredb.client.tables.sync_deletes import DELETED_AT_ONCE, Deletion, IndexWrites, RangeDeletes
 from flaredb.client.tables.sync_reads import TableReads
 from flaredb.client.tables.sync_rows import Rows
-from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.client.views.joining import client_of
 
 R = TypeVar("R")
 T = TypeVar("T")
@@ -18,31 +24,33 @@ T = TypeVar("T")
 Ttl = float | timedelta
 
 
-class TableWrites(TableReads[R]):
+class TableWrites(TableReads[R], RangeDeletes[R]):
     """The reads and writes of a table, and of ``table.within(txn)``. A row and its index entries change atomically.
 
     ``ttl``: seconds or a timedelta until a record expires, together with its entries. Stored fields that the record's
-    class does not know are kept.
+    class does not know are kept. ``timeout`` of a write: seconds for the whole call.
 
     Errors: also UniqueError and KeyExistsError, after which a transaction can continue; CodecError for a record that
-    could not be read back, or does not fit a stored index.
+    would not read back equal, or does not fit a stored index.
     """
 
-    _source: Source | Transaction
+    def index(self, name: str) -> IndexWrites[R]:
+        """A declared index. Does no I/O. Errors: ValueError if no index has that name."""
+        return IndexWrites(self._source, self._declared, self._declared.index(name).name)
 
-    def insert(self, record: R, *, ttl: Ttl | None = None) -> None:
+    def insert(self, record: R, *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
         """Write a new record. Errors: KeyExistsError if a record with its key exists."""
-        self._put([record], ttl, is_insert=True)
+        self._put([record], ttl, timeout, is_insert=True)
 
-    def put(self, record: R, *, ttl: Ttl | None = None) -> None:
+    def put(self, record: R, *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
         """Write a record, replacing any with the same key. Without ``ttl`` it never expires."""
-        self._put([record], ttl, is_insert=False)
+        self._put([record], ttl, timeout, is_insert=False)
 
-    def put_many(self, records: Iterable[R], *, ttl: Ttl | None = None) -> None:
+    def put_many(self, records: Iterable[R], *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
         """Write all records, or none. If a key is given twice, its last record counts."""
-        self._put(records, ttl, is_insert=False)
+        self._put(records, ttl, timeout, is_insert=False)
 
-    def update(self, key: Any, change: Callable[[R], R]) -> R | None:
+    def update(self, key: Any, change: Callable[[R], R], *, timeout: float | None = None) -> R | None:
         """Write ``change(record)`` in place of a record, and return it; None if there is none. It keeps its expiry.
 
         ``change`` is called again after a conflict, so it must have no side effects. If it changes the key, the record
@@ -50,11 +58,11 @@ class TableWrites(TableReads[R]):
         """
 
         def work(rows: Rows[R]) -> R | None:
-            return next(iter((rows.update(change, self._declared.records)).values()), None)
+            return next(iter((rows.update(partial(self._declared.changed, change))).values()), None)
 
-        return self._write([self._declared.packed_key(key)], work)
+        return self._write([self._declared.packed_key(key)], work, timeout)
 
-    def delete(self, key: Any) -> bool:
+    def delete(self, key: Any, *, timeout: float | None = None) -> bool:
         """Remove a record. False if there was none."""
 
         def work(rows: Rows[R]) -> bool:
@@ -62,9 +70,23 @@ class TableWrites(TableReads[R]):
             change.new = None
             return change.old is not None
 
-        return self._write([self._declared.packed_key(key)], work)
+        return self._write([self._declared.packed_key(key)], work, timeout)
 
-    def expire(self, key: Any, ttl: Ttl | None) -> bool:
+    def delete_many(self, keys: Iterable[Any], *, timeout: float | None = None) -> int:
+        """Remove the records of many keys, all or none, and return how many there were."""
+        stem = self._declared.layout.rows
+        names = self._buffer().collect((stem + key, None) for key in self._declared.packed_keys(keys))
+        wanted = [name[len(stem) :] for name in names]
+
+        def work(txn: Transaction) -> int:
+            with Deletion(txn).all_or_none() as deletion:
+                for at in range(0, len(wanted), DELETED_AT_ONCE):
+                    deletion.rows += self._delete(txn, wanted[at : at + DELETED_AT_ONCE])
+            return deletion.rows
+
+        return self._transact(work, timeout)
+
+    def expire(self, key: Any, ttl: Ttl | None, *, timeout: float | None = None) -> bool:
         """Make a record expire after ``ttl``, or never if that is None. Returns False if there is no such record."""
         check_exact_ttl(ttl)
 
@@ -73,27 +95,36 @@ class TableWrites(TableReads[R]):
             change.ttl = ttl
             return change.old is not None
 
-        return self._write([self._declared.packed_key(key)], work)
+        return self._write([self._declared.packed_key(key)], work, timeout)
 
-    def _put(self, records: Iterable[R], ttl: Ttl | None, is_insert: bool) -> None:
+    def _put(self, records: Iterable[R], ttl: Ttl | None, timeout: float | None, is_insert: bool) -> None:
         check_exact_ttl(ttl)
-        given = {self._declared.key_of(row): row for row in map(self._declared.records.row, records)}
+        declared = self._declared
+        given: dict[bytes, Row] = {}
+
+        def pairs() -> Iterator[tuple[bytes, bytes]]:
+            for row in map(declared.row, records):
+                given[key := declared.key_of(row)] = row
+                yield declared.layout.rows + key, msgspec.json.encode(row)
+
+        self._buffer().collect(pairs())
 
         def work(rows: Rows[R]) -> None:
             for key, row in given.items():
                 rows.put(key, row, ttl, is_insert)
 
-        self._write(list(given), work)
+        self._write(list(given), work, timeout)
 
-    def _write(self, keys: list[bytes], work: Callable[[Rows[R]], T]) -> T:
+    def _buffer(self) -> WriteBuffer:
+        """Counts what a call is given, so that it reads no more than a transaction can hold."""
+        return WriteBuffer(client_of(self._source).options)
+
+    def _write(self, keys: list[bytes], work: Callable[[Rows[R]], T], timeout: float | None) -> T:
         def in_transaction(txn: Transaction) -> T:
-            with txn.join().order.alone():
-                rows = Rows(txn, self._declared)
-                rows.read(keys)
-                result = work(rows)
-                rows.write()
-                return result
+            rows = Rows(txn, self._declared)
+            rows.read(keys)
+            result = work(rows)
+            rows.write()
+            return result
 
-        if isinstance(self._source, Transaction):
-            return in_transaction(self._source)
-        return self._source.run_transaction(in_transaction)
+        return self._transact(in_transaction, timeout)

@@ -11,8 +11,9 @@ from flaredb.client.aio_data import AsyncReads
 from flaredb.client.aio_dict_calls import DictCalls
 from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import AsyncScan, Pending
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
-from flaredb.client.core.limits import Buffer, check_timeout
+from flaredb.client.core.limits import Buffer
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
@@ -24,6 +25,9 @@ from flaredb.client.txn.cores import timestamp_at, txn_core
 from flaredb.client.txn.participation import Participation
 
 T = TypeVar("T")
+
+RUN_MS = 30_000
+"""The default timeout of run_transaction."""
 
 
 class _Reads(AsyncReads, Paging, AsyncDictReads):
@@ -122,11 +126,12 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         _retries: RetryPolicy | None = None,
     ) -> None:
         """See AsyncBegin.transaction."""
-        super().__init__(
-            client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable, _retries)
-        )
+        core, limit = txn_core(client._core), None if _retries is None else _retries.deadline
+        if until_ms is not None:
+            limit = Deadline(core.now_ms, until_ms - core.now_ms(), is_fixed=True)
+        super().__init__(client, TxnOperations(core, pessimistic, timeout, limit, None, serializable, _retries))
         self._order = AsyncCallOrder(client, self._operations)
-        self._participation = Participation(self._operations.txn, self._order)
+        self._participation = Participation(core, self._operations.txn, self._order)
 
     def _run(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
         return self._order.read(plan, timeout)
@@ -236,22 +241,23 @@ async def run(
     client: AsyncRunner,
     work: Callable[[Transaction], Awaitable[T]],
     pessimistic: bool,
-    timeout: float,
+    timeout: float | None,
     serializable: bool = False,
 ) -> T:
     """See AsyncBegin.run_transaction."""
     core, retries = txn_core(client._core), RetryPolicy(outside_call())
-    retries.start(core, core.now_ms() + check_timeout(timeout, core.options))
+    deadline = Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
+    retries.start(core, deadline)
     outside = OutsideWrites(core)
     try:
         while True:
-            txn = Transaction(client, pessimistic, None, retries.until_ms, serializable, retries)
+            txn = Transaction(client, pessimistic, None, None, serializable, retries)
             state = txn._operations.txn
             retries.keep_place(True)
             try:
                 async with txn:
                     if retries.needs_turn:  # with all of its time: a waiter that gave up earlier would lose its place
-                        await client._run(retries.take_turn(core, state), (retries.until_ms - core.now_ms()) / 1000)
+                        await client._run(retries.take_turn(core, state), (deadline.ms - core.now_ms()) / 1000)
                     with outside:
                         return _finished(await work(txn))
             except (ClientError, ExceptionGroup) as error:

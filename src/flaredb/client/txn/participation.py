@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Generic, Protocol, TypeVar, cast
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
+from flaredb.client.core.limits import check_timeout
 from flaredb.client.core.txn.expiry import expiry_of
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.own_rows import NO_ROWS
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet, mark_of
+from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.view import Expiry
 
 
 class Participant(Protocol):
@@ -27,9 +32,10 @@ P = TypeVar("P", bound=Participant)
 class Participation(Generic[Order]):
     """A transaction as recipes see it. The commit checks their conditions at its timestamp, whatever the isolation."""
 
-    __slots__ = ("_is_closed", "_participants", "_txn", "order")
+    __slots__ = ("_core", "_is_closed", "_participants", "_txn", "order")
 
-    def __init__(self, txn: TxnState, order: Order) -> None:
+    def __init__(self, core: TxnCore, txn: TxnState, order: Order) -> None:
+        self._core = core
         self._txn = txn
         self.order = order
         """Its ``alone`` lets several calls count as one."""
@@ -49,6 +55,19 @@ class Participation(Generic[Order]):
         while self._participants:
             yield self._participants.popitem()[1]
 
+    @contextmanager
+    def limited(self, timeout: float | None) -> Iterator[None]:
+        """Give the calls of the block this timeout, all together. Pre: inside ``order.alone``."""
+        txn = self._txn
+        before = txn.timeout_ms, txn.limit
+        if timeout is not None:
+            txn.timeout_ms = check_timeout(timeout, self._core.options)
+            txn.limit = Deadline(self._core.now_ms, txn.timeout_ms, True, txn.limit)
+        try:
+            yield
+        finally:
+            txn.timeout_ms, txn.limit = before
+
     @property
     def commit_bytes(self) -> int:
         """The size of what the commit writes, and of what it reads again."""
@@ -61,6 +80,10 @@ class Participation(Generic[Order]):
     def expiry_of(self, key: bytes) -> Any:
         """When the value expires that was just read or written, as a ``ttl`` for that very moment; None: never."""
         return expiry_of(self._txn, key)
+
+    def expiry_at(self, unix_ms: int | None) -> Any:
+        """A ``ttl`` for this very Unix time. Pre: the transaction has read, so it knows the offset of timestamps."""
+        return None if unix_ms is None else Expiry(self._core.offset().physical_ms(unix_ms), is_from_commit=False)
 
     def require_value(self, key: bytes, value: bytes) -> None:
         """Let the commit fail unless the key has this value then. Errors: ConflictError if it has read another."""

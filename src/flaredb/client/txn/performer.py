@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import socket
+import sys
 from typing import Any
 
 from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
@@ -91,8 +94,9 @@ class TxnPerformer:
 
     async def _keep_versions(self, step: KeepVersions, run: PlanRun) -> None:
         outcome: int | NotSent | Rejected
+        holder = step.purpose and f"{step.purpose} in {_this_process()}"
         try:
-            outcome = await self._pd.update_service_safe_point(step.reader, step.ttl_s, step.ts)
+            outcome = await self._pd.update_service_safe_point(step.reader, step.ttl_s, step.ts, holder)
         except FlareDBError as error:
             outcome = Rejected(str(error)) if type(error) is PdRefused else not_sent(error)
         except asyncio.CancelledError:
@@ -116,3 +120,10 @@ class _TxnLookups(Lookups):
             if not key or plain_key_from(key) < step.key:
                 return [found]
         return []
+
+
+def _this_process() -> str:
+    """For operators, as in "report.py (pid 4711 on web-1)". Arguments are left out, because they may be secret."""
+    spec = getattr(sys.modules.get("__main__"), "__spec__", None)
+    program = spec.name.removesuffix(".__main__") if spec else os.path.basename(next(iter(sys.argv), ""))
+    return f"{'python' if program in ('', '-', '-c') else program} (pid {os.getpid()} on {socket.gethostname()})"

@@ -24,7 +24,7 @@ class SyncBegin(SyncRunner):
         Its reads see one moment, that of the first read, and its own writes. Its writes are applied together, or not at
         all. If another transaction has changed one of the keys that it writes, the commit raises ConflictError;
         run_transaction retries in that case. With ``pessimistic`` each write and get_for_update locks its key at once,
-        and waits for others that hold it. ``timeout``: seconds that each call and the commit may take.
+        and waits for others that hold it. ``timeout``: the default timeout of its calls and of its commit.
         """
         from flaredb.client.txn.sync_transaction import Transaction
 
@@ -35,13 +35,15 @@ class SyncBegin(SyncRunner):
         work: Callable[[Transaction], T],
         *,
         pessimistic: bool = False,
-        timeout: float = 30.0,
+        timeout: float | None = None,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``.
 
         After a conflict or deadlock it starts again, until ``timeout`` seconds have passed; then the last error is
         raised. So ``work`` must have no side effects outside its transaction. After two conflicts it locks the
         conflicting keys and ranges before it retries, so that it cannot starve.
+
+        Without ``timeout`` it has 30 seconds, which start again whenever the read of a long range makes progress.
         """
         from flaredb.client.txn.sync_transaction import run
 
@@ -52,8 +54,8 @@ class SyncBegin(SyncRunner):
 
         ``at``: a datetime (without a time zone: local time) or a timestamp, such as ``commit_ts`` of a transaction. Old
         versions are kept for a limited time, at least 10 minutes by default, and as long as a snapshot needs them.
-        ``timeout``: seconds that each call may take, and each page of a scan. Without ``with`` the present moment is
-        that of the first read. Errors: TypeError if ``at`` has any other type.
+        ``timeout``: the default timeout of its calls. Without ``with`` the present moment is that of the first read.
+        Errors: TypeError if ``at`` has any other type.
         """
         from flaredb.client.txn.sync_transaction import Snapshot
 

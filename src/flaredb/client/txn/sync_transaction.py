@@ -7,8 +7,9 @@ from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
 from typing import TypeVar
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
-from flaredb.client.core.limits import Buffer, check_timeout
+from flaredb.client.core.limits import Buffer
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
@@ -24,6 +25,9 @@ from flaredb.client.txn.participation import Participation
 from flaredb.client.txn.sync_runner import SyncRunner
 
 T = TypeVar("T")
+
+RUN_MS = 30_000
+"""The default timeout of run_transaction."""
 
 
 class _Reads(SyncReads, Paging, DictReads):
@@ -120,11 +124,12 @@ class Transaction(_Reads, DictCalls, DictWrites):
         _retries: RetryPolicy | None = None,
     ) -> None:
         """See SyncBegin.transaction."""
-        super().__init__(
-            client, TxnOperations(txn_core(client._core), pessimistic, timeout, until_ms, None, serializable, _retries)
-        )
+        core, limit = txn_core(client._core), None if _retries is None else _retries.deadline
+        if until_ms is not None:
+            limit = Deadline(core.now_ms, until_ms - core.now_ms(), is_fixed=True)
+        super().__init__(client, TxnOperations(core, pessimistic, timeout, limit, None, serializable, _retries))
         self._order = SyncCallOrder(client, self._operations)
-        self._participation = Participation(self._operations.txn, self._order)
+        self._participation = Participation(core, self._operations.txn, self._order)
 
     def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
         return self._order.read(plan, timeout)
@@ -232,22 +237,23 @@ def run(
     client: SyncRunner,
     work: Callable[[Transaction], T],
     pessimistic: bool,
-    timeout: float,
+    timeout: float | None,
     serializable: bool = False,
 ) -> T:
     """See SyncBegin.run_transaction."""
     core, retries = txn_core(client._core), RetryPolicy(outside_call())
-    retries.start(core, core.now_ms() + check_timeout(timeout, core.options))
+    deadline = Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
+    retries.start(core, deadline)
     outside = OutsideWrites(core)
     try:
         while True:
-            txn = Transaction(client, pessimistic, None, retries.until_ms, serializable, retries)
+            txn = Transaction(client, pessimistic, None, None, serializable, retries)
             state = txn._operations.txn
             retries.keep_place(True)
             try:
                 with txn:
                     if retries.needs_turn:  # with all of its time: a waiter that gave up earlier would lose its place
-                        client._run(retries.take_turn(core, state), (retries.until_ms - core.now_ms()) / 1000)
+                        client._run(retries.take_turn(core, state), (deadline.ms - core.now_ms()) / 1000)
                     with outside:
                         return _finished(work(txn))
             except (ClientError, ExceptionGroup) as error:

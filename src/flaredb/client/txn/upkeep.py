@@ -22,3 +22,11 @@ async def finish_dependent_locks(db: AsyncBegin, start: bytes, end: bytes, *, ti
     The bounds are users' keys; empty ones are open. ``timeout`` and errors: as for finish_old_locks.
     """
     await db._run(old_locks.finish_dependent_locks(txn_core(db._core), start, end, int(timeout * 1000)))
+
+
+async def finish_locks_of(db: AsyncBegin, start_ts: int, *, timeout: float = 10.0) -> int | None:
+    """Roll one transaction back, even a running one; or if it is committed, finish that.
+
+    Returns its commit timestamp, or 0; None if it holds no locks. ``timeout`` and errors: as for finish_old_locks.
+    """
+    return await db._run(old_locks.finish_locks_of(txn_core(db._core), start_ts, int(timeout * 1000)))

@@ -14,13 +14,14 @@ from flaredb.client.views.aio_calls import TypedWrites
 from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
 from flaredb.client.views.aio_watch import TypedWatch
 from flaredb.client.views.coding import Coding
-from flaredb.client.views.joining import joined
+from flaredb.client.views.joining import client_of, joined
 from flaredb.codecs import Codec, Name
 
 if TYPE_CHECKING:
     from flaredb.client.database.isolation import Isolation
     from flaredb.client.tables.aio_table import Table
     from flaredb.client.tables.declaration import Indexes
+    from flaredb.client.tables.versions import Upgrades
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction
 
 K = TypeVar("K")
@@ -113,13 +114,30 @@ class View(TypedWrites[K, V]):
         return TypedWatch(watch, self._coding)
 
     def table(
-        self, name: str, record: type[R], *, key: str | Sequence[str], indexes: Indexes | None = None
+        self,
+        name: str,
+        record: type[R],
+        *,
+        key: str | Sequence[str],
+        indexes: Indexes | None = None,
+        version: int = 1,
+        upgrades: Upgrades | None = None,
     ) -> Table[R]:
         """As Database.table, below this view's prefix. The view's codec does not apply to it."""
         from flaredb.client.tables.aio_table import Table
         from flaredb.client.tables.declaration import Declaration
 
-        return Table(self.raw, Declaration(self.prefix, name, record, key, {} if indexes is None else indexes))
+        return Table(
+            self.raw, Declaration(self.prefix, name, record, key, {} if indexes is None else indexes, version, upgrades)
+        )
+
+    async def tables(self, *, timeout: float | None = None) -> list[str]:
+        """As Database.tables, for the tables that ``table`` puts below this view's prefix."""
+        from flaredb.client.tables.aio_names import table_names
+
+        if client_of(self.raw) is self.raw:
+            raise TypeError("raw data has no tables: use a database from flaredb.open()")
+        return await table_names(self.raw, self.prefix, timeout)
 
     # ------------------------------------------------------------ transactions
 
@@ -136,7 +154,7 @@ class View(TypedWrites[K, V]):
         *,
         pessimistic: bool = False,
         isolation: Isolation | None = None,
-        timeout: float = 30.0,
+        timeout: float | None = None,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``. Retries after a conflict."""
         options = {"pessimistic": pessimistic, "timeout": timeout, **_isolation(isolation)}

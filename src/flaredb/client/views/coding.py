@@ -15,6 +15,7 @@ from flaredb.client.core.txn.adds import Summing, cannot_add, decimal_sum
 from flaredb.codecs import Codec, Name, codec_of
 from flaredb.model.modify import INTEGER_MAX, Action
 from flaredb.tuples import pack
+from flaredb.values.errors import ChangedError
 
 if TYPE_CHECKING:
     from flaredb.client.core.txn.operations import TxnOperations
@@ -86,9 +87,14 @@ class Coding(Generic[K, V]):
 
     def encoded(self, name: bytes, value: V) -> bytes:
         """The stored value. Errors: CodecError if it could not be read back."""
-        data = self.codec.encode_value(value)
         try:
-            self.codec.decode_value(data)
+            data = self.codec.encode_value(value)
+        except ChangedError as error:
+            raise _unreadable("the value for key", name, b"", error) from error
+        try:
+            read = self.codec.decode_value(data)
+            if self.codec.check_value is not None:
+                self.codec.check_value(value, read)
         except Exception as error:
             raise _unreadable("the value for key", name, data, error) from error
         return data

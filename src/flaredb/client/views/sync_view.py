@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 from flaredb.client.core.limits import Buffer
 from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.views.coding import Coding
-from flaredb.client.views.joining import joined
+from flaredb.client.views.joining import client_of, joined
 from flaredb.client.views.sync_calls import TypedWrites
 from flaredb.client.views.sync_transaction import TypedSnapshot, TypedTransaction
 from flaredb.client.views.sync_watch import TypedWatch
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from flaredb.client.database.isolation import Isolation
     from flaredb.client.tables.declaration import Indexes
     from flaredb.client.tables.sync_table import Table
+    from flaredb.client.tables.versions import Upgrades
     from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 
 K = TypeVar("K")
@@ -111,13 +112,30 @@ class View(TypedWrites[K, V]):
         return TypedWatch(watch, self._coding)
 
     def table(
-        self, name: str, record: type[R], *, key: str | Sequence[str], indexes: Indexes | None = None
+        self,
+        name: str,
+        record: type[R],
+        *,
+        key: str | Sequence[str],
+        indexes: Indexes | None = None,
+        version: int = 1,
+        upgrades: Upgrades | None = None,
     ) -> Table[R]:
         """As Database.table, below this view's prefix. The view's codec does not apply to it."""
         from flaredb.client.tables.declaration import Declaration
         from flaredb.client.tables.sync_table import Table
 
-        return Table(self.raw, Declaration(self.prefix, name, record, key, {} if indexes is None else indexes))
+        return Table(
+            self.raw, Declaration(self.prefix, name, record, key, {} if indexes is None else indexes, version, upgrades)
+        )
+
+    def tables(self, *, timeout: float | None = None) -> list[str]:
+        """As Database.tables, for the tables that ``table`` puts below this view's prefix."""
+        from flaredb.client.tables.sync_names import table_names
+
+        if client_of(self.raw) is self.raw:
+            raise TypeError("raw data has no tables: use a database from flaredb.open()")
+        return table_names(self.raw, self.prefix, timeout)
 
     # ------------------------------------------------------------ transactions
 
@@ -134,7 +152,7 @@ class View(TypedWrites[K, V]):
         *,
         pessimistic: bool = False,
         isolation: Isolation | None = None,
-        timeout: float = 30.0,
+        timeout: float | None = None,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``. Retries after a conflict."""
         options = {"pessimistic": pessimistic, "timeout": timeout, **_isolation(isolation)}

@@ -13,11 +13,13 @@ from typing import Any, ParamSpec, TypeVar
 
 import msgspec
 
+from flaredb import codecs
 from flaredb.errors import ClientError
-from flaredb.ordering import encode_msgpack
 from flaredb.recipes.aio.calls import DbOrView, Key, locate
 from flaredb.recipes.aio.tasks import Db
 from flaredb.recipes.arguments import check_at_least, seconds_of
+from flaredb.values.comparing import check_same
+from flaredb.values.formats import encode_msgpack, has_model, to_builtin
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -33,9 +35,9 @@ class Cache:
 
         await report.forget("2024-05-01")
 
-    Arguments and results are whatever MessagePack can hold, dataclasses too. The function's return annotation says how
-    to decode the result. Without one, a tuple becomes a list and a dataclass a dict, even at the first call. If the
-    cluster does not answer within ``timeout`` seconds, the function is called.
+    Arguments and results are whatever MessagePack can hold, dataclasses and Pydantic models too. The function's return
+    annotation says how to decode the result. Without one, a tuple becomes a list and a dataclass a dict, even at the
+    first call. If the cluster does not answer within ``timeout`` seconds, the function is called.
 
     Functions of the same module and name share their results. For a function defined inside another, the numbers, texts
     and bytes that it takes from there count as arguments; other values do not.
@@ -65,22 +67,25 @@ class Cached(typing.Generic[P, R]):
         self._ttl = ttl
         self._timeout = timeout
         self._failure: type[ClientError] | None = None
-        self._encode = msgspec.msgpack.Encoder().encode
-        self._decode = msgspec.msgpack.Decoder(typing.get_type_hints(function).get("return", Any)).decode
+        kind = typing.get_type_hints(function).get("return", object)
+        self._codec = codecs.msgpack(kind)
+        self._refuses_changes = has_model(kind)  # for other results, programs rely on the annotation's conversion
 
     async def __call__(self, *args: P.args, **named: P.kwargs) -> R:
         key = self._key(args, named)
         try:
             found = await self._db.get(key, timeout=self._timeout)
             if found is not None:
-                return self._decode(found)  # type: ignore[no-any-return]
-        except (ClientError, msgspec.DecodeError):  # away, or written by another version of the function
+                return self._codec.decode_value(found)  # type: ignore[no-any-return]
+        except (ClientError, msgspec.DecodeError, ValueError):  # away, or written by another version of the function
             pass
-        result = await self._function(*args, **named)
+        made = await self._function(*args, **named)
         try:
-            data = self._encode(result)
-            result = self._decode(data)  # so that the first caller gets what the others get
-        except (TypeError, msgspec.ValidationError) as error:
+            data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
+            result: R = self._codec.decode_value(data)  # so that the first caller gets what the others get
+            if self._codec.check_value is not None:
+                check_same(made, result, self._refuses_changes)
+        except (TypeError, ValueError, msgspec.ValidationError) as error:
             raise TypeError(f"the result of {self._name} cannot be cached: {error}") from error
         try:
             await self._db.put(key, data, ttl=self._ttl, timeout=self._timeout, idempotent=True)
@@ -102,7 +107,7 @@ class Cached(typing.Generic[P, R]):
     def _key(self, args: Any, named: Any) -> bytes:
         try:
             data = encode_msgpack((args, named, *self._constants))
-        except TypeError as error:
+        except (TypeError, ValueError) as error:
             wanted = "they must be what MessagePack can hold"
             raise TypeError(f"{self._name} cannot be cached for these arguments: {wanted}") from error
         return self._stem + sha256(data).hexdigest().encode()

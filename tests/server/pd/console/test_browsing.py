@@ -13,6 +13,7 @@ import pytest
 
 from flaredb import aio
 from flaredb.client.aio_client import Client
+from flaredb.client.database.aio_database import Database
 from flaredb.security.certificates import create_client
 from flaredb.security.tls import TlsFiles
 from flaredb.server.pd.console.browse import reader, worker
@@ -20,8 +21,9 @@ from flaredb.server.pd.console.browse.at_pd import is_local
 from flaredb.server.pd.console.browse.prefixes import range_of
 from flaredb.server.pd.console.browse.route import REQUESTS_MAX
 from flaredb.status.pd_http import Pd
-from flaredb.testing import Cluster
+from flaredb.testing import AsyncMemoryClient, Cluster
 from flaredb.tuples import pack
+from tests.client.tables.issues import declare, issue
 from tests.patience import HANG_S
 from tests.server.pd.console.standalone import Console, running_console
 from tests.server.pd.test_port import exchange
@@ -80,6 +82,26 @@ async def test_pd_refuses_other_sites_proxies_and_too_many_requests(tmp_path: Pa
         response = await exchange(pd.port, f"{head}Content-Type: application/json\r\n\r\n{{}}".encode())
         assert b"Cache-Control: no-store" in response
         assert b"Access-Control" not in response
+
+
+async def test_a_table_is_shown_as_rows_and_columns() -> None:
+    async def read(**request):
+        status, body = await reader.Reader(client).answer(json.dumps(request).encode())
+        assert status == 200, body
+        return json.loads(body)
+
+    async with AsyncMemoryClient() as client:
+        view = Database(client).view("app/")
+        await declare(view).put_many([issue(1, slug=None, labels=["a"]), issue(2, slug="\u202e" + "x" * 200)])
+        await view.raw.put(b"app/" + pack(("table", "issues", "row", "x")), b"no row")
+        assert (await read(show="tables"))["rows"] == []
+        (link,) = (await read(show="tables", prefix="app/"))["rows"]
+        table = (await read(show="keys", prefix=link["name"]))["table"]
+        assert (link["label"], table["columns"][:3]) == ("issues", ["project", "number", "slug"])
+        first, second, third = table["rows"]
+        assert first == {"version": 1, "cells": ["web", "1", None, "open", "2026-01-05T01:00:00Z", '["a"]', "0"]}
+        assert (second["cells"][2], third) == ("\\u202e" + "x" * 159 + "…", None)
+        assert "table" not in await read(show="keys", prefix="app/")
 
 
 @pytest.mark.process

@@ -11,6 +11,7 @@ from aiohttp import web
 
 from flaredb import aio
 from flaredb.testing import Cluster
+from tests.client.tables.issues import declare, issue
 from tests.patience import HANG_S
 from tests.server.pd.console.browser import CHROMIUM, Browser, running_browser
 from tests.server.pd.console.standalone import running_console
@@ -84,6 +85,15 @@ async def test_a_directory_is_browsed_with_the_keyboard(browser: Browser, tmp_pa
         await browser.until("document.querySelector('#total').textContent.startsWith('About 120 keys')")
         await tab_to(browser, "Count exactly")
         await browser.until("document.querySelector('#total').textContent == 'Exactly 120 keys.'")
+
+        await declare(db).put_many([issue(1, slug=MARKUP), issue(2, slug=None)])
+        await tab_to(browser, "All keys")
+        await browser.until("document.querySelector('#tables a')")
+        await tab_to(browser, "issues")
+        await browser.until("document.querySelector('#keys th').textContent == 'project'")
+        slugs = "[...document.querySelectorAll('#keys td:nth-child(3)')].map(cell => cell.textContent)"
+        assert await browser.run(slugs) == [MARKUP, "null"]
+        assert await browser.run("[document.images.length, document.documentElement.scrollWidth]") == [0, 390]
 
         await tab_to(browser, "Cluster")
         await browser.until("document.querySelector('#stores tbody button')")

@@ -14,6 +14,7 @@ the same. Otherwise the last attempt says what the caller is told (attempt.py).
 
 from __future__ import annotations
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.steps import Background, Plan, shielded
 from flaredb.client.core.txn import reads
@@ -33,15 +34,15 @@ from flaredb.client.core.txn.view import ReadView
 from flaredb.txn.commands import RangeMode
 
 
-def commit(core: TxnCore, txn: TxnState, retries: RetryPolicy, deadline_ms: int) -> Plan[None]:
+def commit(core: TxnCore, txn: TxnState, retries: RetryPolicy, deadline: Deadline) -> Plan[None]:
     """Commit. ``txn.commit_ts`` is set if it wrote anything.
 
     Errors: ConflictError, LockTimeoutError and others: nothing was applied. UndeterminedError: all or nothing was.
     """
     txn.check_open()
     if txn.unprotected is None and not txn.buffer.is_empty:
-        return commit_writes(core, txn, retries, bool(txn.attempt.start_ts), deadline_ms)
-    return _check_reads(core, txn, retries, deadline_ms)
+        return commit_writes(core, txn, retries, bool(txn.attempt.start_ts), deadline)
+    return _check_reads(core, txn, retries, deadline)
 
 
 def roll_back(core: TxnCore, txn: TxnState, retries: RetryPolicy) -> Plan[None]:
@@ -50,7 +51,7 @@ def roll_back(core: TxnCore, txn: TxnState, retries: RetryPolicy) -> Plan[None]:
         yield from _end(core, txn, retries, Phase.ROLLED_BACK)
 
 
-def _check_reads(core: TxnCore, txn: TxnState, retries: RetryPolicy, deadline_ms: int) -> Plan[None]:
+def _check_reads(core: TxnCore, txn: TxnState, retries: RetryPolicy, deadline: Deadline) -> Plan[None]:
     """The commit of a transaction that has no writes, or must not make them."""
     try:
         if (key := txn.unprotected) is not None:
@@ -58,7 +59,7 @@ def _check_reads(core: TxnCore, txn: TxnState, retries: RetryPolicy, deadline_ms
             raise ConflictError(f"{why}: {AGAIN}", key=key)
         check_unexpired(txn, txn.attempt.for_update_ts)
         if txn.is_pessimistic and txn.attempt.locks:
-            yield from validate_locked_reads(core, txn, deadline_ms)
+            yield from validate_locked_reads(core, txn, deadline)
     except ClientError:
         yield from _end(core, txn, retries, Phase.ROLLED_BACK)
         raise
@@ -72,12 +73,12 @@ def _end(core: TxnCore, txn: TxnState, retries: RetryPolicy, phase: Phase) -> li
     return release_all(core, txn.attempt)
 
 
-def commit_writes(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool, deadline_ms: int) -> Plan[None]:
+def commit_writes(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool, deadline: Deadline) -> Plan[None]:
     """Like commit, for a transaction with writes. ``has_read``: they may depend on its reads or locks.
 
     It goes on if the caller gives up, because others would have to wait until its locks expire.
     """
-    retries.start(core, deadline_ms)
+    retries.start(core, deadline)
     try:
         yield from shielded(_make_attempts(core, txn, retries, has_read))
     except Exception as error:
@@ -106,7 +107,7 @@ def _make_attempts(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read:
 
 def _attempt(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool) -> Plan[Exception | None]:
     """Result: None if the attempt has committed; otherwise what has stopped it."""
-    attempt, buffer, deadline_ms = txn.attempt, txn.buffer, retries.until_ms
+    attempt, buffer, deadline_ms = txn.attempt, txn.buffer, retries.deadline.ms
     held, failure = len(attempt.locks), None
     if attempt.asked:  # but not those that the commit will lock
         unused = [key for key in attempt.asked if key not in buffer.adds and key not in buffer.writes]
@@ -118,7 +119,7 @@ def _attempt(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool)
             yield from retries.queue(core, txn, has_read)
             if attempt.for_update_ts or buffer.adds:
                 yield from _lock(core, txn, has_read, deadline_ms)
-        yield from run_phases(core, txn, not has_read or len(attempt.locks) > held, deadline_ms)
+        yield from run_phases(core, txn, not has_read or len(attempt.locks) > held, retries.deadline)
     except Exception as error:
         failure = error
     yield from clean_up(core, txn)

@@ -30,6 +30,9 @@ SHORT_MS = 1_000
 VERSIONS_TTL_S = 60
 """How long the barrier of a dead client stays."""
 
+WATCH = "watch-"
+"""What the ids of watches begin with."""
+
 POLL_MS = 5
 """How often a snapshot of the past looks whether the barrier's request under way has ended."""
 
@@ -140,6 +143,14 @@ def _oldest_needed(core: TxnCore) -> int:
     return max(oldest - 1, kept_from) if oldest else 0
 
 
+def _purpose(core: TxnCore, ts: int) -> str:
+    """What the barrier at ``ts`` is for."""
+    for txn in list(core.kept.values()):
+        if ts and (txn.past_ts == ts or txn.start_ts in (ts, ts + 1)):
+            return "a watch" if txn.id.startswith(WATCH) else "a snapshot" if txn.is_snapshot else "a transaction"
+    return ""
+
+
 def _tend_barrier(core: TxnCore) -> Plan[None]:
     """Set, move, renew or delete it if that is due."""
     barrier, now_ms = core.barrier, core.now_ms()
@@ -178,7 +189,7 @@ def _set_barrier(core: TxnCore, ts: int, deadline_ms: int) -> Plan[None]:
     barrier.ts, barrier.renew_ms = ts, 0
     barrier.asking_until_ms = deadline_ms = min(deadline_ms, began_ms + RENEWAL_MS)
     try:
-        step = KeepVersions(barrier.name, ts, VERSIONS_TTL_S if ts else 0, deadline_ms)
+        step = KeepVersions(barrier.name, ts, VERSIONS_TTL_S if ts else 0, deadline_ms, _purpose(core, ts))
         barrier.kept_from = yield from core.ask_pd_for(step, deadline_ms)
     finally:
         if barrier.asking_until_ms == deadline_ms:

@@ -90,6 +90,7 @@ def cannot_expire(key: bytes) -> NotSupportedError:
 def rolled_back(key: bytes) -> ConflictError:
     """The error for a transaction that another client has rolled back."""
     return ConflictError(
-        f"another transaction found this one's lock on key {shown(key)} expired, and rolled it back: {AGAIN}",
+        f"another transaction found this one's lock on key {shown(key)} expired, and rolled it back, or an operator "
+        f"did: {AGAIN}",
         key=key,
     )

@@ -39,6 +39,24 @@ def finish_dependent_locks(core: TxnCore, start: bytes, end: bytes, region_ms: i
     yield from walk_locks(core, now_ts, region_ms, finish_some)
 
 
+def finish_locks_of(core: TxnCore, start_ts: int, region_ms: int) -> Plan[int | None]:
+    """Commit or roll back the locks of one transaction, even if it is alive.
+
+    Result: its commit timestamp, or 0; None if it holds no locks. Errors: ClientError.
+    """
+    is_found = False
+
+    def finish_some(locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
+        nonlocal is_found
+        own = [lock for lock in locks if lock.start_ts == start_ts]
+        is_found |= bool(own)
+        return finish_all(core, own, deadline_ms)
+
+    now_ts = yield from core.timestamp(core.now_ms() + region_ms)
+    yield from walk_locks(core, min(start_ts, now_ts), region_ms, finish_some)
+    return (core.outcome_of(start_ts) or 0) if is_found else None
+
+
 def walk_locks(
     core: TxnCore, max_ts: int, region_ms: int, take: Callable[[list[LockInfo], int], Plan[None] | None]
 ) -> Plan[int]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from typing import Any, Self, cast
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.limits import (
     check_deleted_range,
     check_exact_ttl,
@@ -57,12 +58,12 @@ class TxnOperations:
         core: TxnCore,
         is_pessimistic: bool,
         timeout: float | None,
-        until_ms: int | None = None,
+        limit: Deadline | None = None,
         past_ts: Moment | int | None = None,
         is_serializable: bool = False,
         retries: RetryPolicy | None = None,
     ) -> None:
-        """``timeout``: seconds for each call. ``until_ms``: time after which no call goes on. ``past_ts``: the
+        """``timeout``: seconds for each call. ``limit``: no call goes on after it. ``past_ts``: the
         timestamp that a snapshot reads at; None: the present one. ``retries``: that of a caller who runs the
         transaction again.
         """
@@ -71,7 +72,7 @@ class TxnOperations:
         self._options = core.options
         name = f"{core.rng.getrandbits(64):016x}"
         timeout_ms = check_timeout(timeout, core.options)
-        self.txn = TxnState(WriteBuffer(core.options), is_pessimistic, timeout_ms, until_ms, id=name)
+        self.txn = TxnState(WriteBuffer(core.options), is_pessimistic, timeout_ms, limit, id=name)
         self._retries = retries or RetryPolicy(outside_call())
         if is_serializable:
             self.txn.reads = ReadSet()
@@ -96,10 +97,15 @@ class TxnOperations:
         """How long a call with this ``timeout`` may take if it begins now."""
         txn = self.txn
         timeout = timeout or txn.timeout_ms / 1000
-        return timeout if txn.until_ms is None else min(timeout, (txn.until_ms - self.core.now_ms()) / 1000)
+        return timeout if txn.limit is None else min(timeout, (txn.limit.ms - self.core.now_ms()) / 1000)
 
     def _deadline_ms(self) -> int:
         return self.txn.deadline_ms(self.core.now_ms(), self._timeout_ms)
+
+    def _deadline(self) -> Deadline:
+        """The same for a call that reads ranges."""
+        txn, own_ms = self.txn, self._timeout_ms
+        return Deadline(self.core.now_ms, own_ms or txn.timeout_ms, own_ms is not None, txn.limit)
 
     # ------------------------------------------------------------ reads
 
@@ -227,16 +233,16 @@ class TxnOperations:
     def page(self, cursor: TxnCursor) -> Plan[list[Row]]:
         """The cursor's next page. Result: [] at the end."""
         self.txn.check_open()
-        deadline_ms = self._deadline_ms()
+        deadline = self._deadline()
         if self.txn.protects_scans and cursor.passed is None and not cursor.is_over:
-            yield from protect_scan(self.core, self.txn, cursor, deadline_ms)
-        cursor.view = yield from self._view(deadline_ms)
+            yield from protect_scan(self.core, self.txn, cursor, deadline)
+        cursor.view = yield from self._view(deadline.ms)
         if cursor.is_over:
             return []
         if cursor.passed is None:
             cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.left_out)
             cursor.passed.deleted = cursor.deleted
-        rows = yield from reads.next_page(self.core, cursor, deadline_ms)
+        rows = yield from reads.next_page(self.core, cursor, deadline)
         is_last = cursor.is_over and cursor.limit != 0
         if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
             self.txn.note_scanned_locks(cursor.locks_met)
@@ -267,10 +273,11 @@ class TxnOperations:
 
     def _count(self, low: bytes, high: bytes) -> Plan[int]:
         self.txn.check_open()
+        deadline = self._deadline()
         if self.txn.protects_scans:
-            yield from protect_reading(self.core, self.txn, (low, high), self._deadline_ms())
-        view = yield from self._view(self._deadline_ms())
-        return (yield from tallies.count(self.core, self.txn, view, low, high, self._deadline_ms))
+            yield from protect_reading(self.core, self.txn, (low, high), deadline.ms)
+        view = yield from self._view(deadline.ms)
+        return (yield from tallies.count(self.core, self.txn, view, low, high, deadline))
 
     def _view(self, deadline_ms: int) -> Plan[ReadView]:
         """What plain reads see: everything committed when the first of them began."""
@@ -366,7 +373,10 @@ class TxnOperations:
     ) -> Plan[None]:
         """Remove the keys of a range."""
         low, high = check_deleted_range(start, end, prefix, everything, self._options)
-        return range_deletes.delete_range(self.core, self.txn, (low, high), self.for_call(cf, timeout)._deadline_ms)
+        return self.for_call(cf, timeout)._delete_range(low, high)
+
+    def _delete_range(self, low: bytes, high: bytes) -> Plan[None]:
+        yield from range_deletes.delete_range(self.core, self.txn, (low, high), self._deadline())
 
     def delete_in_batches(self, *_arguments: Any) -> Iterator[Plan[None]]:
         """Errors: ValueError."""
@@ -548,8 +558,7 @@ class TxnOperations:
         """Errors: see commit.commit."""
         txn = self.txn
         # One that run_transaction repeats has until its end: there is no call behind it that needs time.
-        deadline_ms = txn.until_ms if txn.until_ms is not None else self._deadline_ms()
-        yield from commit.commit(self.core, txn, self._retries, deadline_ms)
+        yield from commit.commit(self.core, txn, self._retries, txn.limit or self._deadline())
 
     def roll_back(self) -> Plan[None]:
         """Give all writes and locks up."""

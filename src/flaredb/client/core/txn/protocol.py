@@ -26,6 +26,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from flaredb.client.core.batches import cut
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ConflictError, TimeoutError, shown
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import ClientOptions, value_too_large
@@ -33,7 +34,7 @@ from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS, Attempt
 from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
-from flaredb.client.core.txn.keeping import keep_alive, prolong
+from flaredb.client.core.txn.keeping import SHORT_MS, keep_alive, prolong
 from flaredb.client.core.txn.key_errors import (
     AGAIN,
     caused_by,
@@ -129,7 +130,7 @@ class _Job(Struct):
     expiries: dict[bytes, Expiry]
     primary: bytes
     protocol: Protocol
-    deadline_ms: int
+    deadline: Deadline
     min_commit_ts: int = 0
     """0: readers cannot push the commit to a later timestamp, and wait for its locks."""
 
@@ -153,18 +154,23 @@ class _Job(Struct):
         return [(key, mutation.value) for key, mutation in self.mutations.items()]
 
 
-def run_phases(core: TxnCore, txn: TxnState, has_timestamp: bool, deadline_ms: int) -> Plan[None]:
+def run_phases(core: TxnCore, txn: TxnState, has_timestamp: bool, deadline: Deadline) -> Plan[None]:
     """Commit the transaction's attempt. ``has_timestamp``: it has taken one since the commit began.
 
     Errors: ClientError. The attempt then says whether it is committed nevertheless, or may be.
     """
-    attempt, job = txn.attempt, _make_job(core, txn, deadline_ms)
+    attempt, job = txn.attempt, _make_job(core, txn, deadline)
     yield from _bound_commit_ts(core, job, has_timestamp)
     is_large, deletes_ranges = txn.commit_bytes >= LARGE_BYTES, bool(txn.buffer.deleted)
-    attempt.begin_prewrite(job.primary, len(job.mutations) if job.protocol.is_async else 0, is_large or deletes_ranges)
+    # Ranges may take as long to check as they took to read, however few rows they have left.
+    is_slow = txn.reads is not None and bool(txn.reads.ranges) and core.now_ms() - txn.began_ms >= SHORT_MS
+    async_keys = len(job.mutations) if job.protocol.is_async else 0
+    attempt.begin_prewrite(job.primary, async_keys, is_large or deletes_ranges or is_slow)
+    if is_slow or deletes_ranges:
+        yield prolong(core, txn, TTL_MS_MIN, lambda: txn.phase is Phase.COMMITTING)
     if is_large:
         yield from keep_alive(core, txn)
-    keys = run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), deadline_ms)
+    keys = run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), deadline.ms)
     yield from (_with_deletes(core, job, keys) if deletes_ranges else keys)
     if attempt.commit_ts:
         return
@@ -197,7 +203,7 @@ def clean_up(core: TxnCore, txn: TxnState) -> list[Background]:
 # ---------------------------------------------------------------- first phase
 
 
-def _make_job(core: TxnCore, txn: TxnState, deadline_ms: int) -> _Job:
+def _make_job(core: TxnCore, txn: TxnState, deadline: Deadline) -> _Job:
     attempt, buffer, expiries = txn.attempt, txn.buffer, txn.buffer.expiries
     mutations = {
         key: Mutation(Op.DELETE, key) if value is None else Mutation(Op.PUT, key, value)
@@ -211,7 +217,7 @@ def _make_job(core: TxnCore, txn: TxnState, deadline_ms: int) -> _Job:
     mutations = dict(sorted(mutations.items()))
     protocol = choose_protocol(core.options, mutations, bool(buffer.deleted), needs_validation(txn, mutations))
     primary = next(iter(mutations)) if attempt.primary is None else attempt.primary
-    return _Job(txn, attempt, mutations, expiries, primary, protocol, deadline_ms)
+    return _Job(txn, attempt, mutations, expiries, primary, protocol, deadline)
 
 
 def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None]:
@@ -222,7 +228,7 @@ def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None
     # transaction that has ended before this commit began, nor below the one from which ttls count.
     servers_choose = protocol.is_async or protocol.tries_one_phase
     if not attempt.start_ts or late_ms or (servers_choose and not has_timestamp):
-        now_ts = yield from core.timestamp(job.deadline_ms)
+        now_ts = yield from core.timestamp(job.deadline.ms)
         attempt.begin(now_ts, core.now_ms())
     if job.expiries:
         set_expiries(job.expiries, job.mutations, now_ts)
@@ -237,13 +243,12 @@ def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None
 def _with_deletes(core: TxnCore, job: _Job, keys: Plan[object]) -> Plan[None]:
     """Prewrite the range deletes together with the keys."""
     txn = job.txn
-    yield prolong(core, txn, TTL_MS_MIN, lambda: txn.phase is Phase.COMMITTING)
     ranges = prewrite_deletes(
-        core, txn, job.primary, TTL_MS_MIN, partial(_give_way, core, job.attempt), job.deadline_ms
+        core, txn, job.primary, TTL_MS_MIN, partial(_give_way, core, job.attempt), job.deadline.ms
     )
     yield from run_together(core, [keys, ranges])
     # A store may have chosen PD's next timestamp for a one-phase commit in a range. The delete must come after that.
-    yield from core.timestamp(job.deadline_ms)
+    yield from core.timestamp(job.deadline.ms)
 
 
 def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
@@ -280,14 +285,14 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             try_one_pc=is_one_phase,
             max_commit_ts=job.max_commit_ts if now_ms <= job.timely_ms else NO_CHOICE_TS,
             is_retry_request=tries > 1,
-            may_wait=job.deadline_ms - now_ms >= WAITING_LEFT_MS,
+            may_wait=job.deadline.ms - now_ms >= WAITING_LEFT_MS,
         )
 
     waits = LockWait()
     history = History(core.now_ms())
     while True:
         try:
-            answer = yield from ask_region(core, items, make, job.deadline_ms, history)
+            answer = yield from ask_region(core, items, make, job.deadline.ms, history)
         except TimeoutError as error:
             if not history.has(*MAYBE_DONE):
                 waits.blame(error)
@@ -320,7 +325,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             raise error_of(refusal, items[0][0])
         if (protocol.validates or not has_all) and mutations[0].key not in attempt.prewritten:
             _give_way(core, attempt, locks)
-        yield from clear_way(core, locks, waits, job.deadline_ms)
+        yield from clear_way(core, locks, waits, job.deadline.ms)
 
 
 def _give_way(core: TxnCore, attempt: Attempt, locks: list[LockInfo]) -> None:
@@ -349,13 +354,13 @@ def ttl_ms_for(size_bytes: int) -> int:
 def _second_phase(core: TxnCore, job: _Job) -> Plan[None]:
     """Commit the primary, together with the other keys of its region, then the rest in the background."""
     attempt = job.attempt
-    parts = yield from cut(core, job.items(), job.deadline_ms)
+    parts = yield from cut(core, job.items(), job.deadline.ms)
     first = next(part for part in parts if part[0][0] <= job.primary <= part[-1][0])
     history = History(core.now_ms())
     commit_ts = yield from _commit_timestamp(core, job)
     while True:
         try:
-            error = yield from _commit_part(core, attempt, commit_ts, first, job.deadline_ms, history)
+            error = yield from _commit_part(core, attempt, commit_ts, first, job.deadline.ms, history)
         except Moved:
             # The timestamp stays: the request may have been carried out although its answer was lost.
             first = [(job.primary,)]
@@ -367,13 +372,13 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan[None]:
             break
         if attempt.is_unanswered and isinstance(error, LockNotFound):
             yield from _look_for_record(core, job)
-        if not isinstance(error, CommitTsExpired) or core.now_ms() >= job.deadline_ms:
+        if not isinstance(error, CommitTsExpired) or core.now_ms() >= job.deadline.ms:
             raise rolled_back(job.primary) if isinstance(error, LockNotFound) else error_of(error, job.primary)
         commit_ts = yield from _commit_timestamp(core, job)
     done = {item[0] for item in first}
     rest = [item for item in job.items() if item[0] not in done]
     if len(rest) >= AWAITED_DELETES and sum(job.mutations[item[0]].op == Op.DELETE for item in rest) >= AWAITED_DELETES:
-        due_ms = (core.now_ms() + job.deadline_ms) // 2  # the transaction is committed, whatever becomes of these
+        due_ms = (core.now_ms() + job.deadline.ms) // 2  # the transaction is committed, whatever becomes of these
         yield AnyOf(Group(), (_commit_rest(core, attempt, commit_ts, rest),), due_ms)
     elif rest:
         yield Background(_commit_rest(core, attempt, commit_ts, rest))
@@ -381,10 +386,10 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan[None]:
 
 def _commit_timestamp(core: TxnCore, job: _Job) -> Plan[int]:
     """Result: a new timestamp, at which the reads of a serializable transaction hold. Errors: ConflictError."""
-    commit_ts = yield from core.timestamp(job.deadline_ms)
+    commit_ts = yield from core.timestamp(job.deadline.ms)
     check_unexpired(job.txn, commit_ts)
     if job.protocol.validates:
-        yield from validate(core, job.txn, job.mutations, commit_ts, job.deadline_ms)
+        yield from validate(core, job.txn, job.mutations, commit_ts, job.deadline)
     if commit_ts > job.timely_ts:
         yield from _prolong(core, job, commit_ts)
     return commit_ts
@@ -396,7 +401,7 @@ def _prolong(core: TxnCore, job: _Job, commit_ts: int) -> Plan[None]:
     set_expiries(expiries, job.mutations, commit_ts)
     job.timely_ms = -math.inf
     items = [(key, job.mutations[key].value) for key in sorted(expiries) if expiries[key].is_from_commit]
-    yield from run_by_region(core, items, lambda part: _prewrite(core, job, part), job.deadline_ms)
+    yield from run_by_region(core, items, lambda part: _prewrite(core, job, part), job.deadline.ms)
     # Readers may push the commit meanwhile. Its next timestamp must not need all this again, or it would never end.
     job.timely_ts = commit_ts + ((tolerance_ms(expiries) + 2 * (core.now_ms() - began_ms)) << LOGICAL_BITS)
 
@@ -405,7 +410,7 @@ def _look_for_record(core: TxnCore, job: _Job) -> Plan[None]:
     """Note what the primary has recorded. A missing lock proves nothing: GC may have removed the commit record."""
     attempt = job.attempt
     question = CheckTxnStatus(job.primary, attempt.start_ts, 0, 0)
-    answer = yield from ask_region(core, [(job.primary,)], lambda: question, job.deadline_ms)
+    answer = yield from ask_region(core, [(job.primary,)], lambda: question, job.deadline.ms)
     attempt.commit_ts = answer.commit_version
     attempt.is_refused = answer.error is None and not answer.lock_ttl and not answer.commit_version
 

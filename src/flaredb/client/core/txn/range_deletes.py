@@ -6,8 +6,7 @@ holds then, with a request to each region (ADR 68).
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.results import Row
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import reads
@@ -24,44 +23,41 @@ from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES
 from flaredb.model.features import Feature
 from flaredb.txn.commands import RangeMode
 
-Deadline = Callable[[], int]
-"""Returns the deadline of a request that begins now."""
 
-
-def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadline) -> Plan[None]:
+def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline) -> Plan[None]:
     """Errors: TransactionTooLargeError; those of lock_keys. The transaction has then neither read nor deleted a key."""
     txn.check_open()
     if not NO_RANGES.outside(*wanted):
         return
     # Until the range proves small this is no read of the transaction: one that has read nothing never conflicts.
-    view = txn.view or ReadView(txn.attempt.newest_ts or (yield from core.timestamp(deadline_ms())))
+    view = txn.view or ReadView(txn.attempt.newest_ts or (yield from core.timestamp(deadline.ms)))
     began_ms = core.now_ms()
     cursor = _keys_of(txn, wanted, view)
     rows: list[Row] = []
     while not cursor.is_over and len(rows) <= core.small_range_keys:
         cursor.page_rows = core.small_range_keys + 1
-        rows += yield from reads.next_page(core, cursor, deadline_ms())
-    is_large = len(rows) > core.small_range_keys and (yield from _may_skip_keys(core, txn, wanted, deadline_ms()))
+        rows += yield from reads.next_page(core, cursor, deadline)
+    is_large = len(rows) > core.small_range_keys and (yield from _may_skip_keys(core, txn, wanted, deadline.ms))
     txn.check_open()
     if is_large:
-        if not (yield from _delete_whole(core, txn, wanted, deadline_ms)):
-            yield from delete_range(core, txn, wanted, deadline_ms)
+        if not (yield from _delete_whole(core, txn, wanted, deadline)):
+            yield from delete_range(core, txn, wanted, deadline)
         return
     if txn.protects_scans and cursor.is_over:
         txn.buffer.size_with(dict.fromkeys(key for key, _ in rows))  # what is too large takes no lock
         before = txn.attempt.exclusive
-        yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline_ms())
+        yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline.ms)
         if txn.attempt.exclusive is not before and txn.view is None:  # its snapshot is to be taken under the lock
-            yield from delete_range(core, txn, wanted, deadline_ms)
+            yield from delete_range(core, txn, wanted, deadline)
             return
     if txn.view is None and txn.attempt.start_ts <= view.ts:
         txn.attempt.begin(view.ts, began_ms)
         txn.fix_view(view)
         yield from keep_alive(core, txn)
     if txn.view is view:
-        yield from _delete_keys(core, txn, wanted, cursor, rows, deadline_ms)
+        yield from _delete_keys(core, txn, wanted, cursor, rows, deadline)
     else:  # a scan has begun the transaction meanwhile
-        yield from delete_range(core, txn, wanted, deadline_ms)
+        yield from delete_range(core, txn, wanted, deadline)
 
 
 def _keys_of(txn: TxnState, wanted: Range, view: ReadView) -> reads.TxnCursor:
@@ -84,7 +80,7 @@ def _needs_keys(txn: TxnState, wanted: Range) -> bool:
     return txn.reads is None and txn.has_read_in(wanted)
 
 
-def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Deadline) -> Plan[bool]:
+def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline) -> Plan[bool]:
     """Result: False if a scan has begun meanwhile, so that the range must be deleted key by key after all."""
     own = dict.fromkeys(key for key, _ in txn.own_rows().between(*wanted))
     own.update(dict.fromkeys(key for key in txn.buffer.checked if holds(wanted, key)))
@@ -92,8 +88,8 @@ def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Dead
         own[wanted[0] or b"\x00"] = None  # a commit needs a key, as its primary
     txn.buffer.size_with(own)
     if txn.is_pessimistic:
-        yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline_ms())
-        yield from lock_keys(core, txn, list(own), txn.was_read, deadline_ms())
+        yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline.ms)
+        yield from lock_keys(core, txn, list(own), txn.was_read, deadline.ms)
     if _needs_keys(txn, wanted):
         return False
     txn.write_all(own)
@@ -102,7 +98,7 @@ def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: Dead
 
 
 def _delete_keys(
-    core: TxnCore, txn: TxnState, wanted: Range, cursor: reads.TxnCursor, rows: list[Row], deadline_ms: Deadline
+    core: TxnCore, txn: TxnState, wanted: Range, cursor: reads.TxnCursor, rows: list[Row], deadline: Deadline
 ) -> Plan[None]:
     """``rows``: those that the cursor has returned."""
     assert cursor.view is not None
@@ -114,11 +110,11 @@ def _delete_keys(
         keys.update(dict.fromkeys(key for key, _ in rows))
         size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
         txn.buffer.check_size(size_bytes, rows[-1][0], "use the database's delete_range with in_batches=True")
-        rows = yield from reads.next_page(core, cursor, deadline_ms())
+        rows = yield from reads.next_page(core, cursor, deadline)
         txn.check_open()
     if txn.is_pessimistic:
         txn.buffer.size_with(keys)  # what is too large takes no lock
-        yield from lock_keys(core, txn, list(keys), every_key, deadline_ms())
+        yield from lock_keys(core, txn, list(keys), every_key, deadline.ms)
         txn.read_ranges.append(wanted)
     txn.write_all(keys)
     txn.note_scanned_locks(cursor.locks_met)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, NotSupportedError, RequestRefusedError
 from flaredb.client.core.retry import is_denial
 from flaredb.client.core.steps import Background, GivenUp, Plan
@@ -159,29 +160,29 @@ def protect_reading(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: in
         yield from protect(core, txn, wanted, RangeMode.SHARED, deadline_ms)
 
 
-def protect_scan(core: TxnCore, txn: TxnState, cursor: reads.TxnCursor, deadline_ms: int) -> Plan[None]:
+def protect_scan(core: TxnCore, txn: TxnState, cursor: reads.TxnCursor, deadline: Deadline) -> Plan[None]:
     """The same for a scan that has not begun. One with a limit first finds out how far it will get."""
     attempt, whole = txn.attempt, (cursor.low, cursor.high)
     if len(attempt.shared) >= PROTECTED_MAX or not attempt.shared.outside(*whole):
         return
-    if cursor.limit is not None and (yield from can_lock_ranges(core, cursor.low, deadline_ms)):
-        view = txn.view or ReadView((yield from core.timestamp(deadline_ms)))
+    if cursor.limit is not None and (yield from can_lock_ranges(core, cursor.low, deadline.ms)):
+        view = txn.view or ReadView((yield from core.timestamp(deadline.ms)))
         for _ in range(EXTENSIONS_MAX):
-            needed = yield from _extent(core, cursor, view, deadline_ms)
-            yield from protect_reading(core, txn, needed, deadline_ms)
+            needed = yield from _extent(core, cursor, view, deadline)
+            yield from protect_reading(core, txn, needed, deadline.ms)
             if txn.view is not None or needed == whole:
                 return
             view = ReadView(attempt.newest_ts)  # the snapshot that the scan will get
-            if not attempt.shared.outside(*(yield from _extent(core, cursor, view, deadline_ms))):
+            if not attempt.shared.outside(*(yield from _extent(core, cursor, view, deadline))):
                 return
-    yield from protect_reading(core, txn, whole, deadline_ms)
+    yield from protect_reading(core, txn, whole, deadline.ms)
 
 
-def _extent(core: TxnCore, scan: reads.TxnCursor, view: ReadView, deadline_ms: int) -> Plan[Range]:
+def _extent(core: TxnCore, scan: reads.TxnCursor, view: ReadView, deadline: Deadline) -> Plan[Range]:
     """The part of its range that a scan with a limit would pass."""
     cursor = reads.open_cursor(scan.low, scan.high, scan.limit, scan.reverse, True, scan.own)
     cursor.view, cursor.deleted = view, scan.deleted
-    while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
+    while rows := (yield from reads.next_page(core, cursor, deadline)):
         if cursor.limit == 0:
             return (rows[-1][0], scan.high) if scan.reverse else (scan.low, rows[-1][0] + b"\x00")
     return scan.low, scan.high

@@ -9,7 +9,8 @@ from itertools import islice
 from operator import itemgetter
 from typing import Any
 
-from flaredb.client.core.errors import ClientError
+from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.errors import ClientError, ClosedError
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAGE, Cursor, PageRequest, advance, resize
@@ -165,6 +166,7 @@ class TxnCursor(Cursor):
             self.keys_only,
             resolved_locks=frozenset(seen.resolved),
             committed_locks=frozenset(seen.committed),
+            may_stop=True,
         )
 
 
@@ -182,12 +184,12 @@ def open_cursor(
     return cursor
 
 
-def next_page(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[Row]]:
+def next_page(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:
     """The next rows. Result: [] at the end. Errors: ClientError; the caller can then try again."""
     while not cursor.is_over:
         rows: list[Row] = []
         if cursor.merged is None:
-            rows = yield from _next_part(core, cursor, deadline_ms)
+            rows = yield from _next_part(core, cursor, deadline)
         if cursor.merged is not None:
             wanted = min(len(rows) + OWN_PAGE_ROWS, cursor.limit or len(rows) + OWN_PAGE_ROWS)
             rows = list(islice(cursor.merged, wanted))
@@ -197,16 +199,20 @@ def next_page(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[R
             rows = rows[: cursor.limit]
             cursor.limit -= len(rows)
         cursor.finished = cursor.is_over = cursor.limit == 0 or (cursor.is_fetched and cursor.merged is None)
+        if not cursor.is_over:
+            deadline.note_progress()
         if rows:
             return rows
+        if cursor.is_dropped and not cursor.is_over:
+            raise ClosedError("this scan was given up")
     return []
 
 
-def _next_part(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[Row]]:
+def _next_part(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:
     """Advance the cursor. Result: the snapshot's rows that count. With own rows, ``cursor.merged`` has them too."""
     assert cursor.view is not None
     view, left_out, low, high = cursor.view, cursor.left_out, cursor.low, cursor.high
-    rows = [] if pass_replaced(cursor, view) else (yield from _next_rows(core, cursor, deadline_ms))
+    rows = [] if pass_replaced(cursor, view) else (yield from _next_rows(core, cursor, deadline))
     cursor.is_fetched = cursor.finished
     if not left_out:
         return _not_deleted(cursor, rows)
@@ -262,7 +268,7 @@ def _values(
             yield key, b"" if keys_only else value
 
 
-def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[Row]]:
+def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:
     """Fetch one page of the snapshot's rows and advance the cursor. Result: maybe []."""
     assert cursor.view is not None
     waits = LockWait()
@@ -271,16 +277,16 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[
         at = cursor.high if cursor.reverse else cursor.low
         try:
             answer: PairsAnswer = yield from waits.blaming(
-                core.call_with_retry(at, asked.make, deadline_ms, below=cursor.reverse)
+                core.call_with_retry(at, asked.make, deadline.ms, below=cursor.reverse)
             )
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
         except ClientError as error:
-            raise cursor.explain(error, deadline_ms) from error.__cause__
+            raise deadline.explain(error) from error.__cause__
         rows, locks = sorted_out(answer, at)
         if locks:
-            yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline_ms)
+            yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline.ms)
             # The rows before the first locked key are good; the next page begins behind them.
             good = next((at for at, pair in enumerate(answer.pairs) if not isinstance(pair[1], bytes)), 0)
             if not good:
@@ -289,8 +295,7 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline_ms: int) -> Plan[list[
             asked.limit = good
         if cursor.expiries is not None:
             cursor.expiries = answer.expiries
-        cursor.answered_for_ms = deadline_ms
-        advance(cursor, asked, rows)
+        advance(cursor, asked, rows, answer.rest)
         if rows:
             resize(core, cursor, rows)
         return rows

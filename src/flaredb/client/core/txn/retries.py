@@ -14,7 +14,7 @@ no reason to fare better waits for a random, growing time.
 
 from __future__ import annotations
 
-from flaredb.client.core.deadlines import conflicts
+from flaredb.client.core.deadlines import Deadline, conflicts
 from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS
@@ -36,6 +36,9 @@ REGIONS_BEFORE_TURN = 16
 SLOW_ATTEMPTS = 4
 """With time for fewer attempts than this, the next one locks all that the last one has used."""
 
+PROLONGED_ATTEMPTS = 4
+"""Only in so many attempts do long reads move the deadline, or a transaction that always loses would never end."""
+
 TURN_MS_MIN = 250
 
 RETRY_MS_MIN = 2
@@ -45,8 +48,8 @@ RETRY_MS_MAX = 500
 class RetryPolicy:
     """Accompanies all attempts of one run_transaction, one single call, or the commit of one ``with`` block."""
 
-    until_ms = 0
-    """The deadline of all attempts; 0 before ``start``."""
+    deadline: Deadline
+    """That of all attempts, from ``start`` on."""
 
     awaited_key: bytes | None = None
     """The key at which the next attempt of the commit waits for the lock of a range."""
@@ -57,17 +60,17 @@ class RetryPolicy:
     _lost = _conflicts = _pauses = _turn_ms = 0
     _turn: Turn | None = None
     _place: Place | None = None
-    _keeps_place = _is_over = False
+    _keeps_place = _is_started = _is_over = False
 
     def __init__(self, outside: OutsideCall | None = None, then_locks: bool = False) -> None:
         """``outside``: the call, if the function of a run_transaction makes it. ``then_locks``: it is on one key."""
         self._outside = outside
         self._then_locks = then_locks
 
-    def start(self, core: TxnCore, until_ms: int) -> None:
+    def start(self, core: TxnCore, deadline: Deadline) -> None:
         """Begin to count the time, unless the work that leads to this commit has done so."""
-        if not self.until_ms:
-            self.until_ms = until_ms
+        if not self._is_started:
+            self.deadline, self._is_started = deadline, True
             self._first_ms = self._began_ms = core.now_ms()
 
     # ------------------------------------------------------------ whether to retry
@@ -85,7 +88,7 @@ class RetryPolicy:
                 raise error
         elif not has_read:
             yield from self.pause(core, txn, error)
-        elif self._must_wait(error) and not txn.is_pessimistic and now_ms < self.until_ms:
+        elif self._must_wait(error) and not txn.is_pessimistic and now_ms < self.deadline.ms:
             self.awaited_key = error.key
             self.unlatch(core)
         else:
@@ -120,8 +123,9 @@ class RetryPolicy:
         Errors: ``error`` if the deadline has passed.
         """
         now_ms = core.now_ms()
-        left_ms, took_ms = self.until_ms - now_ms, now_ms - self._began_ms
+        left_ms, took_ms = self.deadline.ms - now_ms, now_ms - self._began_ms
         self._lost += 1
+        self.deadline.is_fixed |= self._lost >= PROLONGED_ATTEMPTS
         self.awaited_key = None
         if left_ms <= 0:
             self._is_over = True
@@ -163,7 +167,7 @@ class RetryPolicy:
         assert self._turn is not None
         if self._turn.has_ranges:  # it will probably write other keys, and those behind its place would wait in vain
             self.unlatch(core)
-        yield from self._turn.take(core, txn, self._turn_ms, self.until_ms)
+        yield from self._turn.take(core, txn, self._turn_ms, self.deadline.ms)
 
     def queue(self, core: TxnCore, txn: TxnState, has_read: bool) -> Plan[None]:
         """The first stage of a commit. Errors: ConflictError if another of this client has won; those of take_turn."""
@@ -178,7 +182,7 @@ class RetryPolicy:
         elif latches is not None and 0 < len(buffer.writes) <= KEYS_MAX:
             self._place = place = latches.join(buffer.writes, self._place)
             if place.blocked_at:
-                yield from latches.wait(place, self.until_ms)
+                yield from latches.wait(place, self.deadline.ms)
             if (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
                 raise changed_since_start(key)
 
@@ -186,7 +190,7 @@ class RetryPolicy:
         """Let a wide range delete begin with its turn: one writer anywhere would undo its work in all regions."""
         regions = 1
         for each in txn.buffer.deleted:
-            regions += len((yield from cut_range(core, *each, self.until_ms))) - 1
+            regions += len((yield from cut_range(core, *each, self.deadline.ms))) - 1
         if regions > REGIONS_BEFORE_TURN and not self.needs_turn:
             self._conflicts, self._turn, self._turn_ms = CONFLICTS_BEFORE_TURN, Turn(txn.buffer.deleted), TTL_MS_MIN
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import (
@@ -82,7 +83,7 @@ class SingleCalls:
         """Estimate the keys and bytes of a range."""
         core = self._core
         low, high = check_range(start, end, prefix, core.options)
-        return tallies.estimate(core, low, high, core.now_ms() + check_timeout(timeout, core.options))
+        return tallies.estimate(core, low, high, core.deadline(timeout))
 
     def scan(self, *arguments: Any) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
         """A cursor, and what makes the plan of its next page."""
@@ -204,27 +205,27 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
 def put(core: TxnCore, key: Any, value: Any, timeout: float | None) -> Plan[None]:
     """Write a pair."""
     mutation = Mutation(Op.PUT, *check_pair(key, value, core.options))
-    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options), outside_call())
+    return _write(core, mutation, core.deadline(timeout), outside_call())
 
 
 def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan[None]:
     """Remove a key."""
     mutation = Mutation(Op.DELETE, check_key(key, core.options))
-    return _write(core, mutation, core.now_ms() + check_timeout(timeout, core.options), outside_call())
+    return _write(core, mutation, core.deadline(timeout), outside_call())
 
 
-def _write(core: TxnCore, mutation: Mutation, deadline_ms: int, outside: OutsideCall | None) -> Plan[None]:
+def _write(core: TxnCore, mutation: Mutation, deadline: Deadline, outside: OutsideCall | None) -> Plan[None]:
     """Commit one key by one request. If that does not succeed at once, the general commit takes over."""
     key, options, attempt = mutation.key, core.options, None
     size_bytes = len(key) + len(mutation.value) + PAIR_OVERHEAD_BYTES
     is_small = size_bytes < min(protocol.LARGE_BYTES, options.transaction_bytes_max)
     if is_small and options.one_phase_commit and core.has_lone_writes:
-        ts = yield from core.timestamp(deadline_ms)
+        ts = yield from core.timestamp(deadline.ms)
         command = Prewrite([mutation], key, ts, protocol.TTL_MS_MIN, 1, ts + 1, try_one_pc=True)
         history = History(began_ms := core.now_ms())
         answer = failure = None
         try:
-            answer = yield from core.call_with_retry(key, lambda _region: command, deadline_ms, history=history)
+            answer = yield from core.call_with_retry(key, lambda _region: command, deadline.ms, history=history)
         except AnswerTooLarge:
             pass
         except ClientError as error:
@@ -239,13 +240,12 @@ def _write(core: TxnCore, mutation: Mutation, deadline_ms: int, outside: Outside
             raise failure if attempt is None else attempt.error_for(failure)
     txn = TxnState(WriteBuffer(options), False, 0, attempt=attempt or Attempt(), id=f"{core.rng.getrandbits(64):016x}")
     txn.write(key, mutation.value if mutation.op == Op.PUT else None)
-    yield from commit.commit_writes(core, txn, RetryPolicy(outside), False, deadline_ms)
+    yield from commit.commit_writes(core, txn, RetryPolicy(outside), False, deadline)
 
 
 def once(core: TxnCore, call: Call[T], timeout: float | None, retries: RetryPolicy | None = None) -> Plan[T]:
     """Run a call that only reads or only writes. Its commit repeats what conflicts."""
-    until_ms = core.now_ms() + check_timeout(timeout, core.options)
-    operations = TxnOperations(core, False, timeout, until_ms, retries=retries)
+    operations = TxnOperations(core, False, timeout, core.deadline(timeout), retries=retries)
     return _attempt(operations, call(operations))
 
 
@@ -255,10 +255,10 @@ def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bo
     ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
     """
     retries = RetryPolicy(outside_call(), then_locks)
-    retries.start(core, core.now_ms() + check_timeout(timeout, core.options))
+    retries.start(core, core.deadline(timeout))
 
     def begin() -> tuple[TxnState, Plan[T]]:
-        operations = TxnOperations(core, retries.is_pessimistic, timeout, retries.until_ms, None, True, retries)
+        operations = TxnOperations(core, retries.is_pessimistic, timeout, retries.deadline, None, True, retries)
         txn, plan = operations.txn, call(operations)
         txn.attempt.limit_locks(protocol.TTL_MS_MIN)  # if the caller dies, others wait for less than their timeout
         if txn.is_pessimistic:  # or others would have to wait until the locks of a caller who gives up expire
@@ -298,7 +298,7 @@ class _Scanning:
 
     def __init__(self, core: TxnCore, timeout: float | None, arguments: Iterable[Any]) -> None:
         """``arguments``: those of TxnOperations.cursor."""
-        self._operations = TxnOperations(core, False, timeout)
+        self._operations = TxnOperations(core, False, None).for_call(None, timeout)
         self.cursor = self._operations.cursor(*arguments)
 
     def __del__(self) -> None:
@@ -310,13 +310,17 @@ class _Scanning:
         self._operations.abandon()
 
     def page(self) -> Plan[list[Row]]:
-        """Result: [] at the end."""
-        if self.cursor.is_over:
-            return []
-        rows = yield from self._operations.page(self.cursor)
-        if self.cursor.is_over:
-            self._operations.abandon()
-        return rows
+        """Result: [] at the end. The plan does not refer to this, or the traceback of its error would keep it."""
+        return _own_page(self._operations, self.cursor)
+
+
+def _own_page(operations: TxnOperations, cursor: reads.TxnCursor) -> Plan[list[Row]]:
+    if cursor.is_over:
+        return []
+    rows = yield from operations.page(cursor)
+    if cursor.is_over:
+        operations.abandon()
+    return rows
 
 
 class _BatchedDelete:

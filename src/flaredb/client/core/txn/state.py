@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import field
 from enum import Enum
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.txn.adds import Summing
 from flaredb.client.core.txn.attempt import Attempt, HeldLock
@@ -66,8 +67,8 @@ class TxnState:
     timeout_ms: int
     """What each call may take."""
 
-    until_ms: int | None = None
-    """No call goes on after this time; None: not limited."""
+    limit: Deadline | None = None
+    """No call goes on after this; None: not limited."""
 
     phase: Phase = Phase.OPEN
     attempt: Attempt = field(default_factory=Attempt)
@@ -155,12 +156,14 @@ class TxnState:
         if self.phase is not Phase.OPEN:
             if self.is_snapshot and self.phase is Phase.ROLLED_BACK:
                 raise ClosedError("this snapshot has ended with its block; take another")
+            if self.is_snapshot and self.phase is Phase.TOO_OLD:
+                raise ClosedError(f"this snapshot {self.phase.value}, or an operator has ended its hold; take another")
             raise ClosedError(f"this transaction {self.phase.value}; begin another")
 
     def deadline_ms(self, now_ms: int, timeout_ms: int | None = None) -> int:
         """When a call that begins now must end. ``timeout_ms``: the call's own."""
         due_ms = now_ms + (timeout_ms or self.timeout_ms)
-        return due_ms if self.until_ms is None else min(due_ms, self.until_ms)
+        return due_ms if self.limit is None else min(due_ms, self.limit.ms)
 
     def enter(self, phase: Phase) -> None:
         """Go on to a later phase."""

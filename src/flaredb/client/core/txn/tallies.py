@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from flaredb.client.core.deadlines import range_too_large
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, NotSupportedError
 from flaredb.client.core.results import RangeSize
 from flaredb.client.core.scans import PageRequest, advance
@@ -35,16 +34,14 @@ ESTIMATE_SCANS, ESTIMATE_SCANS_MIN = 1_500, 400
 """The effort that the regions of an estimate share, and the least for one. The errors of many cancel each other."""
 
 
-def count(
-    core: TxnCore, txn: TxnState, view: ReadView, low: bytes, high: bytes, deadline_ms: Callable[[], int]
-) -> Plan[int]:
+def count(core: TxnCore, txn: TxnState, view: ReadView, low: bytes, high: bytes, deadline: Deadline) -> Plan[int]:
     """The keys of [low, high) as the transaction sees them. Only a count that succeeds is one of its reads."""
     own = txn.own_rows()
     if txn.buffer.adds and (adds := txn.buffer.adds_between(low, high)):  # these keys exist, whatever the snapshot has
         own = OwnRows.of(dict(own.between(low, high, with_deleted=True)) | dict.fromkeys(adds, b""), 0)
     others = {}
     for part in txn.buffer.deleted.outside(low, high):
-        others[part] = yield from count_others(core, view, *part, own, deadline_ms)
+        others[part] = yield from count_others(core, view, *part, own, deadline)
     entries = list(own.between(low, high))
     locks = [(key, entry) for key, entry in entries if isinstance(entry, HeldLock)]
     txn.note_scanned_locks(locks)
@@ -58,27 +55,27 @@ def count(
     return sum(others.values()) + len(entries) - sum(lock.value is None for _, lock in locks)
 
 
-def count_others(
-    core: TxnCore, view: ReadView, low: bytes, high: bytes, own: OwnRows, deadline_ms: Callable[[], int]
-) -> Plan[int]:
-    """The snapshot's keys in [low, high) that are not among ``own``. ``deadline_ms`` is asked for each request."""
+def count_others(core: TxnCore, view: ReadView, low: bytes, high: bytes, own: OwnRows, deadline: Deadline) -> Plan[int]:
+    """The snapshot's keys in [low, high) that are not among ``own``."""
     cursor = reads.open_cursor(low, high, None, False, True)
     cursor.view, cursor.left_out = view, own.keys
     keys = 0
-    if not cursor.finished and (yield from has_feature(core, Feature.COUNTS, low, deadline_ms())):
+    if not cursor.finished and (yield from has_feature(core, Feature.COUNTS, low, deadline.ms)):
         while not cursor.finished:
-            part = yield from _count_part(core, cursor, view, own, deadline_ms())
+            part = yield from _count_part(core, cursor, view, own, deadline)
             if part is None:
-                yield from ask_features(core, cursor.low, deadline_ms())
+                yield from ask_features(core, cursor.low, deadline.ms)
                 break
             keys += part
+            if not cursor.finished:
+                deadline.note_progress()
     while not cursor.finished:
-        keys += len((yield from reads.next_page(core, cursor, deadline_ms())))
+        keys += len((yield from reads.next_page(core, cursor, deadline)))
     return keys
 
 
 def _count_part(
-    core: TxnCore, cursor: reads.TxnCursor, view: ReadView, own: OwnRows, deadline_ms: int
+    core: TxnCore, cursor: reads.TxnCursor, view: ReadView, own: OwnRows, deadline: Deadline
 ) -> Plan[int | None]:
     """Count the next keys, and advance the cursor. Result: None if the store has gone back to a release that cannot."""
     if reads.pass_replaced(cursor, view):
@@ -86,12 +83,12 @@ def _count_part(
     waits, low = LockWait(), cursor.low
     while True:
         asked = _TallyRequest(cursor, COUNT, own)
-        answer = yield from waits.blaming(asked.send(core, deadline_ms))
+        answer = yield from waits.blaming(asked.send(core, deadline))
         _, locks = reads.sorted_out(answer, low)
         if answer.tally is None:
             return None
         if locks:
-            yield from look_past(core, locks, view.ts, view.seen, waits, deadline_ms)
+            yield from look_past(core, locks, view.ts, view.seen, waits, deadline.ms)
         if answer.tally.rest != low:
             break
     asked.advance(answer.tally.rest)
@@ -121,54 +118,50 @@ class _TallyRequest(PageRequest):
         end = self._cut or command.end_key
         return replace(command, end_key=end, tally=self._tally, left_out=frozenset(self.left_out))
 
-    def send(self, core: TxnCore, deadline_ms: int) -> Plan[PairsAnswer]:
+    def send(self, core: TxnCore, deadline: Deadline) -> Plan[PairsAnswer]:
         cursor = self._cursor
         try:
-            answer: PairsAnswer = yield from core.call_with_retry(cursor.low, self.make, deadline_ms)
+            answer: PairsAnswer = yield from core.call_with_retry(cursor.low, self.make, deadline.ms)
         except ClientError as error:
-            raise cursor.explain(error, deadline_ms) from error.__cause__
-        cursor.answered_for_ms = deadline_ms
+            raise deadline.explain(error) from error.__cause__
         return answer
 
     def advance(self, rest: bytes | None) -> None:
         """Move the cursor to ``rest``; None: behind the range of the request."""
-        cursor, rest = self._cursor, rest or self._cut
-        if rest is None:
-            advance(cursor, self, [])
-        else:
-            cursor.low, cursor.finished = rest, bool(cursor.high) and rest >= cursor.high
+        advance(self._cursor, self, [], rest or self._cut)
 
 
-def estimate(core: TxnCore, low: bytes, high: bytes, deadline_ms: int) -> Plan[RangeSize]:
+def estimate(core: TxnCore, low: bytes, high: bytes, deadline: Deadline) -> Plan[RangeSize]:
     """Errors: NotSupportedError; other ClientErrors."""
-    if not (yield from has_feature(core, Feature.COUNTS, low, deadline_ms)):
+    if not (yield from has_feature(core, Feature.COUNTS, low, deadline.ms)):
         raise _cannot_estimate()
-    view = ReadView((yield from core.timestamp(deadline_ms)))
-    parts = yield from cut_range(core, low, high, deadline_ms)
+    view = ReadView((yield from core.timestamp(deadline.ms)))
+    parts = yield from cut_range(core, low, high, deadline.ms)
     scans = max(ESTIMATE_SCANS // max(len(parts), 1), ESTIMATE_SCANS_MIN)
-    plans = [_estimate_part(core, view, *part, scans, deadline_ms) for part in parts]
+    plans = [_estimate_part(core, view, *part, scans, deadline) for part in parts]
     outcomes = (yield Together(plans, core.options.batches_at_once)) if plans else []
     sizes = [each for each in outcomes if isinstance(each, RangeSize)]
     for outcome in outcomes:
         if isinstance(outcome, Exception):
-            raise range_too_large(outcome) if sizes and isinstance(outcome, ClientError) else outcome
+            raise outcome
     return RangeSize(sum(each.rows for each in sizes), sum(each.size_bytes for each in sizes))
 
 
 def _estimate_part(
-    core: TxnCore, view: ReadView, low: bytes, high: bytes, scans: int, deadline_ms: int
+    core: TxnCore, view: ReadView, low: bytes, high: bytes, scans: int, deadline: Deadline
 ) -> Plan[RangeSize]:
     cursor = reads.open_cursor(low, high, None, False, True)
     cursor.view = view
     rows = size_bytes = 0
     while not cursor.finished:  # the region may have split
         asked = _TallyRequest(cursor, ESTIMATE, cursor.own, scans)
-        answer = yield from asked.send(core, deadline_ms)
+        answer = yield from asked.send(core, deadline)
         reads.sorted_out(answer, cursor.low)
         if answer.tally is None:
             raise _cannot_estimate()
         rows, size_bytes = rows + answer.tally.keys, size_bytes + answer.tally.size_bytes
         asked.advance(None)
+        deadline.note_progress()
     return RangeSize(rows, size_bytes)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Container
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ConflictError, shown
 from flaredb.client.core.scans import BEYOND_ALL_KEYS
 from flaredb.client.core.steps import Plan
@@ -25,21 +26,21 @@ def needs_validation(txn: TxnState, locked: Container[bytes]) -> bool:
     return txn.reads is not None and not txn.reads.is_within(locked)
 
 
-def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline_ms: int) -> Plan[None]:
+def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline: Deadline) -> Plan[None]:
     """Check that the transaction's reads hold at ``ts``. Errors: ConflictError; other ClientErrors."""
     assert txn.reads is not None
     view = _view_at(txn, ts)
-    plans = [_check_range(core, view, txn.reads, each, deadline_ms) for each in txn.reads.ranges]
+    plans = [_check_range(core, view, txn.reads, each, deadline) for each in txn.reads.ranges]
     keys = [key for key in txn.reads.keys if key not in locked or key in txn.reads.required]
     if keys:
-        plans.append(_check_keys(core, view, txn.reads, keys, deadline_ms))
+        plans.append(_check_keys(core, view, txn.reads, keys, deadline.ms))
     if len(plans) == 1:
         yield from plans[0]
     else:
         yield from run_together(core, plans)
 
 
-def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
+def validate_locked_reads(core: TxnCore, txn: TxnState, deadline: Deadline) -> Plan[None]:
     """Check that all reads of a pessimistic transaction without writes held when it took its last lock.
 
     Each lock has read the newest value of its own moment. Earlier ones may have lapsed since, and no prewrite finds
@@ -47,10 +48,10 @@ def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Pla
     """
     ts = txn.attempt.for_update_ts
     if txn.reads is not None and txn.reads.required:  # a recipe's condition is about the present
-        ts = yield from core.timestamp(deadline_ms)
+        ts = yield from core.timestamp(deadline.ms)
     earlier = [key for key, lock in txn.attempt.locks.items() if lock.for_update_ts < ts]
     view = _view_at(txn, ts)
-    found = yield from reads.get_many(core, view, earlier, deadline_ms)
+    found = yield from reads.get_many(core, view, earlier, deadline.ms)
     for key in earlier:
         if (found.get(key), view.expiries.get(key, 0)) != (
             txn.attempt.locks[key].value,
@@ -62,7 +63,7 @@ def validate_locked_reads(core: TxnCore, txn: TxnState, deadline_ms: int) -> Pla
                 key=key,
             )
     if needs_validation(txn, txn.attempt.locks):
-        yield from validate(core, txn, txn.attempt.locks, ts, deadline_ms)
+        yield from validate(core, txn, txn.attempt.locks, ts, deadline)
 
 
 def _view_at(txn: TxnState, ts: int) -> ReadView:
@@ -78,17 +79,19 @@ def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes
             raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
 
 
-def _check_range(core: TxnCore, view: ReadView, all_reads: ReadSet, before: ReadRange, deadline_ms: int) -> Plan[None]:
+def _check_range(
+    core: TxnCore, view: ReadView, all_reads: ReadSet, before: ReadRange, deadline: Deadline
+) -> Plan[None]:
     low, high = before.passed()
     expected = before.digest.value()  # a page that was fetched ahead may still be added
     if before.counted_beside is not None:
-        keys = yield from count_others(core, view, low, high, before.counted_beside, lambda: deadline_ms)
+        keys = yield from count_others(core, view, low, high, before.counted_beside, deadline)
         has_changed = keys != before.digest.rows
     else:
         cursor = reads.open_cursor(low, high, before.digest.rows + 1, before.reverse, before.keys_only)
         cursor.view, cursor.left_out, cursor.deleted = view, before.own_keys, before.deleted
         now = RowsDigest()
-        while rows := (yield from reads.next_page(core, cursor, deadline_ms)):
+        while rows := (yield from reads.next_page(core, cursor, deadline)):
             now.add(rows, before.own_keys)
         has_changed = now.value() != expected
     if has_changed:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.attempt import Attempt
-from flaredb.client.core.txn.keeping import SHORT_MS, keep_alive
+from flaredb.client.core.txn.keeping import SHORT_MS, WATCH, keep_alive
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.write_buffer import WriteBuffer
@@ -24,7 +24,7 @@ class WatchBarrier:
         """Have the versions kept that reads from ``ts`` on need. ``is_old``: they may be about to be removed."""
         core, reader = self._core, self._reader
         if reader is None:
-            name = f"watch-{core.rng.getrandbits(64):016x}"
+            name = f"{WATCH}{core.rng.getrandbits(64):016x}"
             reader = self._reader = TxnState(WriteBuffer(core.options), False, 0, id=name)
             began_ms = core.now_ms() - (SHORT_MS if is_old else 0)
         else:

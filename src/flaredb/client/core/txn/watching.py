@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from heapq import merge
+from heapq import heappop, heappush, merge
 from operator import itemgetter
 from typing import Any
 
@@ -34,7 +34,7 @@ from flaredb.client.core.txn.watch_barrier import WatchBarrier
 from flaredb.client.core.watching import ALL_PARTS_BYTES, LOOKUP_REGIONS, PART_BYTES_MAX, PART_BYTES_MIN
 from flaredb.model.region import Region
 from flaredb.txn.answers import LockInfo
-from flaredb.txn.commits import AwaitCommits, Change, Commits, Position, ReadCommits, behind, needed_from
+from flaredb.txn.commits import AwaitCommits, Change, Commits, DeletedRange, Position, ReadCommits, behind, needed_from
 from flaredb.txn.times import physical_ms
 
 HELD_MS = 20
@@ -131,15 +131,28 @@ def new_watch(
 class CommitWatching:
     """One watch. The caller's thread uses the methods that are no plans; plans run while it waits for them."""
 
-    def __init__(self, core: TxnCore, low: bytes, high: bytes, after: tuple[int, Position] | None, with_old: bool):
-        """``after``: the id of the cluster, or 0 for any, and the position in it."""
+    def __init__(
+        self,
+        core: TxnCore,
+        low: bytes,
+        high: bytes,
+        after: tuple[int, Position] | None,
+        with_old: bool,
+        with_ranges: bool = False,
+    ):
+        """``after``: the id of the cluster, or 0 for any, and the position in it.
+
+        ``with_ranges``: the keys of a range delete may be missing among the changes, if ``pop_ranges`` has the range.
+        """
         self._core = core
-        self._with_old = with_old
+        self._with_old, self._with_ranges = with_old, with_ranges
         self._after = after
         self._position = self._complete = after[1] if after is not None else behind(0)
         """Of the last event returned; and up to where ``_ready`` has all that follow."""
         self._parts = [_Part(low, high, self._position)]
         self._ready: deque[Change] = deque()
+        self._ranges: list[DeletedRange] = []
+        """A heap. Those up to ``whole_ts`` are ready."""
         self._group = Group()
         self._inquiries: dict[int, _Inquiry] = {}
         self._barrier = WatchBarrier(core)
@@ -151,6 +164,8 @@ class CommitWatching:
         """The timestamp of all rounds, which ask only the parts that lack it. 0: each round takes a new one."""
         self._turn = 0
         """Number of calls of ``fetch``. Only the last one may wait."""
+        self.failure = ""
+        """Why the last round has failed; "": it has not."""
 
     @property
     def revision(self) -> str:
@@ -188,6 +203,20 @@ class CommitWatching:
         """All changes that have come, as the stores have sent them."""
         ready, self._ready = self._ready, deque()
         return ready
+
+    def pop_ranges(self) -> list[DeletedRange]:
+        """The range deletes up to ``whole_ts``, in order. The parts of one that touch or overlap are joined."""
+        found: list[DeletedRange] = []
+        while self._has_range():
+            commit_ts, start_ts, start, end = heappop(self._ranges)
+            if found and found[-1][:2] == (commit_ts, start_ts) and start <= (found[-1][3] or start):
+                _, _, start, other_end = found.pop()
+                end = end and other_end and max(end, other_end)
+            found.append((commit_ts, start_ts, start, end))
+        return found
+
+    def _has_range(self) -> bool:
+        return bool(self._ranges) and self._ranges[0][0] <= self.whole_ts
 
     def pop_transaction(self) -> Committed | None:
         """The rest of the next transaction, if all of it has come."""
@@ -259,7 +288,7 @@ class CommitWatching:
             yield from self._barrier.hold(needed_from(self._complete), is_old=True)
             now_ms = self._core.now_ms()
             late_looks += due_ms is not None and now_ms >= due_ms
-            if self._has(whole) or 0 < goal_ts <= self.whole_ts or late_looks > LATE_LOOKS:
+            if self._has(whole) or self._has_range() or 0 < goal_ts <= self.whole_ts or late_looks > LATE_LOOKS:
                 return
             plans = self._plans(now_ms)
             times = [due_ms, None if self._is_reading else self._round_ms]
@@ -308,7 +337,9 @@ class CommitWatching:
         """Read the changes of a part up to ``ts``. Result: a new part for each of its regions."""
         size_bytes = min(max(ALL_PARTS_BYTES // len(self._parts), PART_BYTES_MIN), PART_BYTES_MAX)
         pushed = {each.start_ts: each.above_ts for each in self._inquiries.values() if each.above_ts}
-        command = ReadCommits(ts, part.start, part.end, 0, part.reached, self._with_old, size_bytes, pushed)
+        command = ReadCommits(
+            ts, part.start, part.end, 0, part.reached, self._with_old, size_bytes, pushed, self._with_ranges
+        )
         seen: list[Region] = []
         try:
             found = yield from self._ask(command, deadline_ms, seen)
@@ -354,12 +385,17 @@ class CommitWatching:
 
     # ------------------------------------------------ locks
 
+    def blocking_lock(self) -> LockInfo | None:
+        """The oldest lock that the last round has met where the watch is furthest behind."""
+        locks = (lock for part in self._parts if part.reached <= self._complete for lock in part.last.locks)
+        return min(locks, key=lambda lock: lock.start_ts, default=None)
+
     def _is_held(self) -> bool:
         """True if changes wait behind a lock."""
         now_ts = self._newest_ts
         parts = self._parts
         return any(part.last.is_held for part in parts) and any(
-            part.changes or 0 < part.last.next_ts <= now_ts for part in parts
+            part.changes or self._ranges or 0 < part.last.next_ts <= now_ts for part in parts
         )
 
     def _inquire(self, now_ms: int) -> list[Plan[object]]:
@@ -406,9 +442,10 @@ class CommitWatching:
                 if outcome.gets_further:
                     self._read_at(0)
             elif isinstance(outcome, _Round):
-                self._is_reading = False
+                self._is_reading, self.failure = False, ""
                 self._take_round(outcome)
             else:
+                self.failure = str(outcome)
                 self._is_reading, self._round_ms = False, self._core.now_ms() + FAILED_MS
                 if not (isinstance(outcome, ClientError) and outcome.retryable):
                     raise outcome
@@ -423,6 +460,8 @@ class CommitWatching:
         lost = [part for part in parts if part.last.lost]
         if lost:
             raise self._skip(lost, done.ts)
+        for deleted in (each for made in done.parts.values() for new in made for each in new.last.deleted):
+            heappush(self._ranges, deleted)
         if not self._ready:
             self._position = self._complete
         complete = min(part.reached for part in parts)
@@ -457,6 +496,7 @@ class CommitWatching:
         self._position = self._complete = max(behind(ts), *(part.reached for part in lost))
         self._parts = [_Part(self._parts[0].start, self._parts[-1].end, self._complete)]
         self._ready.clear()
+        self._ranges.clear()
         self._read_at(0)
         text = f"changes are missing: {first.last.lost}. Read the range again, and watch from this error's revision"
         return WatchLostError(text, self.revision, key=first.start)

@@ -16,11 +16,14 @@ from flaredb.client.aio_client import Client
 from flaredb.client.aio_data import AsyncReads
 from flaredb.client.core.errors import NotSupportedError, RequestRefusedError
 from flaredb.client.database.aio_database import Database
+from flaredb.client.tables.aio_names import table_names
+from flaredb.client.tables.stored import Layout
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import parse_key
 from flaredb.model.notation import shown_key
 from flaredb.server.pd.console.browse.prefixes import common_prefix, name_of, next_level, range_of
-from flaredb.server.pd.console.browse.values import part_of, preview
+from flaredb.server.pd.console.browse.table_page import TablePage
+from flaredb.server.pd.console.browse.values import cell, part_of, preview
 
 ANSWER_S = 10.0
 READS_AT_ONCE = 3
@@ -33,6 +36,7 @@ VALUES_AT_ONCE = 4
 
 PAGE_PREFIXES = 20
 PREFIXES_S = 3.0
+TABLES_MAX = 100
 RAW_COUNT_MAX = 1_000
 LABEL_CHARACTERS = 200
 
@@ -42,7 +46,7 @@ _TIMEOUT_ADVICE = re.compile(r"[;.] [Tt]o wait longer, pass timeout=")
 class Request(msgspec.Struct, forbid_unknown_fields=True):
     """What the page asks. Keys and prefixes are in the notation of the command line."""
 
-    show: Literal["keys", "value", "prefixes", "count"]
+    show: Literal["keys", "value", "prefixes", "count", "tables"]
     raw: bool = False
     prefix: str = ""
     after: str | None = None
@@ -67,6 +71,7 @@ class Reader:
     async def answer(self, body: bytes) -> tuple[int, bytes]:
         """The HTTP status for a Request in JSON, with the result in JSON or a sentence."""
         shows = {"keys": self._keys, "value": self._value, "prefixes": self._prefixes, "count": self._count}
+        shows["tables"] = self._tables
         try:
             request = msgspec.json.decode(body, type=Request)
             async with asyncio.timeout(ANSWER_S), self._turns:
@@ -97,16 +102,29 @@ class Reader:
         found = [key async for key in scan]
         keys = sorted(found[:PAGE_KEYS])
         rows = {key: _named(shown_key(key), key) for key in keys}
+        table = None if request.raw else await TablePage.of(self._database, start)
         async for key, value, ttl_s in self._values(request.raw, keys):
             if key in rows:
                 rows[key] |= {"value": preview(value), "size": len(value), "ttl_s": ttl_s}
+                if table is not None:
+                    table.add(key, value)
         behind, ahead = after is not None, len(found) > PAGE_KEYS
         earlier, later = (ahead, behind) if request.backward else (behind, ahead)
         elsewhere = False
         if not keys and not behind:
             with suppress(RequestRefusedError):
                 elsewhere = bool(await self._scan(not request.raw, start, end, 1))
-        return {"rows": list(rows.values()), "earlier": earlier, "later": later, "other_kind_has_keys": elsewhere}
+        page = {"rows": list(rows.values()), "earlier": earlier, "later": later, "other_kind_has_keys": elsewhere}
+        return page if table is None else page | {"table": table.shown(keys)}
+
+    async def _tables(self, request: Request) -> dict[str, Any]:
+        """The tables of the view whose prefix this is."""
+        view = parse_key(request.prefix)
+        async with asyncio.timeout(PREFIXES_S):
+            names = await table_names(self._database, view, None)
+        prefixes = {name: Layout(view, name).rows for name in names[:TABLES_MAX]}
+        rows = [{"label": cell(name), "name": shown_key(prefix)} for name, prefix in prefixes.items()]
+        return {"rows": rows, "later": len(names) > TABLES_MAX}
 
     async def _values(self, raw: bool, keys: list[bytes]) -> AsyncIterator[tuple[bytes, bytes, float | None]]:
         """Rows from the first key to the last with their seconds to live, until PAGE_VALUE_BYTES are fetched."""

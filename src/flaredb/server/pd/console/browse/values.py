@@ -26,6 +26,12 @@ def preview(value: bytes) -> str:
     return f"{shown(head.rstrip(b' ') or head)}…"
 
 
+def cell(text: str) -> str:
+    """The beginning of a text, on one line and with escapes for what cannot be seen."""
+    head = "".join(letter if letter.isprintable() else _escape(letter) for letter in text[:PREVIEW_BYTES])
+    return head + "…" * (len(text) > PREVIEW_BYTES)
+
+
 def part_of(value: bytes, form: str, part: int) -> dict[str, Any]:
     """One part of a value as "text", "json" or "hex"; "" chooses. A part beyond the end stands for the last one.
 

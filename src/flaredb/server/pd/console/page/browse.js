@@ -96,9 +96,16 @@ function loader(id, show, clear) {
   };
 }
 
-function showKeys({ rows, earlier, later, other_kind_has_keys }) {
+function showKeys({ rows, earlier, later, other_kind_has_keys, table }) {
   const { prefix, raw } = state();
-  showRows("keys", rows.map(keyRow));
+  const heading = (text, className = "") => element("th", { className }, ...inOrder(text));
+  const headings = table
+    ? [...table.columns, ...(table.version > 1 ? ["Version"] : [])].map((name) => heading(name))
+    : [heading("Key"), heading("Value"), heading("Size", "number spare")];
+  part("keys", "thead tr").replaceChildren(...headings, heading("Expires in", "number"));
+  part("keys", "h2").replaceChildren(...inOrder(table ? `Table ${table.name}` : "Keys"));
+  byId("keys").classList.toggle("of-table", Boolean(table));
+  showRows("keys", rows.map((row, at) => (table ? tableRow(row, table.rows[at], table) : keyRow(row))));
   const page = (after, backward) => ({ after, backward });
   showPager("keys", [
     (earlier || (later && !rows.length)) && page(),
@@ -110,6 +117,12 @@ function showKeys({ rows, earlier, later, other_kind_has_keys }) {
   if (!rows.length) {
     const none = prefix ? "No key starts with this prefix." : raw ? "There is no raw data." : "The database is empty.";
     note.append(earlier || later ? "There are no more keys." : none);
+  }
+  if (table?.rows.some((row) => row && row.version < table.version)) {
+    note.append("Rows of an older version are shown as they are stored. The application upgrades them when it reads them. ");
+  }
+  if (table?.has_more_columns) {
+    note.append("Open a row to see its other fields.");
   }
   if (other_kind_has_keys) {
     const text = raw ? "The database has keys here." : "There is raw data here.";
@@ -125,8 +138,34 @@ function keyRow(row) {
     element("td", { className: "data" }, lead(element("a", {}, ...inOrder(row.label)), { key: row.name })),
     element("td", { className: isRead ? "data" : "dim" }, ...inOrder(row.value ?? "open the key to see its value")),
     element("td", { className: "number spare" }, isRead ? size(row.size) : ""),
-    element("td", { className: row.ttl_s === null ? "number dim" : "number" }, !isRead ? "" : row.ttl_s === null ? "never" : timeLeft(row.ttl_s)),
+    expiryCell(row),
   );
+}
+
+function expiryCell({ ttl_s }) {
+  const text = ttl_s === undefined ? "" : ttl_s === null ? "never" : timeLeft(ttl_s);
+  return element("td", { className: ttl_s === null ? "number dim" : "number" }, text);
+}
+
+/** A row of a table. Its first cell opens the stored value. Without `record`, it was not read or is not a row. */
+function tableRow(row, record, table) {
+  const [first, ...others] = record?.cells ?? [];
+  const cells = others.map((text) => element("td", { className: text === null ? "dim" : "data" }, ...inOrder(text ?? "null")));
+  if (!record) {
+    const colSpan = table.columns.length - (table.version > 1 ? 0 : 1);
+    cells.push(...(colSpan ? [element("td", { className: "dim", colSpan }, "open the key to see its value")] : []));
+  } else if (table.version > 1) {
+    cells.push(element("td", {}, record.version < table.version ? element("mark", {}, `${record.version} (older)`) : `${record.version}`));
+  }
+  const link = lead(element("a", {}, ...inOrder(first || row.label)), { key: row.name });
+  return element("tr", {}, element("td", { className: "data" }, link), ...cells, expiryCell(row));
+}
+
+function showTables({ rows, later }) {
+  const links = rows.map((row) => element("a", { href: addressOfPrefix(row.name, "") }, ...inOrder(row.label)));
+  part("tables", ".links").replaceChildren(...links.flatMap((link) => [link, " "]));
+  part("tables", ".note").textContent = later ? "flaredb table list shows the others." : "";
+  byId("tables").hidden = !rows.length;
 }
 
 function showSizes({ total, rows, later }) {
@@ -208,6 +247,7 @@ function clearValue(note) {
 }
 
 const loadKeys = loader("keys", showKeys, () => showRows("keys", []));
+const loadTables = loader("tables", showTables, () => showTables({ rows: [] }));
 const loadValue = loader("value", showValue, clearValue);
 const loadSizes = loader("sizes", showSizes, () => {
   showSizes({ total: { keys: 0 }, rows: [] });
@@ -226,6 +266,7 @@ function show(again = false) {
     }
   }
   loadKeys({ show: "keys", raw, prefix, after: view.after, backward: Boolean(view.backward) }, again);
+  loadTables(raw ? null : { show: "tables", prefix }, again);
   loadSizes({ show: "prefixes", raw, prefix, after: view.sizes_after }, again);
   loadValue(view.key ? { show: "value", raw, key: view.key, form: view.form, part: Number(view.part) || 0 } : null);
   if (!view.key) {

@@ -1,0 +1,109 @@
+"""``flaredb table list``, ``show`` and ``check``. The last is also ``flaredb kv check-table``."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+
+import click
+import msgspec
+
+from flaredb.cli.exits import EXIT_DONE, EXIT_NO
+from flaredb.cli.kv.calls import Call, data_command
+from flaredb.cli.kv.kinds import check_database_only
+from flaredb.cli.output import Column, Table
+from flaredb.cli.table.opening import opened, table_command, view_option
+from flaredb.cli.terminal import visible
+from flaredb.client.tables import aio_check
+from flaredb.client.tables.aio_names import table_names
+from flaredb.client.tables.stored import Field, Layout, described, span
+from flaredb.client.tables.untyped import fields_of, text_of
+from flaredb.status.words import count
+
+
+@table_command("list")
+async def list_(call: Call, view: bytes | None) -> None:
+    """List the tables of the database, or of a view, with their keys and indexes."""
+    names = await table_names(call.database, view or b"", call.timeout_s)
+    async with call.database.snapshot(timeout=call.timeout_s) as moment:
+        layouts = [Layout(view or b"", name) for name in names]
+        stored = await moment.get_many([layout.definition for layout in layouts])
+    found, rows = [], []
+    for layout, data in zip(layouts, stored, strict=True):
+        if data is not None:
+            definition = layout.parse(data)
+            key, indexes = [column.name for column in definition.key], [index.name for index in definition.indexes]
+            found.append({"table": layout.name, "version": definition.version, "key": key, "indexes": indexes})
+            rows.append(
+                [visible(layout.name), str(definition.version), *(visible(", ".join(each)) for each in (key, indexes))]
+            )
+    columns = [Column("table"), Column("version", is_number=True), Column("key"), Column("indexes", may_wrap=True)]
+    note = "" if found else "There are no tables here. Those of a view need --view PREFIX."
+    call.session.show(found, Table(columns, rows, note))
+
+
+@table_command("show")
+@click.argument("name")
+async def show(call: Call, name: str, view: bytes | None) -> None:
+    """Print the version of a table, the number of its rows, its key, the types of its fields, and its indexes."""
+    async with call.database.snapshot(timeout=call.timeout_s) as moment:
+        table = await opened(call, moment, view, name)
+        rows = await moment.count(*span(table.layout.rows))
+    stored, fields = table.stored, list(fields_of(table.stored).values())
+    lines = [
+        f"table {name!r}: {count(rows, 'row')}, version {stored.version}",
+        f"key {described(stored.key)}",
+        *(f"field {field.name}: {_type_text(field)}" for field in fields),
+        *([] if stored.fields else ["the types of other fields are stored once a program of 0.5 or later writes"]),
+        *(f"index {index.name!r}: {index}{'' if index.ready else ', not complete yet'}" for index in stored.indexes),
+    ]
+    raw = {
+        "table": name,
+        "rows": rows,
+        "version": stored.version,
+        "key": [column.name for column in stored.key],
+        "fields": fields,
+        "indexes": [
+            {"name": each.name, "fields": [c.name for c in each.columns], "unique": each.unique, "ready": each.ready}
+            for each in stored.indexes
+        ],
+    }
+    call.session.show(msgspec.to_builtins([raw] if call.session.form == "jsonl" else raw), "\n".join(lines))
+
+
+def _type_text(field: Field) -> str:
+    text = f"one of {text_of(field.choices)}" if field.choices else field.type
+    default = "" if field.default is msgspec.UNSET else f", default {msgspec.json.encode(field.default).decode()}"
+    return f"{'list of ' * field.each}{text}{' or null' * field.nullable}{default}"
+
+
+async def _check(call: Call, name: str, view: bytes | None) -> int:
+    """Compare the rows of a table with its indexes. Exit status 3 if they differ.
+
+    It reads one snapshot and changes nothing, so programs can keep writing. It also shows the progress of
+    unfinished index builds and rewrites.
+    """
+    check_database_only(call)
+    found = await aio_check.check_table(call.database, Layout(view or b"", name), call.timeout_s)
+    verdict = "rows and indexes agree" if found else "rows and indexes differ: drop a wrong index, and build it again"
+    lines = [
+        f"table {name!r}: {count(found.rows, 'row')}",
+        *(
+            f"index {index!r}: {entries:,} {'entry' if entries == 1 else 'entries'}"
+            for index, entries in found.entries.items()
+        ),
+        *found.unfinished,
+        *found.problems,
+        verdict,
+    ]
+    call.session.show(asdict(found), "\n".join(lines))
+    return EXIT_DONE if found else EXIT_NO
+
+
+@table_command("check", help=_check.__doc__)
+@click.argument("name")
+async def check(call: Call, name: str, view: bytes | None) -> int:
+    """See _check."""
+    return await _check(call, name, view)
+
+
+check_table = data_command("check-table", is_bulk=True)(click.argument("name")(view_option(_check)))

@@ -1,0 +1,159 @@
+"""Generated from tables/aio_deletes.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, TypeVar
+
+from flaredb.client.core.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
+from flaredb.client.tables.bounds import Bounds
+from flaredb.client.tables.sync_reads import Index, Query, Reader, chunks
+from flaredb.client.tables.sync_rows import Rows
+from flaredb.client.tables.sync_source import Source
+from flaredb.client.txn.sync_transaction import Transaction
+
+R = TypeVar("R")
+T = TypeVar("T")
+
+DELETED_AT_ONCE = 1024
+"""So many rows are in memory, to find their index entries."""
+
+
+class RangeDeletes(Query[R]):
+    """The queries of a table or an index, and the delete of what they find."""
+
+    _source: Source | Transaction
+
+    def delete_range(
+        self,
+        prefix: Any = (),
+        *,
+        start: Any = None,
+        end: Any = None,
+        startswith: str | bytes | None = None,
+        skip_none: bool = False,
+        everything: bool = False,
+        in_batches: bool = False,
+        timeout: float | None = None,
+    ) -> int:
+        """Remove the records that ``scan`` returns for these arguments, all or none, and return how many there were.
+
+        To remove all records, pass ``everything=True``. ``in_batches``: use many transactions, each with ``timeout``,
+        for more than one can hold. Records that others add meanwhile then stay. Errors: TransactionTooLargeError.
+        """
+        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
+        if bool(everything) != (prefix == () and start in (None, ()) and end is None and not startswith):
+            raise ValueError(
+                f"table {self._declared.layout.name!r}: delete_range needs a range or else everything=True"
+            )
+        if in_batches:
+            return self._delete_in_batches(wanted, timeout)
+
+        def work(txn: Transaction) -> int:
+            with Deletion(txn).all_or_none() as deletion:
+                for keys in self._keys(txn, wanted, None):
+                    deletion.rows += self._delete(txn, keys, wanted)
+            return deletion.rows
+
+        return self._transact(work, timeout)
+
+    def _delete_in_batches(self, wanted: Bounds, timeout: float | None) -> int:
+        if isinstance(self._source, Transaction):
+            raise ValueError("a delete in batches cannot be a part of a transaction")
+        deleted, layout = 0, self._declared.layout
+
+        def table_id(reader: Reader) -> int | None:
+            data = reader.get(layout.definition)
+            return None if data is None else layout.parse(data).id
+
+        def batch(txn: Transaction, keys: list[bytes]) -> int:
+            # Release 0.4 removes the id when it changes an index. Rows may also be left without a definition.
+            if first_id is not None and table_id(txn) not in (0, first_id):
+                raise TableError(f"table {layout.name!r} was dropped during the delete")
+            return self._delete(txn, keys, wanted)
+
+        def delete(keys: list[bytes]) -> None:
+            nonlocal deleted
+            try:
+                deleted += self._transact(lambda txn: batch(txn, keys), timeout)
+            except TransactionTooLargeError:
+                if len(keys) == 1:
+                    raise
+                delete(keys[: len(keys) // 2])
+                delete(keys[len(keys) // 2 :])
+
+        try:
+            with self._source.snapshot(timeout=timeout) as moment:
+                first_id = table_id(moment)
+                for keys in self._keys(moment, wanted, timeout):
+                    delete(keys)
+        except ClientError as error:
+            error.args = (f"{error}; stopped after {deleted:,} rows: delete the range again",)
+            raise
+        return deleted
+
+    def _keys(self, reader: Reader, wanted: Bounds, timeout: float | None) -> Iterator[list[bytes]]:
+        """Iterate over lists of the primary keys in a range."""
+        index, low, high = self._range(reader, wanted, timeout)
+        found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
+        begin = len(self._declared.layout.rows)
+        for chunk in chunks(found, DELETED_AT_ONCE):
+            yield [each[begin:] if index is None else each[1] for each in chunk]
+
+    def _delete(self, txn: Transaction, keys: list[bytes], wanted: Bounds | None = None) -> int:
+        """Remove the rows that exist and, since they were found, have not left the range of the index."""
+        rows, layout = Rows(txn, self._declared), self._declared.layout
+        rows.read(keys)
+        doomed = {key: change for key, change in rows.changes.items() if change.old is not None}
+        if wanted is not None and self._index is not None:
+            index = self._declared.ready_index(rows.definition, self._index)
+            low, high = (layout.entries_of(index) + bound for bound in (wanted.low, wanted.high))
+            doomed = {
+                key: change
+                for key, change in doomed.items()
+                if any(low <= entry < high for entry in layout.entries_if_any(index, key, change.old))
+            }
+        rows.changes = doomed
+        for change in doomed.values():
+            change.new = None
+        rows.write()
+        return len(doomed)
+
+    def _transact(self, work: Callable[[Transaction], T], timeout: float | None) -> T:
+        """Do ``work`` as one call of the caller's transaction, or else in one of its own."""
+
+        def alone(txn: Transaction, timeout: float | None = None) -> T:
+            with txn.join().order.alone(), txn.join().limited(timeout):
+                return work(txn)
+
+        if isinstance(self._source, Transaction):
+            return alone(self._source, timeout)
+        return self._source.run_transaction(alone, timeout=timeout)
+
+
+class IndexWrites(Index[R], RangeDeletes[R]):
+    """An index of a table, or of ``table.within(txn)``, through which records can also be deleted."""
+
+
+class Deletion:
+    """Counts the rows of a delete in several steps, and keeps a transaction from committing only some of them."""
+
+    def __init__(self, txn: Transaction) -> None:
+        self._txn = txn
+        self.rows = 0
+
+    @contextmanager
+    def all_or_none(self) -> Iterator[Deletion]:
+        """The block of the steps."""
+        try:
+            yield self
+        except BaseException:
+            if self.rows:
+                with suppress(ClosedError):
+                    self._txn.join().add(self, self)
+            raise
+
+    def prepare(self, _txn: Transaction) -> None:
+        """Errors: always TableError."""
+        raise TableError("a delete of many rows has failed half way, so its transaction cannot commit")

@@ -1,0 +1,42 @@
+"""Warns of writes that are allowed, since programs may rely on them, but are usually mistakes."""
+
+from __future__ import annotations
+
+import sys
+import warnings
+from collections.abc import Iterable
+
+from flaredb.client.core.errors import TableWarning
+from flaredb.client.tables.stored import Definition, Row, StoredIndex
+
+
+def warn_of_traps(table: str, declared: Iterable[StoredIndex], definition: Definition, rows: list[Row]) -> None:
+    """Call this before ``rows`` are written, since a warning may be raised as an error."""
+    for index in declared:
+        if index.unique and not any(_enforces(stored, index) for stored in definition.indexes):
+            stored = definition.index(index.name)
+            differs = stored is not None and str(stored) != str(index)
+            advice = f"drop_index({index.name!r}), since it is stored as {stored}, and then " * differs
+            _warn(
+                f"index {index.name!r} of table {table!r} is declared as {index}, but that is not enforced yet: "
+                f"call {advice}build_indexes()"
+            )
+    for column in definition.key:
+        if any(row.get(column.name) is None for row in rows):
+            _warn(
+                f"a record of table {table!r} has None in the key field {column.name}. Tables do not assign keys, so "
+                "such records replace each other: give each a value, such as db.new_id()"
+            )
+
+
+def _enforces(stored: StoredIndex, declared: StoredIndex) -> bool:
+    names = [[(column.name, column.each) for column in index.columns] for index in (stored, declared)]
+    return stored.ready and stored.unique and names[0] == names[1]
+
+
+def _warn(text: str) -> None:
+    """At the line of the program that has called FlareDB."""
+    frame, level = sys._getframe(), 1
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("flaredb."):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(text, TableWarning, level)

@@ -1,0 +1,119 @@
+"""The versions of a table's class: how an earlier row, and an earlier definition, become those of this version."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from inspect import iscoroutinefunction
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from flaredb.client.tables.stored import FORMAT, Column, Definition, Row, StoredIndex
+from flaredb.values.formats import to_builtin
+
+Upgrade = Callable[[Row], Row] | Mapping[str, Callable[[Row], Any] | None]
+Upgrades = Mapping[int, Upgrade]
+
+
+class Versions:
+    """The ``version`` and ``upgrades`` of ``db.table``. Errors: TypeError, ValueError."""
+
+    def __init__(self, version: int, upgrades: Upgrades, key: tuple[Column, ...]) -> None:
+        if type(version) is not int or version < 1:
+            raise ValueError(f"version must be a whole number, at least 1, not {version!r}")
+        if not isinstance(upgrades, Mapping) or not all(map(_is_upgrade, upgrades.values())):
+            raise TypeError(
+                "upgrades must be a dict from each version to a function of the previous version's row, or to a dict "
+                'of such functions for the fields that change, as in {2: {"title": lambda row: row["name"]}}'
+            )
+        self.current = version
+        self.oldest = max(1, version - len(upgrades))
+        """Earlier rows cannot be upgraded."""
+        if set(upgrades) != set(range(self.oldest + 1, version + 1)):
+            raise ValueError(f"upgrades must count from 2 or later to version={version}, but has {list(upgrades)}")
+        self._upgrades = dict(upgrades)
+        self._key = [column.name for column in key]
+        for number, upgrade in upgrades.items():
+            if isinstance(upgrade, Mapping) and upgrade.keys() & self._key:
+                raise ValueError(f"the upgrade to version {number} cannot change the key: use rewrite for that")
+
+    def row(self, version: int, row: Row) -> Row:
+        """A row of an earlier version in the current form. Errors: ValueError, whose text continues "row 1 ..."."""
+        if version < self.oldest:
+            raise ValueError(f"has version {version}, and this program has no upgrade to version {version + 1}")
+        for number in range(version + 1, self.current + 1):
+            try:
+                made = _applied(self._upgrades[number], row)
+            except Exception as error:
+                raise ValueError(f"cannot be upgraded to version {number}: {type(error).__name__}: {error}") from error
+            if any(made.get(name) != row.get(name) for name in self._key):
+                raise ValueError(f"would get another key from the upgrade to version {number}: use rewrite for that")
+            row = made
+        return row
+
+    def definition(self, earlier: Definition, own: Definition) -> Definition:
+        """``earlier`` at the version of ``own``, with which this program would create the table.
+
+        An index starts anew if an upgrade may change its fields, and is dropped if the class no longer has them.
+        Pre: its version is at least ``oldest``.
+        """
+        defaults = {(field.name, field.type, field.each): field.default for field in own.fields}
+        indexes = []
+        for index in earlier.indexes:
+            if not self._may_change(earlier.version, index.columns):
+                indexes.append(index)
+                continue
+            new: StoredIndex | None = own.index(index.name)
+            if new is None and all((c.name, c.type, c.each) in defaults for c in index.columns):
+                columns = tuple(Column(c.name, c.type, c.each, defaults[c.name, c.type, c.each]) for c in index.columns)
+                new = replace(index, columns=columns, version=own.id)
+            if new is not None:
+                indexes.append(replace(new, ready=False, rebuilding=index.ready or index.rebuilding))
+        return replace(earlier, format=FORMAT, version=self.current, indexes=tuple(indexes), fields=own.fields)
+
+    def _may_change(self, version: int, columns: tuple[Column, ...]) -> bool:
+        if any(column.derived for column in columns):  # from fields that nobody knows
+            return True
+        names = {column.name for column in columns}.difference(self._key)
+        upgrades = (self._upgrades[number] for number in range(version + 1, self.current + 1))
+        return any(names & each.keys() if isinstance(each, Mapping) else names for each in upgrades)
+
+
+def _is_upgrade(upgrade: Any) -> bool:
+    if isinstance(upgrade, Mapping):
+        return all(isinstance(name, str) and (each is None or _is_function(each)) for name, each in upgrade.items())
+    return _is_function(upgrade)
+
+
+def _is_function(function: Any) -> bool:
+    return callable(function) and not iscoroutinefunction(function)
+
+
+def _applied(upgrade: Upgrade, row: Row) -> Row:
+    """Each function gets a copy of its own, so that it changes nothing but its result."""
+    made: Any
+    if isinstance(upgrade, Mapping):
+        values = {name: function(_as_json(row)) for name, function in upgrade.items() if function is not None}
+        made = {name: value for name, value in (row | values).items() if name in values or name not in upgrade}
+    else:
+        made = upgrade(_as_json(row))
+    if not isinstance(made, dict):
+        raise TypeError(f"the function must return the row as a dict, not {made!r:.80}")
+    plain = _as_json(made)
+    _check_finite(made, plain)
+    return plain
+
+
+def _as_json(row: Row) -> Row:
+    copy: Row = msgspec.json.decode(msgspec.json.encode(row, enc_hook=to_builtin))
+    return copy
+
+
+def _check_finite(given: Any, stored: Any) -> None:
+    """JSON turns infinity and NaN into null."""
+    if isinstance(given, float) and stored is None:
+        raise ValueError(f"JSON has no {given}")
+    if isinstance(given, dict | list | tuple):
+        for pair in zip(*(each.values() if isinstance(each, dict) else each for each in (given, stored)), strict=False):
+            _check_finite(*pair)

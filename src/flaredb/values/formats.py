@@ -1,0 +1,144 @@
+"""JSON and MessagePack by msgspec, with what it lacks: Pydantic's models, subclasses of times, and a fixed order."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import is_dataclass
+from datetime import date, datetime
+from json import JSONEncoder
+from typing import Any, get_args
+
+import msgspec
+
+from flaredb.values.comparing import conversion, field_names
+from flaredb.values.models import Model, is_model, model_of
+
+TIMES: tuple[Any, ...] = tuple(
+    next(base for base in kind.__mro__ if base.__module__ == "datetime") for kind in (datetime, date)
+)
+"""The real datetime and date, even if freezegun has replaced these names."""
+
+_FINITE = JSONEncoder(allow_nan=False, skipkeys=True, check_circular=False, default=bool)
+"""Raises ValueError for infinity and NaN, at any depth."""
+
+
+def to_builtin(value: Any) -> Any:
+    """What is encoded for an object that msgspec does not know. Errors: TypeError; ChangedError for a model."""
+    if isinstance(value, TIMES):
+        return real_time(value)
+    kind: Any = type(value)
+    if not is_model(kind):
+        raise TypeError(f"Encoding objects of type {kind.__name__} is unsupported")
+    model = model_of(kind)
+    plain = model.plain(value)
+    conversion(value, model.decode(msgspec.json.encode(plain)))  # also where no type is declared: think of a SecretStr
+    return plain
+
+
+_JSON = msgspec.json.Encoder(enc_hook=to_builtin, order="deterministic")
+_MSGPACK = msgspec.msgpack.Encoder(enc_hook=to_builtin, order="deterministic")
+
+
+def real_time(value: Any) -> Any:
+    """An instance of a subclass of datetime or date as one of that class itself; any other value as it is."""
+    return _time_as(time_base(type(value)), value) if isinstance(value, TIMES) and type(value) not in TIMES else value
+
+
+def time_base(kind: Any) -> Any:
+    """datetime or date, for a subclass of one; else None."""
+    return next((base for base in TIMES if isinstance(kind, type) and issubclass(kind, base)), None)
+
+
+def decoder(protocol: Any, kind: Any) -> Callable[[bytes], Any]:
+    """What decodes ``msgspec.json`` or ``msgspec.msgpack`` as ``kind``. Errors: TypeError."""
+    try:
+        decode: Callable[[bytes], Any] = protocol.Decoder(
+            Any if kind is object else kind, dec_hook=_from_builtin
+        ).decode
+    except TypeError:
+        if not has_model(kind):
+            raise
+        model = Model(kind)  # only Pydantic knows how to choose from a union of its models
+        return lambda data: model.decode(msgspec.json.encode(protocol.decode(data)))
+    return decode
+
+
+def encode_json(decode: Callable[[bytes], Any], given: Any) -> bytes:
+    """JSON, with dicts and sets in a fixed order. Errors: TypeError and ValueError for what it cannot hold."""
+    try:
+        data = _JSON.encode(given)
+    except TypeError:
+        data = b""
+    if not data:
+        data = msgspec.json.encode(_ordered(given), enc_hook=to_builtin)
+        with suppress(msgspec.ValidationError):  # the view reports that
+            if _count_number_keys(_plain(decode(data))) < _count_number_keys(_plain(given)):
+                raise TypeError(
+                    "JSON would give the number keys of a dict back as text: declare them in the codec's type, as in "
+                    "codecs.json(dict[int, str]), or use msgpack"
+                )
+    if b"null" in data:  # which is also what msgspec writes for a float that is not finite
+        try:
+            _FINITE.encode(_plain(given))
+        except ValueError:
+            raise ValueError("JSON cannot hold infinity or NaN: write None in its place, or use msgpack") from None
+    return data
+
+
+def encode_msgpack(given: Any) -> bytes:
+    """MessagePack, with dicts and sets in a fixed order. Errors: TypeError for what it cannot hold."""
+    try:
+        return _MSGPACK.encode(given)
+    except TypeError:
+        return msgspec.msgpack.encode(_ordered(given), enc_hook=to_builtin)
+
+
+def _from_builtin(kind: Any, plain: Any) -> Any:
+    if base := time_base(kind):
+        return _time_as(kind, msgspec.convert(plain, base))
+    return model_of(kind).decode(msgspec.json.encode(plain)) if is_model(kind) else plain
+
+
+def _time_as(kind: Any, value: Any) -> Any:
+    day = value.year, value.month, value.day
+    if not isinstance(value, TIMES[0]):
+        return kind(*day)
+    return kind(*day, value.hour, value.minute, value.second, value.microsecond, value.tzinfo, fold=value.fold)
+
+
+def has_model(kind: Any) -> bool:
+    """True if an annotation names a model of Pydantic."""
+    return is_model(kind) or any(map(has_model, get_args(kind)))
+
+
+def _plain(given: Any) -> Any:
+    return msgspec.to_builtins(given, builtin_types=[bytes], enc_hook=repr)
+
+
+def _count_number_keys(plain: Any) -> int:
+    if isinstance(plain, dict):
+        return sum(isinstance(key, int | float) + _count_number_keys(value) for key, value in plain.items())
+    return sum(map(_count_number_keys, plain)) if isinstance(plain, list | tuple) else 0
+
+
+def _ordered(given: Any) -> Any:
+    """A copy to be encoded in place of ``given``, since msgspec sorts only dicts whose keys are all text."""
+    kind: Any = type(given)
+    if is_model(kind) and not is_dataclass(kind):
+        return _ordered(to_builtin(given))
+    if isinstance(given, dict):
+        return {key: _ordered(given[key]) for key in sorted(given, key=encode_msgpack)}
+    if isinstance(given, set | frozenset) and given:
+        return [_ordered(item) for item in sorted(given, key=encode_msgpack)]
+    if isinstance(given, list | tuple) and given:
+        return [_ordered(item) for item in given]
+    if not (names := field_names(kind)):
+        return given
+    record = copy.copy(given)
+    assign: Any = msgspec.structs.force_setattr if isinstance(given, msgspec.Struct) else object.__setattr__
+    for name in names:
+        if hasattr(given, name):
+            assign(record, name, _ordered(getattr(given, name)))
+    return record

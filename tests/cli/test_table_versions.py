@@ -1,0 +1,95 @@
+"""Commands never take a row of an older version for one of the current version."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+
+import pytest
+
+import flaredb
+from flaredb.testing import MemoryDatabase
+from tests.cli.rig import run
+from tests.cli.test_table import done, load
+
+
+@dataclass
+class Item:
+    name: str
+    price: int
+
+
+def in_dollars(db):
+    return db.table("items", Item, key="name", indexes={"price": flaredb.Unique("price")})
+
+
+def in_cents(db, indexes=None):
+    upgrades = {2: {"price": lambda row: row["price"] * 100}}
+    return db.table("items", Item, key="name", indexes=indexes, version=2, upgrades=upgrades)
+
+
+INDEXES = {"price": "price"}
+ITEMS = [Item("new", 250), Item("old", 300)]
+
+
+@pytest.fixture
+def db(rig):
+    """The row "old" is stored as 3 dollars."""
+    with MemoryDatabase(rig.store) as db:
+        db.table("items", Item, key="name").put(Item("old", 3))
+        in_cents(db).put(ITEMS[0])
+        yield db
+
+
+def test_reads_say_which_rows_are_older(db):
+    ran = run("table", "scan", "items")
+    assert ran.out.splitlines() == ["name\tprice\tflaredb_version", "new\t250\t2", "old\t3\t1"]
+    assert "not upgraded to version 2" in ran.err
+    assert json.loads(done("get", "items", "old", "-o", "json")) == {"name": "old", "price": 3, "flaredb_version": 1}
+
+
+def test_older_rows_keep_their_version_in_jsonl_and_stay_out_of_csv(db, tmp_path):
+    ran = run("table", "export", "items", str(tmp_path / "items.csv"))
+    assert (ran.code, "export to jsonl" in ran.err, list(tmp_path.iterdir())) == (1, True, [])
+    done("export", "items", tmp_path / "items.jsonl")
+    plain, indexed = in_cents(db.view("plain/")), in_cents(db.view("indexed/"), INDEXES)
+    plain.build_indexes()
+    indexed.build_indexes()
+    done("import", "items", tmp_path / "items.jsonl", "--view", "plain/")
+    assert list(plain.scan()) == ITEMS
+    ran = run("table", "import", "items", str(tmp_path / "items.jsonl"), "--view", "indexed/")
+    assert (ran.code, "drop_index()" in ran.err, list(indexed.scan())) == (1, True, ITEMS[:1])
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "reason"),
+    [
+        ("name,price\nx,4\n", [], "--row-version 2"),
+        ("name,price\nx,4\n", ["--row-version", "1"], "are unknown"),
+        ("name,price,flaredb_version\nx,4,3\n", [], "newer program"),
+        ("name\nold\n", ["--row-version", "2"], "all its fields are needed"),
+    ],
+)
+def test_a_file_of_an_unknown_or_other_version_is_refused(rig, db, text, options, reason):
+    ran = load(rig, text, *options, name="items")
+    assert (ran.code, reason in ran.err, list(in_cents(db).scan())) == (1, True, ITEMS)
+
+
+def test_an_import_leaves_the_version_of_a_row_that_it_keeps(rig, db):
+    assert load(rig, "name,price\nold,1\nx,4\n", "--row-version", "2", "--if-absent", name="items").code == 0
+    assert list(in_cents(db).scan()) == [*ITEMS, Item("x", 4)]
+
+
+def test_kv_import_restores_a_table_in_the_middle_of_an_upgrade(rig, tmp_path):
+    with MemoryDatabase(rig.store) as db:
+        in_dollars(db).put_many([Item("a", 1), Item("b", 100)])
+        rig.done("export", str(tmp_path / "before.jsonl"), "--txn")
+        indexes = {"price": flaredb.Unique("price")}
+        in_cents(db, indexes).delete("none")  # upgrades the definition, so the index starts anew
+        rig.done("export", str(tmp_path / "during.jsonl"), "--txn")
+        rig.done("import", str(tmp_path / "during.jsonl"), "--into-prefix", "copy/")
+        copy = in_cents(db.view("copy/"), indexes)
+        copy.build_indexes()
+        assert ([item.price for item in copy.index("price").scan()], copy.check().problems) == ([100, 10_000], [])
+        ran = rig.kv("import", str(tmp_path / "before.jsonl"), "--into-prefix", "copy/")
+        assert (ran.code, "older version 1" in ran.err, copy.check().problems) == (1, True, [])

@@ -1,0 +1,225 @@
+"""Programs of three versions, and of release 0.4, use one table: each call is right, or is refused and does nothing."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from dataclasses import replace
+
+import pytest
+from hypothesis import settings
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
+
+import flaredb
+from flaredb.errors import ConflictError, IndexNotReadyError, TableError, UniqueError
+from flaredb.testing import MemoryDatabase
+from flaredb.tuples import pack
+from tests.client.tables.accounts import INDEXES, KINDS, account, accounts, euros_of
+from tests.client.tables.test_changes import Killed, kill
+from tests.integration.test_upgrade import RELEASES, environment_of
+from tests.local.directories import running
+from tests.patience import HANG_S
+from tests.tidy.sources import ROOT
+
+VERSIONS = st.sampled_from(list(KINDS))
+NUMBERS = st.integers(0, 7)
+EMAILS = st.sampled_from([f"{name}@{domain}" for name in "abcde" for domain in "xy"])
+EUROS = st.sampled_from([0, 1, 10, 100, 1000])
+
+
+def paid(record):
+    version = next(number for number, kind in KINDS.items() if type(record) is kind)
+    return account(version, record.id, record.email, euros_of(record) + 1)
+
+
+class Deployments(RuleBasedStateMachine):
+    """The model has an address and euros for each account, whatever version has written it."""
+
+    def __init__(self):
+        super().__init__()
+        self.db = MemoryDatabase()
+        self.programs = {version: accounts(self.db, version) for version in KINDS}
+        self.started, self.rewrites, self.pending = 1, 0, None
+
+    def teardown(self):
+        self.db.close()
+
+    @initialize()
+    def create(self):
+        self.model = {number: (f"{name}@x", 10**number) for number, name in enumerate("abcd")}
+        self.programs[1].put_many(account(1, number, *values) for number, values in self.model.items())
+
+    @rule()
+    def deploy(self):
+        self.started = min(3, self.started + 1)
+
+    def _version(self):
+        return json.loads(self.db[pack(("table", "accounts", "definition"))]).get("version", 1)
+
+    def _call(self, version, call):
+        """True if the call of a program that has started was not refused. Only an older one may be."""
+        version, stored = min(version, self.started), self._version()
+        try:
+            with suppress(Killed):
+                call(self.programs[version], version)
+        except IndexNotReadyError:
+            assert version == 3, "only its upgrade rebuilds the unique index"
+            assert stored < 3 or "email" not in self.programs[3].check().entries
+            return False
+        except TableError:
+            assert version < stored
+            return False
+        assert self._version() == version >= stored
+        return True
+
+    @rule(version=VERSIONS, number=NUMBERS, email=EMAILS, euros=EUROS)
+    def put(self, version, number, email, euros):
+        is_taken = any(email == other for key, (other, _) in self.model.items() if key != number)
+        try:
+            if self._call(version, lambda table, version: table.put(account(version, number, email, euros))):
+                assert not is_taken
+                self.model[number] = email, euros
+        except UniqueError:
+            assert is_taken
+
+    @rule(version=VERSIONS, number=NUMBERS)
+    def pay(self, version, number):
+        if self._call(version, lambda table, _: table.update(number, paid)):
+            self._paid([number])
+
+    def _paid(self, numbers):
+        self.model |= {key: (email, euros + 1) for key, (email, euros) in self.model.items() if key in numbers}
+
+    @rule(version=VERSIONS, number=NUMBERS)
+    def delete(self, version, number):
+        if self._call(version, lambda table, _: table.delete(number)):
+            self.model.pop(number, None)
+
+    @rule(number=NUMBERS, isolation=st.sampled_from(["snapshot", "serializable"]))
+    def pay_in_a_transaction_that_stays_open(self, number, isolation):
+        if self.pending is not None:
+            (txn, numbers), self.pending = self.pending, None
+            with suppress(ConflictError):
+                txn.commit()
+                self._paid(numbers)
+            return
+        txn = self.db.transaction(isolation=isolation)
+        try:
+            found = self.programs[self._version()].within(txn).update(number, paid)
+            self.pending = txn, [number] * (found is not None)
+        except IndexNotReadyError:
+            txn.rollback()
+
+    @rule(version=VERSIONS, progress=st.sampled_from([None, kill]))
+    def build(self, version, progress):
+        if self._call(version, lambda table, _: table.build_indexes(batch=2, progress=progress)) and not progress:
+            assert self.programs[1].check().entries == dict.fromkeys(INDEXES[1], len(self.model))
+
+    @rule(version=VERSIONS)
+    def drop_index(self, version):
+        with suppress(TableError):
+            self.programs[min(version, self.started)].drop_index("money")
+
+    @rule(version=VERSIONS, progress=st.sampled_from([None, kill]))
+    def save_upgrades(self, version, progress):
+        self.rewrites += 1
+        self._call(version, lambda table, _: table.rewrite(str(self.rewrites), batch=2, progress=progress))
+
+    @rule(version=VERSIONS)
+    def pay_all(self, version):
+        def rewrite(table, _):
+            with suppress(Killed):
+                table.rewrite(str(self.rewrites), paid, batch=2, progress=kill)
+            assert table.rewrite(str(self.rewrites), paid, batch=3) == len(self.model)
+
+        self.rewrites += 1
+        if self._call(version, rewrite):
+            self._paid(self.model)
+
+    @invariant()
+    def each_program_reads_the_model_or_is_refused(self):
+        stored, checked = self._version(), self.programs[1].check()
+        assert checked
+        for version, table in self.programs.items():
+            expected = [account(version, number, *self.model[number]) for number in sorted(self.model)]
+            if version < stored:
+                for record in expected:
+                    with suppress(TableError):
+                        assert table.get(record.id) == record
+                continue
+            assert list(table.scan()) == expected
+            orders = {"email": lambda it: it.email, "money": lambda it: (getattr(it, "domain", ""), euros_of(it))}
+            for name, order in orders.items():
+                try:
+                    assert list(table.index(name).scan()) == sorted(expected, key=order)
+                except IndexNotReadyError:
+                    assert name not in checked.entries or (version > stored and (version, name) != (2, "email"))
+
+
+@pytest.mark.parametrize("examples", [6, pytest.param(60, marks=pytest.mark.thorough)])
+def test_programs_of_three_versions_agree_with_a_model(examples):
+    options = settings(max_examples=examples, stateful_step_count=25, deadline=None)
+    run_state_machine_as_test(Deployments, settings=options)
+
+
+def test_a_rename_a_change_of_unit_and_a_new_field_beside_old_and_new_writers(db):
+    first, second, third = (accounts(db, version) for version in KINDS)
+    first.put_many([account(1, 1, "a@x", 1000), replace(account(1, 2, "b@y", 0), credit=19.99)])
+    assert second.get(2).balance == 1999
+    first.update(1, paid)
+    second.update(1, lambda found: replace(found, balance=found.balance + 5))
+    second.put(replace(second.get(2), id=3, email="c@y"))
+    with pytest.raises(TableError, match="a newer program has upgraded"):
+        first.update(2, paid)
+    assert second.rewrite("cents") == 3
+    assert [found.balance for found in second.scan()] == [100_105, 1999, 1999]
+    third.build_indexes()
+    assert [(found.id, found.balance) for found in third.index("money").scan("y")] == [(2, 19_990), (3, 19_990)]
+
+
+FORMER = """
+import sys
+sys.path[:0] = sys.argv[2:]
+import flaredb
+from tests.client.tables.accounts import *
+assert flaredb.__version__ == "0.4.0"
+with flaredb.open(sys.argv[1], timeout=300) as db:
+    table = accounts(db, 1)
+    for line in sys.stdin:
+        try:
+            print(eval(line))
+        except flaredb.errors.ClientError as error:
+            print(type(error).__name__)
+"""
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_a_program_of_release_0_4_works_until_a_newer_version_writes(tmp_path):
+    source, shop = environment_of(RELEASES["0.4.0"], tmp_path)["PYTHONPATH"], tmp_path / "shop"
+    with flaredb.open(shop, timeout=HANG_S) as db, running("-c", FORMER, shop, source, ROOT) as former:
+
+        def ask(code):
+            print(code, file=former.stdin, flush=True)
+            return former.stdout.readline().strip()
+
+        first, second = accounts(db, 1), accounts(db, 2)
+        first.put(account(1, 1, "a@x", 10))
+        assert ask("table.put(account(1, 2, 'b@x', table.get(1).credit + 10))") == "None"
+        assert ask("table.insert(account(1, 3, 'a@x', 0))") == "UniqueError"
+        assert ask("table.drop_index('money'), table.build_indexes()") == "(True, None)"
+        first.update(1, paid)
+        assert ask("[euros_of(each) for each in table.index('money').scan()]") == "[11, 20]"
+        assert [found.balance for found in second.scan()] == [1100, 2000]
+
+        assert ask("table.within(txn := db.transaction(isolation='snapshot')).put(account(1, 3, 'c@x', 1))") == "None"
+        second.update(1, paid)
+        assert ask("txn.commit()") == "ConflictError"
+        assert [ask(f"table.{call}") for call in ("put(account(1, 3, 'c@x', 1))", "page()")] == ["TableError"] * 2
+        assert [ask(f"euros_of(table.get({number}))") for number in (1, 2)] == ["CodecError", "20"]
+        second.build_indexes()
+        assert [found.balance for found in second.index("money").scan()] == [1200, 2000]
+        assert second.check()
+        former.stdin.close()
+        assert former.wait(HANG_S) == 0
