@@ -284,6 +284,9 @@ If the servers of a directory cannot start, `open` raises `ConnectionError`.
 
 `flaredb.errors.SelfConflictWarning` is a warning: the function of `run_transaction` has
 [written outside its transaction](transactions.md#transactions), and so made that transaction fail.
+`flaredb.errors.TableWarning` says that a declared `Unique` is not enforced yet, or that a primary key has `None`.
+`flaredb.errors.ConversionWarning` says that a value was written, but
+[reads back as another type](client.md#text-and-objects).
 
 ## What stores answer
 

@@ -23,7 +23,6 @@ MODULES = ["", ".aio", ".codecs", ".tuples", ".recipes", ".testing"]
 MODULES += [".integrations.asgi", ".integrations.django", ".integrations.opentelemetry"]
 RETURNED = ["core.watching.Event", "sync_watch.SyncWatch", "aio_watch.AsyncWatch", "aio_typed.AsyncTypedClient"]
 RETURNED += ["database.sync_watch.DatabaseWatch", "core.txn.events.CommitEvent", "core.txn.events.Committed"]
-RETURNED += ["views.sync_watch.TypedWatch", "views.events.TypedEvent", "views.events.TypedCommitted"]
 """Classes in flaredb.client that calls return, and that no public module exports."""
 
 PROTOCOLS = re.compile(r"__(init|a?enter|a?iter|(get|set|del)item|contains|call|len)__")

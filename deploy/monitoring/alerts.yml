@@ -185,6 +185,20 @@ groups:
         annotations:
           summary: "A disaster would lose the last {{ $value | humanizeDuration }} of the database: flaredb status says why."
 
+      - alert: FlareDBContinuousBackupLocked
+        expr: flaredb_late_holds{work="backup",cause="lock"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction's lock stops the continuous backup: flaredb status names it and the command that ends it. See docs/operations.md#late-garbage-collection-or-backup."
+
+      - alert: FlareDBGarbageCollectionLate
+        expr: flaredb_late_holds{work="gc"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Garbage collection is late (cause: {{ $labels.cause }}), so old versions fill the disks: flaredb status names what holds it. See docs/operations.md#late-garbage-collection-or-backup."
+
       - alert: FlareDBBackupFails
         expr: flaredb_backup_failed == 1
         for: 15m

@@ -48,4 +48,8 @@ def spans(storage):
 
 
 def all_changes(storage, window):
-    return [change for changes in read_changes(storage, window, window.since, window.until) for change in changes]
+    return [each for batch in read_changes(storage, window, window.since, window.until) for each in batch.changes]
+
+
+def all_ranges(storage, window):
+    return [each for batch in read_changes(storage, window, window.since, window.until) for each in batch.ranges]

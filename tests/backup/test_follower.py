@@ -16,11 +16,12 @@ from flaredb.backup.storage import DirectoryStorage, StorageError
 from flaredb.backup.windows import find_windows
 from flaredb.cli.backup.follow import ThreadHost
 from flaredb.client.txn.cores import txn_core
+from flaredb.client.txn.upkeep import finish_old_locks
 from flaredb.pd.cluster.backup_log import after_report
 from flaredb.testing import Cluster
-from flaredb.txn.commands import DeleteRange
+from flaredb.txn.commands import DeleteRange, Mutation, Op, Prewrite
 from flaredb.wire.pd_states import LogRecord, LogReport
-from tests.backup.logs import add_base, all_changes
+from tests.backup.logs import add_base, all_changes, all_ranges
 from tests.backup.shop import die
 from tests.patience import HANG_S
 
@@ -58,9 +59,9 @@ class Scene(ThreadHost):
             add_base(self.place, report.written_ts, report.log)
         return self.record
 
-    def start(self, pace=PACE):
+    def start(self, pace=PACE, with_ranges=True):
         client = self.cluster.aio_connect()
-        run = client._run(Follower(txn_core(client._core), self.place, self, pace).run())
+        run = client._run(Follower(txn_core(client._core), self.place, self, pace, with_ranges).run())
         self.followers.append((client, asyncio.ensure_future(run)))
 
     async def stop(self):
@@ -88,10 +89,10 @@ class Scene(ThreadHost):
 
 
 @asynccontextmanager
-async def following(cluster, path, pace=PACE):
+async def following(cluster, path, pace=PACE, with_ranges=True):
     async with aio.open(cluster.url, timeout=HANG_S) as db:
         scene = Scene(cluster, db, path)
-        scene.start(pace)
+        scene.start(pace, with_ranges)
         try:
             await scene.saved()
             yield scene, db
@@ -112,9 +113,23 @@ async def test_it_has_puts_deletes_expiry_times_and_the_commits_of_dead_clients(
     assert changes[3][4] - (changes[3][0] >> 18) == pytest.approx(1_000_000, rel=0.05)
 
 
-async def test_a_large_range_delete_is_one_segment_of_small_files(cluster, tmp_path):
+@pytest.mark.parametrize("count", [300, 3_000])
+async def test_a_range_delete_over_several_regions_is_one_record(tmp_path, count):
+    keys = [b"%b/%04d" % (first, number) for first in (b"o", b"p") for number in range(count // 2)]
+    with Cluster(1, split_keys=["p"]) as cluster:  # a range that was deleted before comes as the parts written since
+        async with following(cluster, tmp_path) as (scene, db):
+            await db.put_many(dict.fromkeys(keys, b"x"))
+            async with db.transaction() as txn:
+                await txn.put(b"a", b"primary")
+                await txn.delete_range(b"o/", b"p0")
+            window = await scene.saved()
+    assert [each[2:] for each in all_ranges(scene.place, window)] == [(b"o/", b"p0")]
+    assert len(all_changes(scene.place, window)) == count + 1
+
+
+async def test_without_ranges_a_large_range_delete_is_one_segment_of_small_files(cluster, tmp_path):
     keys = [b"%b/%04d" % (first, number) for first in (b"f", b"g") for number in range(1_500)]
-    async with following(cluster, tmp_path) as (scene, db):
+    async with following(cluster, tmp_path, with_ranges=False) as (scene, db):
         await db.put_many(dict.fromkeys(keys, b"x"))
         await db.delete_range(b"f/", b"g0")
         assert await scene.logged() == [(key, value) for value in (b"x", None) for key in keys]
@@ -214,3 +229,17 @@ async def test_a_log_that_cannot_go_on_is_followed_by_another(cluster, tmp_path,
         *earlier, last = find_windows(scene.place)
         assert all(window.until < last.since for window in earlier)
         assert bool(scene.record.earlier_ts) == (mishap is not lose_the_bases), "PD tells only of what is there"
+
+
+async def test_it_names_the_lock_that_it_waits_for(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr(follower, "STALLED_MS", 0)
+    async with following(cluster, tmp_path) as (scene, _), cluster.aio_connect() as raw:
+        core = txn_core(raw._core)
+        deadline_ms = core.now_ms() + int(HANG_S * 1000)
+        ts = await raw._run(core.timestamp(deadline_ms))
+        prewrite = Prewrite([Mutation(Op.PUT, b"held", b"")], b"held", ts, 3_600_000)
+        await raw._run(core.call_with_retry(b"held", lambda _: prewrite, deadline_ms))
+        await scene.until(lambda: scene.error == f"transaction {ts} holds a lock on key b'held'")
+        await finish_old_locks(raw, ts)
+        await scene.saved()
+        assert not scene.error

@@ -8,12 +8,12 @@ import pytest
 from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.manifest import BackupDamaged, backup_ids, read_manifest
 from flaredb.backup.markers import BackupMarker
-from flaredb.backup.segments import Segment, list_segments, write_piece, write_segment
+from flaredb.backup.segments import Segment, list_segments, piece_name, read_content, write_piece, write_segment
 from flaredb.backup.storage import DirectoryStorage
 from flaredb.backup.upkeep import keep_newest, verify_logs
 from flaredb.backup.windows import find_windows, offset_of, read_changes
 from flaredb.model.timestamps import Offset
-from tests.backup.logs import LOG, add_base, add_segments, all_changes, changes_of, spans, ts
+from tests.backup.logs import LOG, add_base, add_segments, all_changes, all_ranges, changes_of, spans, ts
 
 
 @pytest.fixture
@@ -38,6 +38,25 @@ def test_the_first_format_is_read():
     ]
     assert offset_of(storage, window) == Offset(5, 6)
     assert read_manifest(storage, window.bases[0].id).start_key == ""
+
+
+def test_the_second_format_is_read():
+    """Never rewrite these files."""
+    storage = DirectoryStorage(Path(__file__).parent / "testdata" / "log-2")
+    (window,) = find_windows(storage)
+    assert all_changes(storage, window) == [(ts(2), 5, b"a", b"1", 0), (ts(3), 6, b"b", b"2", 0)]
+    assert all_ranges(storage, window) == [(ts(3), 6, b"a", b"c"), (ts(4), 7, b"x", b"")]
+    assert verify_logs(storage) == []
+
+
+def test_only_a_file_with_ranges_has_the_second_format(storage):
+    first = DirectoryStorage(Path(__file__).parent / "testdata" / "log-1")
+    for segment in list_segments(first):
+        content = read_content(first, segment)
+        write_segment(storage, segment, content.changes, content.offset, content.pieces)
+        assert storage.get(segment.name)[:33] == first.get(segment.name)[:33], "the format and the data's checksum"
+    write_segment(storage, segment, [], ranges=[(segment.until, 1, b"a", b"b")])
+    assert storage.get(segment.name)[0] == 2
 
 
 def test_older_versions_take_a_base_for_a_backup_of_another_range_with_the_same_keys(storage):
@@ -69,7 +88,7 @@ def test_overlapping_segments_give_each_change_once(storage):
 
 
 @pytest.mark.parametrize("victim", ["pieces/*", "0*-2"])
-@pytest.mark.parametrize("harm", [lambda data: data[:-3], lambda data: b"\x02" + data[1:], lambda _: b""])
+@pytest.mark.parametrize("harm", [lambda data: data[:-3], lambda data: b"\x03" + data[1:], lambda _: b""])
 def test_damage_is_found(storage, tmp_path, victim, harm):
     add_base(storage, ts(1))
     piece = write_piece(storage, LOG, ts(1), changes_of(1, 2))
@@ -92,7 +111,34 @@ def test_small_segments_are_joined_beside_a_reader(storage):
     assert keeper.run(LOG, ts(32))
     assert keeper.run(LOG, ts(32))
     assert len(list_segments(storage)) == 6
-    assert first + [change for changes in reading for change in changes] == changes_of(0, 32)
+    assert [change for batch in (first, *reading) for change in batch.changes] == changes_of(0, 32)
+
+
+@pytest.mark.parametrize(("file_bytes", "most"), [(700, 3), (70_000, 10)])
+def test_ranges_are_joined_and_counted(storage, file_bytes, most):
+    add_base(storage, ts(1))
+    ranges = [(ts(second), 1, b"log/", b"log/%02d" % second) for second in range(1, 21)]
+    for since in range(0, 20, 2):
+        write_segment(storage, Segment(LOG, ts(since), ts(since + 1), 1), [], ranges=ranges[since : since + 1])
+        write_segment(storage, Segment(LOG, ts(since + 1), ts(since + 2), 1), [], ranges=ranges[since + 1 : since + 2])
+    write_segment(storage, Segment(LOG, ts(12), ts(14), 2), [], ranges=ranges[12:14])
+    assert upkeep(storage, file_bytes=file_bytes).run(LOG, ts(20))
+    assert max(segment.changes for segment in list_segments(storage)) == most
+    assert all_ranges(storage, find_windows(storage)[0]) == ranges[1:]
+
+
+def test_a_reader_misses_no_range_if_a_segment_with_its_keys_is_replaced(storage):
+    add_base(storage, ts(1))
+    deletes = [(ts(1) + 1, 5, key, None, 0) for key in (b"a", b"b")]
+    pieces = [write_piece(storage, LOG, ts(1), [each]) for each in deletes]
+    by_keys = Segment(LOG, ts(1), ts(2), 2)
+    write_segment(storage, by_keys, [], pieces=pieces)
+    reading = read_changes(storage, find_windows(storage)[0], ts(1), ts(2))
+    assert next(reading).changes == deletes[:1]
+    write_segment(storage, Segment(LOG, ts(1), ts(3), 1), [], ranges=[(ts(1) + 1, 5, b"", b"c")])
+    for name in (by_keys.name, piece_name(LOG, pieces[1])):
+        storage.delete(name)
+    assert [each for batch in reading for each in batch.ranges] == [(ts(1) + 1, 5, b"", b"c")]
 
 
 def test_joined_segments_stay_small(storage):

@@ -314,5 +314,5 @@ def test_sorting_keeps_the_last_change_of_each_key_in_few_files(monkeypatch):
     found.add(changes)
     wanted = [change for _, change in sorted({each[2]: each for each in changes}.items())]
     assert list(found) == list(found) == wanted
-    assert 0 < len(found._runs) <= 12
+    assert 0 < len(found._runs.files) <= 12
     found.close()

@@ -35,7 +35,7 @@ def copied(rows):
     for cf, found in stored(rows).items():
         for row in found:
             batch.put(DATA_CFS[cf], *row)
-    stage_spans(1, rows.spans, batch)
+    stage_spans(1, None, rows.spans, batch)
     engine.write(batch)
     reader = copied_rows.open_rows(engine, region(1))
     return {cf: reader.take(DATA_CFS[cf], 2) + reader.take(DATA_CFS[cf], 100) for cf in TXN_CFS}

@@ -43,6 +43,14 @@ def test_a_move_is_told_phase_by_phase(capsys: pytest.CaptureFixture[str], tmp_p
     assert out.count("plain copy") == 2
 
 
+@pytest.mark.usefixtures("patient")
+def test_the_cost_of_a_move_is_told(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+    moves.cost(1000, str(tmp_path))
+    out = capsys.readouterr().out
+    assert out.count("times the size on disk") == 2
+    assert "p99" in out
+
+
 def test_a_store_grows_into_the_cluster_and_another_dies(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     moves.grow(6, 1, str(tmp_path))
     moves.dead(3, 1, str(tmp_path))

@@ -26,10 +26,10 @@ from flaredb.model.cpu_load import CpuLoad
 from flaredb.store.placement import load
 load.WORK_SECONDS_MAX = 1
 end_period = load.LoadWindow.end_period
-def pretend(self, measured):
+def pretend(self, measured, seconds):
     assert 0 <= measured.load <= 1 and measured.idle_cores + measured.used_cores > 0
     share = 1.0 if len(self.sampler._samples) > 10 else 0.05
-    return end_period(self, CpuLoad(share, 3, 1, os.getpid()))
+    return end_period(self, CpuLoad(share, 3, 1, os.getpid()), seconds)
 load.LoadWindow.end_period = pretend
 """
 """A test cannot give each store a core, nor fill it. So a store counts as full whenever it has requests."""

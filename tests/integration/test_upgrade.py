@@ -96,7 +96,8 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
     def change_stores(environment: dict[str, str]) -> None:
         for number in (1, 2, 3):
             restart_store(cluster, number, environment, by_snapshot=number == 1)
-            if has_tables:  # a range tombstone would end the way back to 0.3
+            # A range tombstone would end the way back to 0.3, and to 0.4 while the stores believe that all run 0.5.
+            if has_tables and (number == 3) == bool(environment):
                 load.db.put_many({b"log/%d" % at: b"v" for at in range(300)})
                 load.db.delete_range(prefix=b"log/")
                 assert not load.db.count(prefix=b"log/")
@@ -114,11 +115,13 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
         assert not upgraded(tmp_path)
 
 
-def test_ranges_are_deleted_throughout_an_upgrade_and_then_end_the_way_back(tmp_path: Path) -> None:
-    former = environment_of(RELEASES["0.3.0"], tmp_path)
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+def test_ranges_are_deleted_throughout_an_upgrade_and_then_end_the_way_back(tmp_path: Path, release: str) -> None:
+    former = environment_of(RELEASES[release], tmp_path)
     cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)
     for child in (cluster.pd, *(store.child for store in cluster.stores)):
         child.environment = former
+    former_format = 3 if release == "0.3.0" else 4
     rows = {b"%b/%04d" % (name, at): b"v" for name in (b"log", b"mail") for at in range(1_000)}
 
     def restart(number: int, environment: dict[str, str], *, by_snapshot: bool = False) -> None:
@@ -131,23 +134,23 @@ def test_ranges_are_deleted_throughout_an_upgrade_and_then_end_the_way_back(tmp_
         load.db.delete_range(b"log/", b"n")
         assert not list(load.db.scan(b"log/", b"n"))
 
-    with cluster, Load(cluster.pd_address, former, "0.3.0") as load:
+    with cluster, Load(cluster.pd_address, former, release) as load:
         delete_rows()
         cluster.kill_pd()
         cluster.pd.environment = {}
         cluster.restart_pd()
         restart(1, {}, by_snapshot=True)
         restart(2, {})
-        assert max(formats(tmp_path)) < 4
+        assert max(formats(tmp_path)) <= former_format
         restart_store(cluster, 3, {}, by_snapshot=False)
         cluster.stop_store(3)
-        cluster.wait_for(lambda: delete_rows() or formats(tmp_path)[:3] == [2, 4, 4])
+        cluster.wait_for(lambda: delete_rows() or formats(tmp_path)[:3] == [2, 5, 5])
         outrun(cluster, 3)
-        assert formats(tmp_path)[3] < 4
-        assert "start FlareDB 0.4 or newer" in refusal(cluster, 3, former), "PD refuses what the directory allows"
+        assert formats(tmp_path)[3] <= former_format
+        assert "start FlareDB 0.5 or newer" in refusal(cluster, 3, former), "PD refuses what the directory allows"
         restart(3, {}, by_snapshot=True)
-        assert formats(tmp_path) == [2, 4, 4, 4]
-        assert "has format 4" in refusal(cluster, 1, former)
+        assert formats(tmp_path) == [2, 5, 5, 5]
+        assert "has format 5" in refusal(cluster, 1, former)
         restart(1, {})
 
 

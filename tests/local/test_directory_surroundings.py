@@ -20,6 +20,7 @@ import pytest
 import flaredb
 from flaredb.client.directory import use
 from flaredb.client.directory.descriptors import Descriptor
+from flaredb.client.directory.locks import USERS, Locks
 from flaredb.client.directory.use import Directory
 from flaredb.errors import ConnectionError
 from flaredb.local.waiting import wait_until
@@ -420,6 +421,20 @@ except ChildProcessError:
 @process
 def test_process_1_is_left_no_zombie(shop):
     assert output_of(ADOPTING, shop) == "no child"
+
+
+def test_servers_that_end_during_the_look_for_users_are_no_user(tmp_path, monkeypatch):
+    locks = Locks(tmp_path)
+    is_free = locks._is_free
+
+    def look_and_end_servers(*arguments):
+        with held:
+            return is_free(*arguments)
+
+    with locks.open(USERS) as held:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        monkeypatch.setattr(locks, "_is_free", look_and_end_servers)
+        assert not locks.has_users()
 
 
 @process

@@ -304,6 +304,11 @@ class FakeCluster:
             leader = piece.peer_on(made.leader.store_id)
             assert leader is not None
             self.regions[new.region_id] = FakeRegion(piece, leader, max(1, made.size_mib // (len(keys) + 1)))
+            self.regions[new.region_id].catches_up_at = {
+                peer_id: made.catches_up_at[peer.id]
+                for peer, peer_id in zip(region.peers, new.peer_ids, strict=True)
+                if peer.id in made.catches_up_at
+            }
             results.append(piece)
         made.region = replace(region, start_key=keys[-1], epoch=epoch)
         made.size_mib = max(1, made.size_mib // (len(keys) + 1))

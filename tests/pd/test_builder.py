@@ -102,6 +102,13 @@ def test_plans(sentence, now, leader, wanted, to, options, plan) -> None:
     assert short(steps) == (plan or "+4 >3 J^4v1 J -1").split()
 
 
+def test_a_learner_that_lags_catches_up_before_it_votes() -> None:
+    record = record_of({**THREE, 4: L}, 1, pending=(4,))
+    steps = build(record, {1: V, 2: V, 4: V}, context_of()).steps
+    assert short(steps) == ["+4", "J^4v3", "J", "-3"]
+    assert steps[0].at.peer_id == record.region.peer_on(4).id
+
+
 REFUSALS = [
     ("nothing to do", THREE, 1, THREE, None, {}, {}, "the region already has the requested replicas and leader"),
     ("no voter left", THREE, 1, {}, None, {}, {}, "no voter would be left"),
@@ -111,7 +118,7 @@ REFUSALS = [
     ("a leader that lags", THREE, 1, THREE, 2, {}, {"pending": (2,)}, "which should lead, is down or lags"),
     ("a leader without a vote", {**THREE, 4: L}, 1, {**THREE, 4: L}, 4, {}, {}, "will hold no voter"),
     ("demotion", THREE, 1, {1: V, 2: V, 3: L}, None, {}, {}, "is not made a learner"),
-    ("a learner that lags", {**THREE, 4: L}, 1, {**THREE, 4: V}, None, {}, {"pending": (4,)}, "is lagging"),
+    ("a dead learner", {**THREE, 4: L}, 1, {**THREE, 4: V}, None, {"dead": (4,)}, {}, "sends no heartbeats"),
 ]
 
 

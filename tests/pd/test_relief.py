@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.model.cluster import NO_SPLITS, StoreStats
 from flaredb.model.cpu_load import CpuLoad, Cut, Obstacle, RegionLoad
-from flaredb.pd.schedule.loads import ALL_HEARD_MS, Move
+from flaredb.pd.schedule.loads import ALL_HEARD_MS, Move, Trial
 from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
@@ -242,7 +242,9 @@ def test_parts_merge_within_the_settings_and_the_split_size(size_max, size_mib, 
 
 
 def test_the_load_crosses_the_wire_and_may_be_absent():
-    stats = StoreStats(1, cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS))))
+    stats = StoreStats(
+        1, cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 7.5)))
+    )
     assert stats_from_pb(stats_to_pb(stats)) == stats
     assert stats_from_pb(stats_to_pb(StoreStats(1))).cpu is None
     later = stats_to_pb(stats)
@@ -272,3 +274,46 @@ def test_a_part_is_not_moved_to_a_store_that_has_begun_to_stop_since_the_plan(is
     rig.view.loads.moves[b"000002"] = False, Move(roles(rig.regions.by_id(2)), 3)
     rig.stores.get(3).stats.is_stopping = is_stopping
     assert (relieve(rig.view) is None) == is_stopping
+
+
+def test_a_store_that_is_full_as_a_follower_gives_a_replica_away():
+    rig = cluster(4)
+    operator = decided(rig, [replace(WRITES, load=0.6, cuts=())], {2: 0.95, 3: 0.3})
+    assert "store 2 to 4" in operator.brief
+
+
+def test_an_idle_store_says_why_it_gets_no_load():
+    rig = cluster(4)
+    assert decided(rig, [replace(WRITES, cuts=(), obstacle=Obstacle.APPENDS)], {2: 0.45, 3: 0.45}) is None
+    assert "region 1 is not split: its requests move along the keys" in rig.scheduling.why.store(rig.stores.get(4))
+
+
+def test_a_part_stays_if_the_new_region_has_elected_another_leader():
+    rig = cluster()
+    split_by_load(rig)
+    rig.view.loads.moves[b"000002"] = False, Move(roles(rig.regions.by_id(2)), 3)
+    test_merges.report(rig, 1, leader=3)
+    assert relieve(rig.view) is None
+    assert not rig.view.loads.moves
+
+
+@pytest.mark.parametrize(
+    ("served", "settings", "is_undone"),
+    [
+        ((400, 400, 400), {}, True),
+        ((400, 460, 400), {}, False),
+        ((400, 0, 400), {}, False),
+        ((400, 400, 400), {"max_merge_region_size": 0}, False),
+    ],
+)
+def test_a_split_is_undone_if_its_parts_keep_serving_less(served, settings, is_undone):
+    rig = cluster(**settings)
+    split_by_load(rig)
+    whole = replace(rig.regions.by_id(1).region, end_key=rig.regions.by_id(2).region.end_key)
+    rig.view.loads.trials[b"000002"] = Trial(whole, 1_000, True)
+    for keys_per_s in served:
+        beat(rig, [RegionLoad(at, 1, 0.3, keys_per_s=keys_per_s) for at in (1, 2)], after_ms=10_000)
+        operator = relieve(rig.view)
+    assert (operator is not None and operator.desc == "merge-region") == is_undone
+    assert ("was undone" in rig.view.loads.split_refusal(whole, rig.view.now_ms)) == is_undone
+    assert not rig.view.loads.split_refusal(whole, rig.view.now_ms + 10 * MINUTE_MS)

@@ -228,3 +228,27 @@ def test_a_region_is_halved_if_only_a_smaller_one_fits_where_it_must_go(peers, p
     assert is_split() == splits
     rig.store(1, split_size_bytes=NO_SPLITS)
     assert not is_split()
+
+
+class Receiving(Disks):
+    """A replica takes its room twice while it is on its way."""
+
+    def report_store(self, fake):
+        peers = ((made, made.region.peer_on(fake.id)) for made in self.peers_on(fake.id))
+        coming_mib = sum(made.size_mib for made, peer in peers if peer.id in made.catches_up_at)
+        disk = self.disk_of[fake.id]
+        self.foreign_mib[disk] = self.foreign_mib.get(disk, 0) + coming_mib
+        super().report_store(fake)
+        self.foreign_mib[disk] -= coming_mib
+
+
+def test_the_temporary_space_of_moves_sends_no_replica_away():
+    cluster = Receiving((2_000,) * 3)
+    cluster.copy_ms = 5_000
+    cluster.sizes_mib[4], cluster.disk_of[4], cluster.foreign_mib[4] = 2_000, 4, 1_390
+    cluster.used_mib[4], cluster.least_free_mib[4] = deque([0], 20), 2_000
+    cluster.add_store(4)
+    cluster.settle()
+    assert cluster.least_free_mib[4] < 0.75 * 400
+    assert not cluster.core.scheduling.view.disks.relieved_ms
+    assert cluster.counts()[3] == 4

@@ -195,7 +195,11 @@ def test_a_registration_that_pd_forgot_is_taken_from_the_heartbeat() -> None:
 @pytest.mark.parametrize("by_heartbeat", [True, False])
 @pytest.mark.parametrize(
     ("feature", "old", "new", "release"),
-    [(Feature.EXPIRING_VERSIONS, "6.5.0", "6.5.1", "0.3"), (Feature.RANGE_LOCKS, "6.5.1", "6.5.2", "0.4")],
+    [
+        (Feature.EXPIRING_VERSIONS, "6.5.0", "6.5.1", "0.3"),
+        (Feature.RANGE_LOCKS, "6.5.1", "6.5.2", "0.4"),
+        (Feature.FRAGMENTS, "6.5.2", "6.5.3", "0.5"),
+    ],
 )
 def test_older_stores_are_refused_once_a_feature_is_in_the_data(by_heartbeat, feature, old, new, release) -> None:
     driver = living_cluster()

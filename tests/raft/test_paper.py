@@ -614,11 +614,19 @@ def test_7_a_leader_sends_a_snapshot_when_it_has_discarded_the_next_entry() -> N
     assert m.snapshot.metadata.conf_state.voters == [1, 2, 3]
 
 
-def test_7_figure_13_a_snapshot_of_a_stale_term_is_ignored() -> None:
+def test_7_figure_13_a_snapshot_of_a_stale_term_brings_its_entries_but_no_leader() -> None:
+    """The paper ignores it. But what it holds is committed, and a large one is expensive to send again."""
     node = make_node(2, [1, 2, 3], hard_state=HardState(term=5))
     node.step(Message(M.MsgSnapshot, 2, 1, 4, snapshot=snapshot(9, 3, [1, 2, 3])))
     persist(node)
-    assert node.raft.raft_log.last_index() == 0
+    assert (node.raft.raft_log.last_index(), node.raft.term, node.raft.leader_id) == (9, 5, 0)
+
+
+def test_7_figure_13_a_snapshot_of_a_stale_term_drops_no_entry_of_a_later_leader() -> None:
+    node = make_node(2, [1, 2, 3], log_of(1, 3, 5), hard_state=HardState(term=5))
+    node.step(Message(M.MsgSnapshot, 2, 1, 4, snapshot=snapshot(2, 3, [1, 2, 3])))
+    persist(node)
+    assert (node.raft.raft_log.last_index(), node.raft.raft_log.committed) == (3, 2)
 
 
 def test_7_figure_13_entries_after_a_known_snapshot_position_are_kept() -> None:

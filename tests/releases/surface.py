@@ -37,6 +37,10 @@ COMMANDS = [
     "top --once",
 ]
 START_S = 300
+FIRST_ERRORS = re.compile(
+    "(Busy|Client|Closed|Config|Conflict|Connection|DiskFull|FlareDB|Limit|RequestRefused|Timeout|Undetermined)Error"
+)
+"""Releases describe these in the package itself. What else it takes from a public module is described there."""
 
 SERVE = """
 import os
@@ -69,6 +73,9 @@ def python_names():
                 continue
             path, value = f"python {module.__name__}.{name}", getattr(module, name)
             yield path, []
+            home = getattr(module, "_HOMES", {}).get(name, "flaredb.client")
+            if home.removeprefix("flaredb") in MODULES and not FIRST_ERRORS.fullmatch(name):
+                continue
             if callable(value) and id(value) not in seen:
                 seen.add(id(value))
                 yield from members(path, value) if inspect.isclass(value) else signature(path, value)

@@ -197,4 +197,13 @@ def test_a_store_of_format_4_goes_on(tmp_path):
         assert dict(db.scan()) == {b"a/gone": b"1", b"a/told": b"1", b"gone/2": b"new", **kept}
         db.put_many({b"shut/1": b"new", b"told/1": b"new"})
         assert db.get_many([b"shut/1", b"told/1", b"told/2"]) == [b"new", b"new", None]
-    assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [2, 4]
+    assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [2, 5]
+
+
+def test_a_store_of_format_5_goes_on(tmp_path):
+    """PD and one store. ``box/`` was filled with the keys 0 to 299 and emptied, twice. Then ``box/7`` was written."""
+    unpack("format-5", tmp_path)
+    assert (check_format(tmp_path / "store-1"), count_spans(tmp_path / "store-1")) == (5, [0, 5])
+    with Cluster(1, directory=tmp_path) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
+        db.put(b"box/8", b"newer")
+        assert dict(db.scan(prefix=b"box/")) == {b"box/7": b"new", b"box/8": b"newer"}

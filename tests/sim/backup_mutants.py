@@ -44,6 +44,12 @@ def CONTINUOUS(options):
     return replace(shaped, workload=load)
 
 
+def CONTINUOUS_RANGES(options):
+    """The same with range deletes."""
+    shaped = CONTINUOUS(options)
+    return replace(shaped, workload=replace(shaped.workload, transactional=3, ranges=3))
+
+
 def _log_read_from_the_backups_own_timestamp():
     def base_of(manifest, true=windows.base_of):
         return true(structs.replace(manifest, log_since=0))
@@ -61,8 +67,15 @@ def _segment_without_its_last_commit():
     ]
 
 
-def _without_last(count, pieces, changes):
-    return count, pieces, [each for each in changes if each[0] < changes[-1][0]]
+def _without_last(count, pieces, changes, ranges):
+    return count, pieces, [each for each in changes if each[0] < changes[-1][0]], ranges
+
+
+def _ranges_delete_their_own_puts():
+    def encoded(ranges, true=replay._encoded):
+        return true((commit_ts + 1, *rest) for commit_ts, *rest in ranges)
+
+    return [(replay, "_encoded", encoded)]
 
 
 def _locks_restored():
@@ -83,5 +96,13 @@ BACKUP_MUTANTS = (
             ("a segment without its last commit", _segment_without_its_last_commit, 4, False),
             ("a log read from its base's own timestamp", _log_read_from_the_backups_own_timestamp, 20, False),
         )
+    ),
+    Mutant(
+        "a replayed range delete that deletes the puts of its transaction",
+        _ranges_delete_their_own_puts,
+        8,
+        "the continuous backup restores",
+        CONTINUOUS_RANGES,
+        seconds=10,
     ),
 )

@@ -80,7 +80,15 @@ def _time_stands_still_without_a_leader():
 
 
 CLOCK_MUTANTS = (
-    Mutant("a new leader leaps to the bound", _leader_leaps_to_the_bound, 10, "gone before its ttl", LEASES, 10),
+    Mutant(
+        "a new leader leaps to the bound",
+        _leader_leaps_to_the_bound,
+        10,
+        "gone before its ttl",
+        LEASES,
+        10,
+        first_seed=10,
+    ),
     Mutant("no time passes while PD is down", _time_stands_still_without_a_leader, 10, "in true time", LEASES, 10),
     Mutant("expiry by the leader's clock", _store_trusts_its_clock, 10, "judges expiry", WRONG_CLOCKS, seconds=8),
     Mutant("timestamps by PD's clock", _pd_trusts_its_clock, 25, "ms ahead", QUICK_GC, seconds=8),

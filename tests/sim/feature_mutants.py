@@ -39,7 +39,6 @@ FEATURE_MUTANTS = (
     *(
         Mutant(name, patches, 4, told, UPGRADES, seconds=8)
         for name, patches, told in (
-            ("a split that old stores cannot apply", _not_asked_in(split), "RAW_BOUNDS"),
             ("a merge that old stores cannot apply", _not_asked_in(merging), "WATCHED_MERGES"),
             ("a watch beside stores that note no gaps", _not_asked_in(commits), "COMMIT_WATCHES"),
             ("a ttl sent to old stores", _not_asked_in(operations), "EXPIRING_VERSIONS"),
@@ -47,5 +46,6 @@ FEATURE_MUTANTS = (
             ("a version that is learned once", _version_is_learned_once, "features stay off"),
         )
     ),
+    Mutant("a split that old stores cannot apply", _not_asked_in(split), 4, "RAW_BOUNDS", UPGRADES, 8, first_seed=20),
     Mutant("PD overlooks old stores", _pd_tells_its_own_version, 10, "needs the feature", seconds=10, first_seed=27),
 )

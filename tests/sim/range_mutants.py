@@ -49,7 +49,9 @@ def _split_does_not_cut():
 
 
 def _merge_drops_spans():
-    return [(applying, "Spans", lambda both: Spans(both[1:]))]
+    return [
+        (applying, "merged", lambda target, source: span_changes.merged(target, source).changed(source.all()[:1], ()))
+    ]
 
 
 def _snapshot_without_spans():
@@ -57,7 +59,7 @@ def _snapshot_without_spans():
 
 
 def _not_stored():
-    return [(applying, "stage_spans", lambda _region_id, new, _batch: new)]
+    return [(applying, "stage_spans", lambda _region_id, _before, new, _batch: new)]
 
 
 def _written_not_noted():
@@ -66,7 +68,12 @@ def _written_not_noted():
 
 def _no_fence():
     true = span_changes._committed
-    return [(span_changes, "_committed", lambda *arguments: true(*arguments)[:-1])]
+
+    def committed(*arguments):
+        new = true(*arguments)
+        return new.changed(list(new.fences), ())
+
+    return [(span_changes, "_committed", committed)]
 
 
 def _key_locks_ignored():

@@ -41,6 +41,7 @@ class Loaded:
         self.rng = Random(seed)
         self.rounds = self.answered = 0
         self.scans = Counter()
+        self.split_slowdown = 1
 
     def leaders(self):
         stores = [node for node in self.cluster.stores if node.store is not None]
@@ -67,7 +68,8 @@ class Loaded:
 
     def send(self, key_of):
         leaders, batches = self.leaders(), {}
-        while all(len(batch) < SCANS_PER_CORE for batch in batches.values()):
+        cost = self.split_slowdown if len(leaders) > 1 else 1
+        while all(cost * (len(batch) + 1) <= SCANS_PER_CORE for batch in batches.values()):
             key = key_of()
             node, peer = next((each for each in leaders if each[1].region.contains(key)), (None, None))
             if node is None:
@@ -78,7 +80,7 @@ class Loaded:
         for node, batch in batches.items():
             for request in batch:
                 self.cluster.call_store("o1", request, self.count, 1_000)
-            self.scans[node] += len(batch)
+            self.scans[node] += cost * len(batch)
 
     def count(self, result):
         self.answered += isinstance(result, list)
@@ -141,3 +143,16 @@ def test_load_that_no_key_divides_stays_in_one_region(kind):
     before = [(peer.region, peer.term) for _, peer in loaded.leaders()]
     loaded.run(45, lambda: b"k" if kind == "one key" else b"%09d" % (loaded.rounds * 10 + loaded.rng.randrange(10)))
     assert [(peer.region, peer.term) for _, peer in loaded.leaders()] == before
+
+
+@pytest.mark.thorough
+def test_a_split_that_lowers_throughput_is_undone_and_not_repeated_soon():
+    loaded = Loaded(7)
+    loaded.split_slowdown = 3
+    alone = loaded.run(10, loaded.any_key)
+    loaded.run(30, loaded.any_key, until=lambda: len(loaded.leading_stores()) == 2)
+    assert loaded.run(5, loaded.any_key) < 0.8 * alone
+    loaded.run(60, loaded.any_key, until=lambda: [peer.region.end_key for _, peer in loaded.leaders()] == [b""])
+    assert loaded.run(60, loaded.any_key) > 0.9 * alone
+    assert len(loaded.leaders()) == 1
+    loaded.cluster.history.check()

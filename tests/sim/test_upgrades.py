@@ -22,6 +22,7 @@ def test_every_feature_comes_on_after_the_upgrade():
     missing = set(Feature.__members__)
     for seed in range(1, 9):
         options = UPGRADES(draw(seed, 8))
+        options.workload.continuous_backup = True
         report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
         assert not report.failure, report.where
         missing -= set(report.features)

@@ -17,12 +17,15 @@ from flaredb.sim.zone_outage import ZoneOutage
 
 def _balance_across_zones(_self, view):
     stores = [store.meta.id for store in view.stores if not filters.refusal(filters.BALANCE_TARGET, view, store)]
-    operator = balance_leader._Run(view, balance_leader.leader_scores(view, stores), stores).find() if stores else None
-    return balance_leader.Outcome([operator] if operator else [])
+    for store_id in stores:
+        run = balance_leader._Run(view, balance_leader.leader_scores(view, stores), stores)
+        if operator := run.move_one(view.tally(store_id).leaders, None):
+            return balance_leader.Outcome([operator])
+    return balance_leader.Outcome()
 
 
 BUGS = {
-    "placement ignores zones": ((Locations, "_distance", lambda *_: 0), "is not spread"),
+    "placement ignores zones": ((Locations, "_find_distance", lambda *_: 0), "is not spread"),
     "replicas do not return": ((replica, "better_place", lambda *_: None), "has returned, region .* is not spread"),
     "leaders do not return": ((LeaderPlacer, "_place", lambda *_: None), "leads outside"),
     "PD's leader does not return": ((ZoneReturn, "choose", lambda *_: None), "PD is led from outside"),

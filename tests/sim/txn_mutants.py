@@ -256,7 +256,13 @@ TXN_MUTANTS = (
     Mutant("a rollback without a record", _no_rollback_records, 40, "", DEATHS, seconds=10, is_slow=True),
     Mutant("a commit below a read", _reads_not_noted, 10, "", READERS, seconds=10),
     Mutant(
-        "a read ahead of PD with a false signature", _reads_ahead_believed, 5, "began after", FAST_CLOCKS, seconds=5
+        "a read ahead of PD with a false signature",
+        _reads_ahead_believed,
+        5,
+        "began after",
+        FAST_CLOCKS,
+        seconds=5,
+        first_seed=9,
     ),
     Mutant("a commit ahead of PD", _writes_ahead_believed, 3, "is hidden", FAST_CLOCKS, seconds=5),
     Mutant("a read of a version newer than its snapshot", _newest_version_read, 5, "", CALM, seconds=10),

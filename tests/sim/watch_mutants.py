@@ -54,7 +54,7 @@ WATCH_MUTANTS = (
         for name, patches in {
             "a watch that passes locks": lambda: [(feed.Feed, "_resolved_ts", lambda _, read, *__: read.max_version)],
             "commits below what a watch has read": _commits_below_what_was_read,
-            "a watch that catches up from the newest versions": lambda: [(feed.Feed, "_scan_older", lambda *_: ())],
+            "a watch that catches up without the index": lambda: [(feed.Feed, "_read_index", lambda *_: ())],
             "a watch without expiries": lambda: [(feed, "LOGICAL_BITS", 0)],
             "a range delete that no watch hears of": lambda: [(applying, "gap_in", lambda _: None)],
             "a watch that does not wait for all regions": _regions_not_awaited,

@@ -461,3 +461,9 @@ def test_what_pd_survives(health: tuple[bool, ...], level: Level, sentence: str)
     members = tuple(PdMemberFacts(f"pd{number}", is_well) for number, is_well in enumerate(health, 1))
     verdict = judge(cluster(pd_members=members))
     assert (verdict.level, verdict.pd_sentence) == (level, sentence)
+
+
+def test_a_member_of_pd_that_has_no_vote_yet_does_not_count() -> None:
+    members = (PdMemberFacts("pd1"), PdMemberFacts("pd2"), PdMemberFacts("pd3", is_learner=True))
+    sentence = judge(cluster(pd_members=members)).pd_sentence
+    assert sentence == "PD survives no failure: it needs 2 of 2 voting members, until pd3 can vote."

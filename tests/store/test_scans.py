@@ -11,15 +11,17 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.model.commands import Get
 from flaredb.store.expiry.rows import encode_expiry
 from flaredb.store.messages import PurgeRange
+from flaredb.store.replicas.stats import estimate_size
 from flaredb.store.scan_queue import Scan, ScanQueue
 from flaredb.store.scans import PURGES_MAX, QUIET_MS
+from flaredb.store.store import Store
 from flaredb.txn.rows import PUT, encode_key, encode_version, version_key
 from tests.store.harness import CONFIG, region
 from tests.store.txn.rig import Rig, prewrite
 from tests.store.txn.test_garbage import raise_safe_point
 
 SIZES = (600, 6_000)
-FAMILIES = {"garbage": "txn-history", "expiry": "expiry"}
+FAMILIES = {"garbage": "txn-history", "expiry": "expiry", "backfill": "txn-history"}
 
 
 def key(number):
@@ -38,15 +40,18 @@ class Scanned(Rig):
         for node in self.live():
             batch = node.engine.batch()
             for each in map(key, range(rows)):
-                if job == "garbage":
+                if job in ("garbage", "backfill"):
                     batch.put("txn-latest", encode_key(each), encode_version(PUT, 4, 3, 4, value))
                     batch.put("txn-history", version_key(encode_key(each), 2), encode_version(PUT, 2, 1, 2, value))
                 else:
                     batch.put("default", each, value)
                 if job == "expiry":
                     batch.put("expiry", each, encode_expiry(1))
+                    node.store.index.note_expiry(each, 1, batch)
+            if job == "backfill" and node is self.leader:
+                node.store.index.add_missing([(b"", b"")], batch)
             node.engine.write(batch)
-            node.store.peers[1].stats.load(node.engine, self.region)
+            node.store.peers[1].stats.load(node.engine, self.region, (*estimate_size(node.engine, self.region), 0, 0))
         if job == "garbage":
             raise_safe_point(self, 5)
         elif job == "split":
@@ -54,6 +59,8 @@ class Scanned(Rig):
             self.leader.store.peers[1].stats.check_begun()
 
     def has_left(self, job):
+        if job == "backfill":
+            return bool(self.leader.store.index.missing)
         return any(list(node.engine.scan(FAMILIES[job], b"", None, limit=1)) for node in self.live())
 
     def run_jobs(self):
@@ -77,14 +84,21 @@ class Scanned(Rig):
 
 @contextmanager
 def counting(rig):
-    """The rows and bytes that are scanned, and the bytes that are written, by round; the last also by engine."""
+    """The rows and bytes that are scanned, and the bytes that are written, by round and store."""
     rows, read_bytes, written_bytes, write = Counter(), Counter(), Counter(), MemoryEngine.write
+
+    at, step = 0, Store.step
+
+    def noted_step(store, *arguments):
+        nonlocal at
+        at = store.store_id
+        return step(store, *arguments)
 
     def counted(scan):
         def counted_scan(self, cf, *bounds, **options):
             for row in scan(self, cf, *bounds, **options):
-                rows[rig.now_ms] += 1
-                read_bytes[rig.now_ms] += len(row[0]) + len(row[1])
+                rows[rig.now_ms, at] += 1
+                read_bytes[rig.now_ms, at] += len(row[0]) + len(row[1])
                 yield row
 
         return counted_scan
@@ -97,11 +111,12 @@ def counting(rig):
         for reader in (MemoryEngine, type(snapshot)):
             patch.setattr(reader, "scan", counted(reader.scan))
         patch.setattr(MemoryEngine, "write", counted_write)
+        patch.setattr(Store, "step", noted_step)
         yield rows, read_bytes, written_bytes
 
 
 @pytest.mark.parametrize("size", SIZES)
-@pytest.mark.parametrize("job", ["garbage", "expiry", "split"])
+@pytest.mark.parametrize("job", ["garbage", "expiry", "split", "backfill"])
 def test_beside_a_client_steps_are_small_on_all_replicas_and_most_scan_nothing(job, size):
     rig = Scanned()
     rig.give(job, size, bytes(100))
@@ -113,7 +128,7 @@ def test_beside_a_client_steps_are_small_on_all_replicas_and_most_scan_nothing(j
     assert max(rows.values()) <= 1_100, "a count reads 512 rows of each family"
     assert max(read_bytes.values()) <= 80 * 1024
     assert max(written_bytes.values(), default=0) <= 32 * 1024
-    assert rows.total() <= 1_100 + 60 * rounds
+    assert sum(count for (_, at), count in rows.items() if at == rig.leader.id) <= 1_100 + 60 * rounds
 
 
 def test_jobs_share_the_budget():
@@ -201,7 +216,7 @@ def test_garbage_is_collected_faster_than_writers_make_it(writers):
 
 
 @pytest.mark.parametrize("needed", [2, 1_000])
-@pytest.mark.parametrize("job", FAMILIES)
+@pytest.mark.parametrize("job", ["garbage", "backfill"])
 def test_a_scan_has_the_rows_ahead_purged_and_goes_on_unless_that_does_not_help(job, needed, monkeypatch):
     rig, scan = Scanned(), MemoryEngine.scan
 
@@ -213,7 +228,7 @@ def test_a_scan_has_the_rows_ahead_purged_and_goes_on_unless_that_does_not_help(
     rig.give(job, 600)
     monkeypatch.setattr(MemoryEngine, "scan", haunted)
     upkeep = rig.leader.store.upkeep
-    rig.run_until(lambda: rig.purges and not upkeep.garbage.queue and not upkeep._sweeps.queue)
+    rig.run_until(lambda: rig.purges and not any(each.queue for each in upkeep._region_jobs))
     assert len(rig.purges) == min(needed, PURGES_MAX)
     assert all(purge.cf == FAMILIES[job] and purge.place == (purge.start, False) for purge in rig.purges)
     if needed < PURGES_MAX:

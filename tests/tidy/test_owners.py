@@ -22,6 +22,7 @@ WRITERS = {
     "hibernation/schedule.py": "is_report_queued",
     "hibernation/sleep.py": "accepted_by ticks wants_hibernate",
     "ranges/merging.py": "merges",
+    "ranges/piece_sizes.py": "counted_pieces",
     "ranges/split.py": "split",
     "reads/executor.py": "bytes_read keys_read",
     "reads/lease_trust.py": "lease_suspensions",
@@ -29,6 +30,8 @@ WRITERS = {
     "ready.py": "blocked_until synced_applied_index unsynced",
     "replicas/lifecycle.py": "is_destroyed",
     "replicas/removal.py": "asked_pd_ms by_member_tick by_pd_tick merged_into",
+    "replication/backlog.py": "backlog_mark fillings",
+    "replication/compact_log.py": "snapshot_backlog",
     "replication/incoming.py": "heard_conf_ver",
     "replication/leadership.py": "eager leader_id transfer_was_running",
     "replication/steady.py": "small_writes_until",
@@ -40,7 +43,7 @@ WRITERS = {
     "watches/gap_times.py": "undated",
     "watches/record.py": "history",
     "watches/watching.py": "record_proposal",
-    "writes/rows.py": "unsampled unsampled_bytes",
+    "writes/rows.py": "unsampled",
     "writes/write.py": "expiring_proposal",
 }
 """module -> the fields that it writes although another module declares them."""

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from flaredb.txn.answers import CommitAnswer, GetAnswer, PairsAnswer, PessimisticLockAnswer, PrewriteAnswer
+from flaredb.txn.change_index import rows_of_writes
 from flaredb.txn.commands import (
     MAX_TS,
     Commit,
@@ -28,9 +29,9 @@ from flaredb.txn.commands import (
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.reads import read, refuse_old
-from flaredb.txn.span_changes import after_operations
+from flaredb.txn.span_changes import after_operations, fragmenting
 from flaredb.txn.span_view import for_readers, with_spans
-from flaredb.txn.view import MemoryRows
+from flaredb.txn.view import INDEX_CF, MemoryRows
 
 TTL = 3000
 LATER = (TTL + 1) << 18
@@ -65,14 +66,21 @@ class Rows(MemoryRows):
         super().__init__()
         self.max_ts = 0
         self.safe_point = 0
-        self.spans = None
+        self.spans = self.feeds = None
+        self.has_fragments = True
 
     def run(self, command: WriteCommand) -> Any:
         """Decide and apply; returns the answer."""
         self.max_ts = max(self.max_ts, ts_read(command))
         decision = decide(command, with_spans(self, self.spans), self.max_ts, self.safe_point)
         self.apply(decision.operations)
-        self.spans = after_operations(self.spans, decision.operations)
+        first = fragmenting(self.spans) if self.has_fragments and decision.operations else []
+        for key, value in rows_of_writes(decision.operations, 0):
+            self.set(INDEX_CF, key, value)
+        before, self.spans = self.spans, after_operations(self.spans, first + decision.operations)
+        if self.feeds is not None:
+            self.feeds.note_spans(before, self.spans)
+            self.feeds.note(decision.operations)
         return decision.answer
 
     def read(self, command: ReadCommand) -> Any:

@@ -29,6 +29,7 @@ from flaredb.txn.commands import (
 from flaredb.txn.commits import ReadCommits, behind
 from flaredb.txn.doubts import doubted_locks
 from flaredb.txn.feed import Feed
+from flaredb.txn.range_garbage import ROWS_MAX
 from flaredb.txn.rows import encode_key
 from flaredb.txn.span_changes import without_deletes
 from flaredb.txn.span_view import with_spans
@@ -84,8 +85,9 @@ def test_nothing_reads_or_writes_the_deleted_keys():
     assert rows.scan_pairs(b"k", b"l", 10, 20) == [(key_of(2_500), b"new")]
     assert rows.scan_pairs(b"k", b"l", 10, 20, reverse=True) == [(key_of(2_500), b"new")]
     assert rows.read(KvScan(b"k", b"l", 1, 20, key_only=True, tally=COUNT)).tally.keys == 1
-    assert rows.walk(CollectGarbage(20)) <= 5
     assert rows.read_rows < 50
+    assert rows.walk(CollectGarbage(20)) <= 5
+    assert rows.read_rows < 6 * ROWS_MAX  # one step's worth around the written key
     assert (stored(rows), rows.spans) == ({"txn-latest": 2}, None)
 
 
@@ -213,7 +215,7 @@ def test_trimming_a_log_piles_up_no_tombstones():
     for number in range(1, 100):
         delete_range(rows, 10 * number, 10 * number + 1, b"k", key_of(number))
     assert len(rows.spans.tombstones.covering(interval_of(key_of(0), b"")[0])) == 1
-    assert len(rows.spans.fences.spans) == 1
+    assert len(list(rows.spans.fences)) == 1
 
 
 def test_rows_of_a_restore_are_not_hidden():
@@ -254,10 +256,12 @@ class Model:
 
 def events_of(rows, after_ts, ts):
     view, feed, found = with_spans(rows, rows.spans), Feed(b"", b"", behind(after_ts)), []
-    list(feed.scan(view))
     after = feed.since
     while after != behind(ts):
-        answer = feed.read(ReadCommits(ts, after=after), view, 0)
+        command = ReadCommits(ts, after=after)
+        if feed.needs_filling(command):
+            list(feed.fill(command, view, lambda *_: ()))
+        answer = feed.read(command, view, 0)
         found += [(position[0], position[2], value) for position, value, _, expired, _ in answer.changes if not expired]
         after = answer.reached
     return found
@@ -283,6 +287,7 @@ def test_random_histories_look_like_deletes_of_each_key(seed, monkeypatch):
         assert getattr(answer, "value", answer) == model.value(key, ts)
 
     for step in range(1, 120):
+        rows.has_fragments = step > seed % 3 * 50  # before that it has the list of 0.4
         start_ts, commit_ts = (step << 18) + 1, (step << 18) + 5
         ranges = [some_range() for _ in range(rng.choice([0, 0, 1, 2]))]
         mutations = {}
@@ -321,8 +326,8 @@ def test_scans_do_not_look_up_the_tombstones_for_each_row(ts, found, monkeypatch
     delete_range(rows, 10, 11)
     rows.write(20, 21, {key_of(number): b"new" for number in range(0, 1000, 10)})
     looked_up = []
-    covering = spans_module.SpanIndex.covering
-    monkeypatch.setattr(spans_module.SpanIndex, "covering", lambda *given: looked_up.append(1) or covering(*given))
+    ranked = spans_module.SpanIndex._ranked
+    monkeypatch.setattr(spans_module.SpanIndex, "_ranked", lambda *given: looked_up.append(1) or ranked(*given))
     assert len(rows.scan_pairs(b"k", b"l", 2000, ts)) == found
     assert len(looked_up) <= 3 * 100  # an older snapshot reads the history of the refilled keys
 

@@ -21,6 +21,7 @@ from flaredb.engine import rocks_mark
 from flaredb.model import commands as c
 from flaredb.model import keys
 from flaredb.model.cluster import NodeState, StoreMeta, StoreProcess, StoreState
+from flaredb.model.commands import PUT, TXN_LATEST
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
@@ -29,8 +30,10 @@ from flaredb.pd.cluster import state as pd_keys
 from flaredb.pd_member import members as member_keys
 from flaredb.raft import Entry, EntryType, HardState, Message, MessageType
 from flaredb.raft.types import ConfState, Snapshot, SnapshotMetadata
-from flaredb.server.peers import snapshot_files
+from flaredb.store.index import change_index
+from flaredb.store.txn import spans as stored_spans
 from flaredb.txn import effects, rows, span_changes
+from flaredb.txn.change_index import rows_of_writes
 from flaredb.txn.commands import Op, RangeMode
 from flaredb.txn.spans import TOMBSTONE, Span
 from flaredb.wire import (
@@ -41,6 +44,7 @@ from flaredb.wire import (
     pd_states,
     peer_stream,
     records,
+    snapshot_file,
     snapshot_stream,
     snapshots,
     states,
@@ -129,14 +133,31 @@ def peer_stream_frames() -> dict[str, Sample]:
         "identity": (peer_stream.Identity(ClusterId(9), StoreId(1), 22).encode(), None),
         "snapshot chunk": (snapshot_stream.encode_chunk_head(b"chunk", 6), None),
         "snapshot end": (snapshot_stream.encode_end(full(TOTALS)), None),
+        "numbers": (numbers(peer_stream.FrameKind).partition(b" FrameKind.SNAPSHOT_TRANSFER_HEAD")[0], None),
+    }
+
+
+def snapshot_transfer() -> dict[str, Sample]:
+    """What is sent only to a store whose welcome asks for it. Deflated bytes vary with the library, so are given."""
+    deflated = b"\x00\x00\x00\x28KL$\x0e\x00\x00"
+    assert snapshot_stream.unpack_chunk(deflated) == b"a" * 40
+    message = Message(
+        MessageType.MsgSnapshot, 12, 11, 4, snapshot=Snapshot(b"r", SnapshotMetadata(ConfState([11]), 8, 4))
+    )
+    envelope = RaftEnvelope(RegionId(7), PeerId(11), StoreId(1), PeerId(12), StoreId(2), 3, 4, message)
+    return {
+        "head": (snapshot_stream.SnapshotHead(envelope, 400, bytes(range(16))).encode(), None),
+        "stored chunk": (snapshot_stream.pack_chunk(b"chunk"), snapshot_stream.unpack_chunk),
+        "deflated chunk": (deflated, snapshot_stream.unpack_chunk),
         "numbers": (numbers(peer_stream.FrameKind), None),
     }
 
 
-def snapshot_file() -> dict[str, Sample]:
+def snapshot_files() -> dict[str, Sample]:
     return {
-        "file": (snapshot_files.MAGIC + snapshot_files._RECORD.pack(1, 2) + TOTALS.encode(), None),
+        "file": (snapshot_file.MAGIC + snapshot_file._RECORD.pack(1, 2) + TOTALS.encode(), None),
         "spans": (snapshots.encode_chunk(snapshots.SPANS_ROWS, [(b"k", b"v")]), snapshots.decode_chunk),
+        "fragments": (snapshots.encode_chunk(snapshots.FRAGMENT_ROWS, [(b"k", b"v")]), snapshots.decode_chunk),
         "rows": (snapshots.encode_chunk(1, [(b"k", b"v")]), snapshots.decode_chunk),
     }
 
@@ -161,6 +182,7 @@ def log_entries() -> dict[str, Sample]:
         "timed write": (entries.encode_write(5, timed, 1_700_000_000_000), entries.decode_entry),
         "modify": (entries.encode_write(5, [(c.MODIFY, 0, b"k", 0, b"1", 9)], 7), entries.decode_entry),
         "spans": (entries.encode_write(5, [*map(span_changes.as_operation, SPAN_CHANGES)]), entries.decode_entry),
+        "fragment": (entries.encode_write(5, [span_changes.FRAGMENT]), entries.decode_entry),
         "compact": (entries.encode_compact_log(9), entries.decode_entry),
         "watched merge": (
             entries.encode_merge(entries.MergeEntry(entries.MergeStep.CLOSE, REGION.epoch, RegionId(8), 0, b"", True)),
@@ -193,22 +215,32 @@ def data_directory() -> dict[str, Sample]:
         "apply state": keys.apply_state_key(region_id),
         "log entry": keys.log_key(region_id, 9),
         "gaps": keys.gaps_key(region_id),
+        "unindexed ranges": keys.UNINDEXED_KEY,
+        "indexed change": next(rows_of_writes([(PUT, TXN_LATEST, b"k", rows.encode_version(1, 9 << 28, 8, 9))], 0))[0],
+        "indexed raw expiry": change_index._expiry_row_key(9, b"k"),
         "spans": keys.spans_key(region_id),
+        "one span": stored_spans._row_key(region_id, SPAN),
     }
     return {
         "store": (states.encode_store_ident(ClusterId(9), store_id), states.decode_store_ident),
         "generation": (dump_record(21), partial(load_record, kind=int)),
         "address": (dump_record("host:20170"), partial(load_record, kind=str)),
         "hard state": (states.encode_hard_state(full(HardState(4, 11, 8))), states.decode_hard_state),
-        "apply state": (dump_record(full(states.ApplyState(8, 6, 3))), partial(load_record, kind=states.ApplyState)),
+        "apply state": (
+            dump_record(full(states.ApplyState(8, 6, 3, True, (900, 7, 2.5, -4)))),
+            partial(load_record, kind=states.ApplyState),
+        ),
         "region": (states.encode_region(REGION), states.decode_region),
         "tombstone": (states.encode_tombstone(PeerId(11), REGION, 8, 4), states.decode_tombstone),
         "spans": (dump_record([SPAN]), partial(load_record, kind=list[Span])),
+        "fragmented spans": (stored_spans.FRAGMENTED, None),
+        "one span": (dump_record(SPAN), partial(load_record, kind=Span)),
         "gaps": (dump_record([history.Gap(b"a", b"m", 9)]), partial(load_record, kind=list[history.Gap])),
         "history": (
             dump_record(full(history.HistoryState((5, 9, 0), None, [(b"", (5, 8, 0))], [(b"", (5, 7, 0))]))),
             partial(load_record, kind=history.HistoryState),
         ),
+        "unindexed ranges": (dump_record([(b"a", b"")]), partial(load_record, kind=list[tuple[bytes, bytes]])),
         "install": (states.encode_install("7-8"), states.decode_install),
         "log entry": (states.encode_log_entry(Entry(EntryType.EntryConfChangeV2, 4, 9, b"data")), None),
         **{f"key of {name}": (key, None) for name, key in store_keys.items()},
@@ -293,9 +325,15 @@ def forms() -> list[Form]:
         ),
         Form(
             "snapshot file",
-            snapshot_files.MAGIC[-1],
-            "raise the last byte of MAGIC in src/flaredb/server/peers/snapshot_files.py",
-            snapshot_file(),
+            snapshot_file.MAGIC[-1],
+            "raise the last byte of MAGIC in src/flaredb/wire/snapshot_file.py",
+            snapshot_files(),
+        ),
+        Form(
+            "snapshot transfer",
+            snapshot_stream.SNAPSHOT_WELCOME[0],
+            "raise SNAPSHOT_WELCOME in src/flaredb/wire/snapshot_stream.py and go on sending the old one",
+            snapshot_transfer(),
         ),
         Form(
             "log entries",

@@ -68,6 +68,7 @@ OWN = {
     "kvrpcpb.PessimisticLockResponse 1001 expires_ms repeated:uint64",
     "kvrpcpb.ScanRequest 1001 tally uint32",
     "kvrpcpb.ScanRequest 1002 left_out repeated:bytes",
+    "kvrpcpb.ScanRequest 1003 may_stop bool",
     "kvrpcpb.ScanResponse 1001 is_tally bool",
     "kvrpcpb.ScanResponse 1002 keys uint64",
     "kvrpcpb.ScanResponse 1003 size uint64",

@@ -14,12 +14,13 @@ from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.segments import Change, Segment, list_segments, new_log_id, size_of, write_piece, write_segment
 from flaredb.backup.storage import Storage, StorageError
 from flaredb.backup.windows import KnownBases, unbroken, windows_of
-from flaredb.client.core.errors import WatchLostError
+from flaredb.client.core.errors import WatchLostError, shown
 from flaredb.client.core.steps import AnyOf, Group, Plan, Wait
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.watch_barrier import WatchBarrier
-from flaredb.client.core.txn.watching import CommitWatching, new_watch
+from flaredb.client.core.txn.watching import CommitWatching
 from flaredb.model.errors import FlareDBError
+from flaredb.txn.commits import DeletedRange, behind
 from flaredb.txn.times import physical_ms
 from flaredb.wire.pd_states import LogRecord, LogReport
 
@@ -28,6 +29,9 @@ T = TypeVar("T")
 IDLE_REGIONS = 150
 IDLE_SEGMENTS_MAX = 10
 """An idle cluster with n times IDLE_REGIONS is asked n times less often, up to this. A commit ends the wait."""
+
+STALLED_MS = 10_000
+"""If the log stands still this far behind, PD is told why."""
 
 JOINED_UPKEEPS = 12
 """An empty segment is extended for so many periods of upkeep. Only whole segments are pruned."""
@@ -68,8 +72,10 @@ class _Log:
 class Follower:
     """Keeps a log going, or begins a new one."""
 
-    def __init__(self, core: TxnCore, storage: Storage, host: Host, pace: Pace) -> None:
+    def __init__(self, core: TxnCore, storage: Storage, host: Host, pace: Pace, with_ranges: bool) -> None:
+        """``with_ranges``: a range delete is stored as one record, which 0.4 cannot read, instead of key by key."""
         self._core, self._storage, self._host, self._pace = core, storage, host, pace
+        self._with_ranges = with_ranges
         self._bases = KnownBases(storage)
         self._barrier = WatchBarrier(core)
         """At the end of what is stored, from where the next follower goes on."""
@@ -106,7 +112,7 @@ class Follower:
             yield from self._barrier.hold(record.written_ts, is_old=True)
         else:
             self._barrier.release()
-        # A watch scans all data when it begins, so it does not while the place fails.
+        # A new log holds garbage collection back, so none begins while the place fails.
         yield from self._host.call(partial(_try_writing, self._storage, now_ts))
         log = (yield from self._host.call(partial(self._find_end, record))) if goes_on else None
         if log is not None and log.until > record.claimed_ts:  # another follower may have gone on meanwhile
@@ -116,9 +122,10 @@ class Follower:
             if log.until > later.claimed_ts:  # a copy of this cluster has written it
                 log = None
         self._log = log
-        watching, begin = new_watch(self._core, None, None, None, log.until if log else None, False, None)
+        after = (0, behind(log.until)) if log else None
+        watching = CommitWatching(self._core, b"", b"", after, False, self._with_ranges)
         try:
-            yield from begin
+            yield from watching.begin(self._core.now_ms() + self._core.options.timeout_ms)
             if log is None:
                 ts = watching.whole_ts
                 earlier_ts = yield from self._host.call(self._last_restorable)
@@ -151,6 +158,7 @@ class Follower:
         """Write segment after segment. Returns when PD knows another log. Errors: LogEnded, and those of the watch."""
         core, pace = self._core, self._pace
         pending = _Pending()
+        pending.take(watching)
         current_ms = began_ms = core.now_ms()
         """When the log last reached the present, and when ``goal_ts`` was the present."""
         goal_ts = yield from self._timestamp()
@@ -168,6 +176,8 @@ class Follower:
             elif pending.size_bytes >= pace.file_bytes:
                 write = partial(write_piece, self._storage, log.id, log.until, pending.changes)
                 pending.add_piece((yield from self._insist(partial(self._host.call, write), give_up_ms)))
+            elif core.now_ms() - began_ms >= STALLED_MS:
+                yield from self._explain_stall(watching)
             if log.until >= goal_ts:
                 current_ms = began_ms
                 yield from self._rest(watching, pending, began_ms)
@@ -186,7 +196,7 @@ class Follower:
 
     def _write(self, log: _Log, pending: _Pending, until: int, give_up_ms: int) -> Plan[bool]:
         """Store the changes up to ``until``, and tell PD. Result: False if that knows another log."""
-        count, pieces, changes = pending.cut(until)
+        count, pieces, changes, ranges = pending.cut(until)
         empty = pending.empty
         longest_ms = JOINED_UPKEEPS * self._pace.upkeep_ms
         if count or (empty and physical_ms(until) - physical_ms(empty[-1].since) > longest_ms):
@@ -198,7 +208,7 @@ class Follower:
             empty.append(segment)
 
         def store() -> bool:
-            write_segment(self._storage, segment, changes, offset, pieces)
+            write_segment(self._storage, segment, changes, offset, pieces, ranges)
             log.until = until
             for each in replaced:
                 self._storage.delete(each.name)
@@ -232,9 +242,16 @@ class Follower:
             yield from self._complain(self._error)
             yield Wait(self._pace.retry_ms)
 
-    def _complain(self, error: str) -> Plan[None]:
+    def _explain_stall(self, watching: CommitWatching) -> Plan[None]:
+        if watching.failure:
+            yield from self._complain(watching.failure)
+        elif lock := watching.blocking_lock():
+            error = f"transaction {lock.start_ts} holds a lock on key {shown(lock.key)}"
+            yield from self._complain(error, lock.start_ts)
+
+    def _complain(self, error: str, lock_ts: int = 0) -> Plan[None]:
         try:
-            yield from self._host.report(LogReport(error=error))
+            yield from self._host.report(LogReport(error=error, lock_ts=lock_ts))
         except StorageError:
             return
 
@@ -260,6 +277,8 @@ class _Pending:
         self.size_bytes = 0
         self.empty: list[Segment] = []
         """The last segments, if they have no changes. The next empty one takes their place."""
+        self._ranges: list[DeletedRange] = []
+        """Their timestamps are whole, so they go into the next segment, and never into a piece."""
         self._pieces: list[str] = []
         self._in_pieces = 0
 
@@ -268,8 +287,10 @@ class _Pending:
         new = [
             (*position, value, expires_ms) for position, value, _, _, expires_ms in watching.pop_all() if position[1]
         ]
+        ranges = watching.pop_ranges()
         self.changes += new
-        self.size_bytes += size_of(new)
+        self._ranges += ranges
+        self.size_bytes += size_of(new, ranges)
 
     def add_piece(self, piece: str) -> None:
         """Note that all changes were written as a piece. Pre: they have the timestamp just behind the log's end."""
@@ -277,11 +298,14 @@ class _Pending:
         self._in_pieces += len(self.changes)
         self.changes, self.size_bytes = [], 0
 
-    def cut(self, until: int) -> tuple[int, list[str], list[Change]]:
-        """Remove what was committed by ``until``. Returns the number of changes, the pieces, and the other changes."""
+    def cut(self, until: int) -> tuple[int, list[str], list[Change], list[DeletedRange]]:
+        """Remove what was committed by ``until``, the watch's ``whole_ts``.
+
+        Returns the number of changes, the pieces, the other changes of keys, and the ranges.
+        """
         changes = [each for each in self.changes if each[0] <= until]
-        found = self._in_pieces + len(changes), self._pieces, changes
-        self.changes, self._pieces, self._in_pieces = self.changes[len(changes) :], [], 0
+        found = self._in_pieces + len(changes) + len(self._ranges), self._pieces, changes, self._ranges
+        self.changes, self._ranges, self._pieces, self._in_pieces = self.changes[len(changes) :], [], [], 0
         self.size_bytes = size_of(self.changes)
         return found
 

@@ -10,7 +10,7 @@ from flaredb.backup.markers import PRUNING, running_backups, unique_name
 from flaredb.backup.segments import (
     CHANGE_BYTES,
     LOGS,
-    Change,
+    Batch,
     Content,
     Segment,
     pieces_among,
@@ -98,7 +98,7 @@ class LogUpkeep:
                 content = read_content(self._storage, segment) if segment.changes * CHANGE_BYTES < limit else None
             except FileMissing:
                 content = None  # pruned, or joined by another follower; the next listing shows a hole
-            size_bytes = limit + 1 if content is None or content.pieces else size_of(content.changes)
+            size_bytes = limit + 1 if content is None or content.pieces else size_of(content.changes, content.ranges)
             if small_bytes + size_bytes > limit:
                 self._write_joined(small)
                 small, small_bytes = [], 0
@@ -111,12 +111,15 @@ class LogUpkeep:
         if len(contents) < 2:
             return
         first = contents[0].segment
-        changes: list[Change] = []
+        changes, ranges = Batch([], [])
         until = first.since
         for content in contents:
-            changes += [each for each in content.changes if each[0] > until]
+            new = Batch(content.changes, content.ranges).between(until, content.segment.until)
+            changes += new.changes
+            ranges += new.ranges
             until = content.segment.until
-        write_segment(self._storage, Segment(first.log, first.since, until, len(changes)), changes, contents[-1].offset)
+        joined = Segment(first.log, first.since, until, len(changes) + len(ranges))
+        write_segment(self._storage, joined, changes, contents[-1].offset, ranges=ranges)
 
     def _prune(self, names: list[str], windows: list[Window], oldest_ts: int) -> None:
         """Delete what no moment from ``oldest_ts`` on needs, oldest first, unless a restore or a backup runs."""

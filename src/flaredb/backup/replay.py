@@ -1,4 +1,5 @@
-"""The rows of a moment in a window: those of a base, with the log's last change of each key in their place.
+"""The rows of a moment in a window: those of a base, with the log's last change of each key in their place, and
+without those that a later range delete covers.
 
 The log is read and sorted before anything is written. So damage is found first, later pruning does no harm, and each
 key is written once, however often it has changed.
@@ -7,7 +8,7 @@ key is written once, however often it has changed.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from heapq import merge
 from itertools import groupby
 from operator import itemgetter
@@ -22,7 +23,17 @@ from flaredb.backup.windows import Base, Window, read_changes
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST
 from flaredb.model.timestamps import Offset
 from flaredb.txn import rows as txn_rows
-from flaredb.txn.rows import encode_key, encode_version, expiry_key, expiry_of, has_value, split_key, value_key
+from flaredb.txn.commits import DeletedRange
+from flaredb.txn.rows import (
+    decode_version,
+    encode_key,
+    encode_version,
+    expiry_key,
+    expiry_of,
+    has_value,
+    split_key,
+    value_key,
+)
 
 
 class Replay(NamedTuple):
@@ -36,8 +47,9 @@ class Replay(NamedTuple):
 
     def read(self, storage: Storage, start: bytes, end: bytes, into: LastChanges) -> None:
         """Collect the changes of the users' keys [start, end). Errors: BackupDamaged, StorageError."""
-        for changes in read_changes(storage, self.window, self.base.since, self.ts):
+        for changes, ranges in read_changes(storage, self.window, self.base.since, self.ts):
             into.add((each for each in changes if holds(start, end, each[2])) if start or end else changes)
+            into.add_ranges(each for each in ranges if (not end or each[2] < end) and (not each[3] or start < each[3]))
 
 
 @dataclass(slots=True)
@@ -45,8 +57,8 @@ class Replayed(Selection):
     """A selection whose transactional keys are those that had a value at ``ts``. Raw ones are the base's."""
 
     ts: int = 0
-    changes: Iterable[Change] = ()
-    """The last one of each key between the base and ``ts``, in key order."""
+    changes: LastChanges = field(default_factory=LastChanges)
+    """Those between the base and ``ts``."""
 
     def txn_keys(self, outcomes: Outcomes, as_of: int = 0, now_ts: int = 0) -> Iterator[Write]:
         """See Selection. Pre: ``as_of`` is ``ts`` or 0."""
@@ -54,11 +66,24 @@ class Replayed(Selection):
         base = Selection.txn_keys(replace(self), outcomes, self.ts, now_ts)  # with a count of its own
         of_base = ((split_key(*rows[-1][:2]), rows) for rows in base if rows)
         of_log = (_rows_of(change, now_ts) for change in self.changes)
-        for _, alike in groupby(merge(of_log, of_base, key=itemgetter(0)), key=itemgetter(0)):
+        ranges = _encoded(self.changes.ranges())
+        deleted_ts, start, end = next(ranges)
+        for encoded, alike in groupby(merge(of_log, of_base, key=itemgetter(0)), key=itemgetter(0)):
             rows = next(alike)[1]
             if rows and rows[-1][0] == TXN_LATEST and has_value(latest := rows[-1][2], self.ts):
+                while end and end <= encoded:
+                    deleted_ts, start, end = next(ranges)
+                if deleted_ts and start <= encoded and decode_version(latest).commit_ts < deleted_ts:
+                    continue
                 self.expired += expiry_of(latest) > 0 and not has_value(latest, now_ts)
                 yield rows
+
+
+def _encoded(ranges: Iterable[DeletedRange]) -> Iterator[tuple[int, bytes, bytes]]:
+    """The commit_ts and the encoded bounds of each, and last a range without bounds that deletes nothing."""
+    for commit_ts, _, start, end in ranges:
+        yield commit_ts, encode_key(start), end and encode_key(end)
+    yield 0, b"", b""
 
 
 def _rows_of(change: Change, now_ts: int) -> tuple[bytes, Write]:

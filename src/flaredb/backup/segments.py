@@ -19,9 +19,12 @@ import msgspec
 from flaredb.backup.manifest import BackupDamaged, pack_chunk
 from flaredb.backup.storage import Storage
 from flaredb.model.timestamps import NO_OFFSET, Offset
+from flaredb.txn.commits import DeletedRange
 
 LOGS = "log/"
-LOG_FORMAT = 1
+LOG_FORMAT = 2
+KEYS_FORMAT = 1
+"""That of a file without range deletes, which 0.4 reads too."""
 
 Change = tuple[int, int, bytes, bytes | None, int]
 """(commit_ts, start_ts, key, value or None for a delete, the timestamps' millisecond at which it expires or 0)."""
@@ -43,6 +46,7 @@ class Segment(NamedTuple):
     since: int
     until: int
     changes: int
+    """A range delete counts as one."""
 
     @property
     def name(self) -> str:
@@ -50,7 +54,7 @@ class Segment(NamedTuple):
         return f"{LOGS}{self.log}/{self.since:020d}-{self.until:020d}-{self.changes}"
 
 
-class Content(msgspec.Struct, frozen=True):
+class Content(msgspec.Struct, frozen=True, omit_defaults=True):
     """What is in the file of a segment."""
 
     segment: Segment
@@ -60,6 +64,21 @@ class Content(msgspec.Struct, frozen=True):
     pieces: list[str]
     changes: list[Change]
     """Those that follow the pieces' changes."""
+
+    ranges: list[DeletedRange] = []
+    """All range deletes of the segment."""
+
+
+class Batch(NamedTuple):
+    """What one file of a segment has. Each list is in commit order."""
+
+    changes: list[Change]
+    ranges: list[DeletedRange]
+
+    def between(self, since: int, until: int) -> Batch:
+        """What was committed in (since, until]."""
+        changes = [each for each in self.changes if since < each[0] <= until]
+        return Batch(changes, [each for each in self.ranges if since < each[0] <= until])
 
 
 def new_log_id(cluster_id: int, ts: int) -> str:
@@ -78,9 +97,9 @@ def pieces_among(names: Iterable[str]) -> list[tuple[str, str, int]]:
     return [(name, match[1], int(match[2])) for name in names if (match := _PIECE.fullmatch(name))]
 
 
-def size_of(changes: Iterable[Change]) -> int:
+def size_of(*changes: Iterable[Change | DeletedRange]) -> int:
     """About how many bytes they take in memory."""
-    return sum(CHANGE_BYTES + len(key) + len(value or b"") for _, _, key, value, _ in changes)
+    return sum(CHANGE_BYTES + len(each[2]) + len(each[3] or b"") for some in changes for each in some)
 
 
 def list_segments(storage: Storage, log: str = "") -> list[Segment]:
@@ -90,7 +109,7 @@ def list_segments(storage: Storage, log: str = "") -> list[Segment]:
 
 def write_piece(storage: Storage, log: str, since: int, changes: Sequence[Change]) -> str:
     """Write changes of the segment that will begin behind ``since``. Returns the piece. Errors: StorageError."""
-    data = _pack(changes)
+    data = _pack(changes, KEYS_FORMAT)
     piece = f"{since:020d}-{data[1 : 1 + _DIGEST_BYTES].hex()}"
     storage.put(piece_name(log, piece), data)
     return piece
@@ -107,9 +126,11 @@ def write_segment(
     changes: Sequence[Change],
     offset: Offset = NO_OFFSET,
     pieces: Sequence[str] = (),
+    ranges: Sequence[DeletedRange] = (),
 ) -> None:
     """From now on the segment exists. Pre: its pieces are written. Errors: StorageError."""
-    storage.put(segment.name, _pack(Content(segment, offset, [*pieces], [*changes])))
+    content = Content(segment, offset, [*pieces], [*changes], [*ranges])
+    storage.put(segment.name, _pack(content, LOG_FORMAT if ranges else KEYS_FORMAT))
 
 
 def read_content(storage: Storage, segment: Segment) -> Content:
@@ -120,7 +141,7 @@ def read_content(storage: Storage, segment: Segment) -> Content:
     return content
 
 
-def read_segment(storage: Storage, segment: Segment) -> Iterator[list[Change]]:
+def read_segment(storage: Storage, segment: Segment) -> Iterator[Batch]:
     """The changes of a segment in commit order, one file at a time. Errors: StorageError, BackupDamaged."""
     if not segment.changes:
         return
@@ -130,18 +151,18 @@ def read_segment(storage: Storage, segment: Segment) -> Iterator[list[Change]]:
         data = storage.get(name)
         if not piece.endswith(data[1 : 1 + _DIGEST_BYTES].hex()):
             raise BackupDamaged(f"{name} is damaged: its checksum does not match")
-        yield _unpack(name, data, list[Change])
-    yield content.changes
+        yield Batch(_unpack(name, data, list[Change]), [])
+    yield Batch(content.changes, content.ranges)
 
 
-def _pack(content: object) -> bytes:
+def _pack(content: object, file_format: int) -> bytes:
     data = msgspec.msgpack.encode(content)
-    return bytes([LOG_FORMAT]) + hashlib.sha256(data).digest() + pack_chunk(data)
+    return bytes([file_format]) + hashlib.sha256(data).digest() + pack_chunk(data)
 
 
 def _unpack(name: str, packed: bytes, kind: type[T]) -> T:
-    if packed[:1] != bytes([LOG_FORMAT]):
-        raise BackupDamaged(f"{name} is damaged, or a later version wrote it: its format is not {LOG_FORMAT}")
+    if not packed or packed[0] not in (KEYS_FORMAT, LOG_FORMAT):
+        raise BackupDamaged(f"{name} is damaged, or a later version wrote it: its format is not known")
     try:
         data = zlib.decompress(packed[1 + _DIGEST_BYTES :])
         if hashlib.sha256(data).digest() != packed[1 : 1 + _DIGEST_BYTES]:

@@ -8,7 +8,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from flaredb.backup.manifest import BackupDamaged, Manifest, backup_ids, read_manifest
-from flaredb.backup.segments import Change, Segment, list_segments, read_content, read_segment
+from flaredb.backup.segments import Batch, Segment, list_segments, read_content, read_segment
 from flaredb.backup.storage import FileMissing, Storage
 from flaredb.model.timestamps import Offset
 
@@ -136,22 +136,21 @@ def find_windows(storage: Storage) -> list[Window]:
     return windows_of(read_bases(storage, backup_ids(storage)), segments) if segments else []
 
 
-def read_changes(storage: Storage, window: Window, since: int, until: int) -> Iterator[list[Change]]:
-    """The changes of (since, until] in commit order, each once, in lists of some MiB at most.
+def read_changes(storage: Storage, window: Window, since: int, until: int) -> Iterator[Batch]:
+    """The changes of (since, until] in commit order, in batches of some MiB at most.
+
+    If a segment is replaced while its pieces are read, their timestamp begins again: the other segment may have a range
+    where this one has keys.
 
     Errors: StorageError; BackupDamaged if one of them cannot be read.
     """
     segments: Sequence[Segment] = window.segments
-    done: tuple[int, int, bytes] | tuple[int] = (since + 1,)
-    """All changes up to here were returned."""
     while since < until:
         try:
             for segment in segments:
                 if segment.since <= since < min(segment.until, until):
-                    for changes in read_segment(storage, segment):
-                        if wanted := [each for each in changes if each[0] <= until and each[:3] > done]:
-                            done = wanted[-1][:3]
-                            yield wanted
+                    for batch in read_segment(storage, segment):
+                        yield batch.between(since, until)
                     since = segment.until
             if since < until:
                 raise BackupDamaged(f"log/{window.log} lacks the changes after timestamp {since}")

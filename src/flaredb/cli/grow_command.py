@@ -97,7 +97,7 @@ def _report_until_healthy(url: str) -> None:
         facts, verdict = look(session)
         if facts is None:
             continue
-        if not verdict.level and len(facts.pd_members) >= len(NODES):
+        if not verdict.level and sum(not member.is_learner for member in facts.pd_members) >= len(NODES):
             echo(verdict.sentence)
             return
         if verdict.level and verdict.sentence != said:

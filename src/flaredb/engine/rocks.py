@@ -28,6 +28,7 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from types import TracebackType
 from typing import Any, NoReturn, Self
 from weakref import WeakSet
@@ -81,6 +82,7 @@ from flaredb.model.commands import DATA_CFS
 from flaredb.model.space import DiskSpace
 
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
+_EDGE_DELETED_MAX = 16_384
 _COUNTED_ROWS_MAX = 1_000
 _COUNTED_BYTES_MAX = 4 * 1024 * 1024
 _COUNTED_ROWS_MIN = 16
@@ -540,8 +542,12 @@ class RocksEngine(Reader):
         ]
 
     def _memtable_spans(self, cf: str, row_size_bytes: int) -> list[Span]:
-        first = next(self.scan(cf, b"", None, limit=1, keys_only=True), None)
-        last = next(self.scan(cf, b"", None, limit=1, keys_only=True, reverse=True), None)
+        deleted_max = _EDGE_DELETED_MAX if cf in DATA_CFS else None
+        edge = partial(self.scan, cf, b"", None, limit=1, keys_only=True, deleted_max=deleted_max)
+        try:
+            first, last = next(edge(), None), next(edge(reverse=True), None)
+        except TooManyDeleted:
+            return []
         if first is None or last is None:
             return []
         family = self._sources[cf]

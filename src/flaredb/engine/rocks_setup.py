@@ -86,8 +86,9 @@ def _family_options(families: dict[str, Any], tuning: RocksOptions) -> dict[str,
     for cf, options in families.items():
         _set_common(options, tuning)
         options.set_block_based_table_factory(_table_options(tuning, cache, bloom=cf not in _NO_BLOOM_CFS))
-        if cf in DATA_CFS:
+        if cf != CF_RAFT:
             options.add_compact_on_deletion_collector_factory(*_DENSE_DELETIONS)
+        if cf in DATA_CFS:
             options.set_memtable_prefix_bloom_ratio(tuning.memtable_filter_share)
             options.set_memtable_whole_key_filtering(True)
     return families

@@ -37,8 +37,6 @@ WAIT_S = 0.25
 LOOK_S = 0.002
 
 ROUNDS_PER_LIFE_MAX = 10
-HISTORY_BYTES_PER_MS = 1_000
-"""A round reads the whole history, so rounds are further apart the larger that is."""
 
 log = logging.getLogger(__name__)
 
@@ -114,8 +112,7 @@ class DirectoryUpkeep:
         await _wait_for(lambda: core.time.is_confirmed)
         life_ms = core.scheduling.view.config.gc_life_time_ms
         if not 0 <= core.time.time_ms - (core.bootstrapped_at_ms or 0) < life_ms:  # else no version is that old
-            history_bytes = sum(table.size_bytes for table in self._engine.tables("txn-history"))
-            await self._pd.gc_worker.collect(max(life_ms // ROUNDS_PER_LIFE_MAX, history_bytes // HISTORY_BYTES_PER_MS))
+            await self._pd.gc_worker.collect(life_ms // ROUNDS_PER_LIFE_MAX)
 
     def _save(self, progress: Progress) -> None:
         """The sync is for servers that are killed: a pass that finds no garbage writes nothing else."""

@@ -14,7 +14,7 @@ FULL_SHARE = 0.8
 """A store is saturated if it takes this share of the CPU time that it can get."""
 
 SATURATED_LOAD_MIN = 0.2
-"""A store with less load is not what fills its machine."""
+"""A store with less than this share of its core is not what fills its machine."""
 
 
 class Obstacle(IntEnum):
@@ -52,6 +52,8 @@ class RegionLoad:
     """Only a saturated store looks for them, and only in its busiest regions."""
 
     obstacle: Obstacle = Obstacle.NONE
+    keys_per_s: float = 0.0
+    """The keys that clients read and write, counted so that no split changes it; 0 if the store does not say."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +74,11 @@ class CpuLoad:
     """The busiest regions that the store leads, the busiest first."""
 
     @property
+    def core(self) -> float:
+        """What the loop may have of a core: less than all if a container's quota is smaller."""
+        return min(1.0, self.idle_cores + self.used_cores) or 1.0
+
+    @property
     def load_max(self) -> float:
         """The load that the loop could reach."""
         return min(1.0, self.load + self.idle_cores)
@@ -79,4 +86,4 @@ class CpuLoad:
     @property
     def is_saturated(self) -> bool:
         """True if the loop could hardly do more: its core is full, or all cores that it may use are."""
-        return self.load >= max(SATURATED_LOAD_MIN, FULL_SHARE * self.load_max)
+        return self.load >= max(SATURATED_LOAD_MIN * self.core, FULL_SHARE * self.load_max)

@@ -33,6 +33,10 @@ class Feature(IntEnum):
     """Transactions lock and delete whole ranges (ADR 68)."""
     POLICIES = auto()
     """Stores keep PD's policies, and enforce rights by prefix (ADR 73)."""
+    FRAGMENTS = auto()
+    """Range tombstones are stored as fragments that do not overlap (ADR 68). It is the first feature of 0.5."""
+    LOGGED_RANGES = auto()
+    """The continuous backup stores a range delete as one record (ADR 75)."""
 
 
 class StoreVersion(NamedTuple):
@@ -47,6 +51,7 @@ VERSIONS = {
     "0.2": StoreVersion("6.5.0", Feature.BASE),
     "0.3": StoreVersion("6.5.1", Feature.WATCHED_MERGES),
     "0.4": StoreVersion("6.5.2", Feature.POLICIES),
+    "0.5": StoreVersion("6.5.3", Feature.LOGGED_RANGES),
 }
 """By the first release that has them, oldest first. A release without a new feature needs no entry."""
 

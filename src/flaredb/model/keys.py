@@ -16,6 +16,7 @@ expire (store/expiry/rows.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` 
            0c                                   millisecond of a recent timestamp; absent if none was ahead of the clock
            0d                                   how far garbage collection has got; only in a database directory
            0e                                   policies, as PD last told them (wire/policies.py)
+           0f                                   index of changes and expiries (store/index/change_index.py)
     raft   region_id:u64be 01                   hard state
            region_id:u64be 02                   apply state
            region_id:u64be 03 index:u64be       log entry
@@ -53,6 +54,9 @@ PD_MEMBERS_KEY = b"\x0b"
 TIMESTAMP_KEY = b"\x0c"
 GC_PROGRESS_KEY = b"\x0d"
 POLICIES_KEY = b"\x0e"
+UNINDEXED_KEY = b"\x0f\x00"
+CHANGES_PREFIX = b"\x0f\x01"
+EXPIRIES_PREFIX = b"\x0f\x02"
 
 _HARD_STATE_SUFFIX = b"\x01"
 _APPLY_STATE_SUFFIX = b"\x02"
@@ -130,6 +134,11 @@ def gaps_key(region_id: RegionId) -> bytes:
 def spans_key(region_id: RegionId) -> bytes:
     """Key in ``raft`` of a region's range locks and tombstones (store/txn/spans.py)."""
     return history_state_key(region_id) + b"\x02"
+
+
+def span_rows_range(region_id: RegionId) -> tuple[bytes, bytes]:
+    """[start, end) in ``raft`` of the rows of single spans. Their keys continue :func:`spans_key`."""
+    return spans_key(region_id) + b"\x00", history_state_key(region_id) + b"\x03"
 
 
 def changes_key(region_id: RegionId, version: int, index: int) -> bytes:

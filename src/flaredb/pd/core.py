@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from random import Random
+from typing import TYPE_CHECKING
 
 from flaredb.engine.base import EngineError
 from flaredb.model.clocks import ClusterClock
@@ -38,6 +39,9 @@ from flaredb.pd.schedule.splitter import Job
 from flaredb.pd.waiting_calls import WaitingCalls
 from flaredb.wire.pd_states import PdIdent
 from flaredb.wire.policies import Policies
+
+if TYPE_CHECKING:
+    from flaredb.model.holds import Hold
 
 
 class PdCore:
@@ -127,6 +131,14 @@ class PdCore:
     def gc(self) -> GcSafePoints:
         """The GC safe points."""
         return self._handlers.gc
+
+    def holds(self, now_ms: int) -> list[Hold]:
+        """What keeps garbage collection and the continuous backup behind."""
+        from flaredb.pd.cluster.holds import gc_holds, log_holds  # here, because a directory opens without it
+
+        wall_ms = self.time.at(now_ms)
+        of_gc = gc_holds(self.gc, self._handlers.gc_life_ms, self.bootstrapped_at_ms or 0, wall_ms)
+        return [*of_gc, *(log_holds(self.backups.log, self.gc, wall_ms) if self.backups.window_ms else ())]
 
     @property
     def max_replicas(self) -> int:

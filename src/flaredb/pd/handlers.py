@@ -19,7 +19,7 @@ from flaredb.pd import initial_layout as layout
 from flaredb.pd.cluster import lookups
 from flaredb.pd.cluster.backups import BackupSchedule
 from flaredb.pd.cluster.config import PdConfig
-from flaredb.pd.cluster.gc import GcSafePoints
+from flaredb.pd.cluster.gc import LIFE_MS_MIN, GcSafePoints
 from flaredb.pd.cluster.heat import Heat, Traffic
 from flaredb.pd.cluster.ids import IdAllocator
 from flaredb.pd.cluster.live_settings import LiveSettings
@@ -36,7 +36,9 @@ from flaredb.pd.cluster.messages import (
     CompareClocks,
     DeleteGcBarrier,
     EndBackup,
+    EndGcBarrier,
     ExchangePolicies,
+    FailGc,
     FinishGc,
     GcState,
     GetAllStores,
@@ -217,15 +219,19 @@ class Handlers:
             GetGcSafePoint: lambda _: self.gc.safe_point,
             CompareClocks: self._compare_clocks,
             GetGcState: self._get_gc_state,
-            UpdateGcSafePoint: lambda request: self.gc.update(request.safe_point, self.time.time_ms),
-            AdvanceTxnSafePoint: lambda request: self.gc.advance_for_client(request.target, self.time.time_ms),
+            UpdateGcSafePoint: lambda request: self.gc.update(request.safe_point, self.time.time_ms, request.holder),
+            AdvanceTxnSafePoint: lambda call: self.gc.advance_for_client(call.target, self.time.time_ms, call.holder),
             AdvanceGcSafePoint: lambda request: self.gc.request_round(request.target),
             BeginGc: lambda request: self.gc.requested_round() or self._begin_gc(request),
             FinishGc: lambda request: self.gc.finish(request.target),
-            SetGcBarrier: lambda call: self.gc.set_barrier(call.name, call.ts, call.ttl_s, self.time.time_ms),
+            SetGcBarrier: lambda call: self.gc.set_barrier(
+                call.name, call.ts, call.ttl_s, self.time.time_ms, call.holder
+            ),
+            EndGcBarrier: lambda call: self.gc.end_barrier(call.name, self.gc_life_ms, self.time.time_ms),
+            FailGc: lambda call: self.gc.fail(call.error, self.time.time_ms),
             DeleteGcBarrier: lambda request: self.gc.delete_barrier(request.name, self.time.time_ms),
             UpdateServiceSafePoint: lambda request: self.gc.claim(
-                request.service_id, request.ttl_s, request.safe_point, self.time.time_ms
+                request.service_id, request.ttl_s, request.safe_point, self.time.time_ms, request.holder
             ),
             RaiseTimestamps: self._raise_timestamps,
             GetVersionGaps: lambda _request: self.version_gaps.all,
@@ -307,7 +313,16 @@ class Handlers:
             return None
         life_ms = self.settings.schedule.gc_life_time_ms
         life_ms = life_ms and max(life_ms, request.life_ms_min)
-        return self.gc.begin(life_ms, self.tso.physical_ms, self._now_ms, self.time.time_ms, request.interval_ms)
+        begun = self.gc.begin(life_ms, self.tso.physical_ms, self._now_ms, self.time.time_ms, request.interval_ms)
+        if begun is None:
+            self.gc.error = ""  # no round is repeated
+        return begun
+
+    @property
+    def gc_life_ms(self) -> int:
+        """How long PD's worker keeps old versions; 0: it collects none."""
+        life_ms = self.settings.schedule.gc_life_time_ms
+        return life_ms and self.gc.life_ms(max(life_ms, LIFE_MS_MIN), self._now_ms)
 
     # ------------------------------------------------------------ start of the cluster
 
@@ -518,10 +533,14 @@ class Handlers:
         if region.epoch.is_older_than(known.region.epoch):
             raise PdError(PdErrorKind.UNKNOWN, f"region {region.id} is stale: its epoch is {known.region.epoch}")
         self.scheduling.splitter.on_split_begun(region.id, request.bounds[: request.count])
-        return self._ids_unknown(SPLIT_PATIENCE_MS) or tuple(
+        if not_yet := self._ids_unknown(SPLIT_PATIENCE_MS):
+            return not_yet
+        pieces = tuple(
             SplitIds(RegionId(self.ids.take()), tuple(PeerId(self.ids.take()) for _ in region.peers))
             for _ in range(request.count)
         )
+        self.settings.moves.copy_to_pieces(region, pieces)
+        return pieces
 
     def _report_batch_split(self, request: ReportBatchSplit) -> None:
         """Add the new regions before their leaders report, so that lookups find no hole.

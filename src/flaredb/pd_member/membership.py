@@ -41,7 +41,10 @@ from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.records import dump_record
 
 LOOK_MS = 500
-"""How often to check whether a learner has caught up, or a member with a higher priority could lead."""
+"""How often to check whether a member with a higher priority could lead."""
+
+PROMOTE_MS = 20
+"""The least time between two attempts to promote a learner. Until it votes, PD survives fewer failures."""
 
 MEMBERS_MAX = 9
 """Upper limit: more members make each write slower, and hardly make PD safer."""
@@ -63,7 +66,7 @@ class Membership:
         self._writer = writer
         self._rng = rng
         self._speed = speed
-        self._next_look_ms = 0
+        self._next_look_ms = self._next_promotion_ms = 0
         self._zone_return = zone_return
         zone_return.begin_leadership()
 
@@ -90,13 +93,16 @@ class Membership:
 
     def look(self, peer: Peer, now_ms: int, leader_zones: Sequence[str]) -> None:
         """Promote a learner that has caught up, or let a member lead that has a higher priority or a better zone."""
+        if now_ms < self._next_promotion_ms:
+            return
+        for meta in peer.region.peers:
+            if meta.role is PeerRole.LEARNER and self._has_caught_up(peer, meta):
+                self._next_promotion_ms = now_ms + PROMOTE_MS
+                self._change(peer, ChangeKind.ADD_NODE, meta.id, lambda _result: None)
+                return
         if now_ms < self._next_look_ms:
             return
         self._next_look_ms = now_ms + LOOK_MS
-        for meta in peer.region.peers:
-            if meta.role is PeerRole.LEARNER and self._has_caught_up(peer, meta):
-                self._change(peer, ChangeKind.ADD_NODE, meta.id, lambda _result: None)
-                return
         records = read_members(self._engine)
         own = next((record.priority for record in records if record.id == self._own_id), 0)
         for record in sorted(records, key=lambda record: -record.priority):

@@ -101,6 +101,14 @@ def step_snapshot(r: Raft, m: Message) -> None:
     r.send(Message(_APPEND_RESPONSE, m.from_, index=matched, commit=log.committed))
 
 
+def take_earlier_snapshot(r: Raft, m: Message) -> None:
+    """A snapshot of an earlier term's leader. It holds committed entries only, which every later leader has too
+    (paper section 5.4.3), so it is as good as one of this term. It says nothing of who leads now."""
+    if m.snapshot is not None and restore(r, m.snapshot) and r.leader_id != INVALID_ID:
+        log = r.raft_log
+        r.send(Message(_APPEND_RESPONSE, r.leader_id, index=log.tail_index, commit=log.committed))
+
+
 def restore(r: Raft, snap: Snapshot) -> bool:
     """Install a snapshot: log, commit index and configuration. False when it brings nothing or must not be taken.
 

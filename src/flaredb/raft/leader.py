@@ -354,6 +354,9 @@ def _step_append_response(r: Raft, m: Message) -> None:
         if pr.pending_snapshot >= pr.pending_request_snapshot:
             pr.pending_request_snapshot = INVALID_INDEX
         pr.become_probe()
+    elif pr.pending_request_snapshot == INVALID_INDEX and pr.matched + 1 >= r.raft_log.first_index():
+        # An earlier snapshot has arrived, and the log reaches back to it: the one on its way is not needed.
+        pr.become_replicate()
     if maybe_commit(r):
         if r.should_bcast_commit():
             bcast_append(r)

@@ -311,7 +311,10 @@ class Raft:
     def _adopt_term(self, m: Message) -> bool:
         """Settle a message of another term; True when it is to be handled (paper section 5.1)."""
         if m.term < self.term:
-            self._answer_stale(m)
+            if m.msg_type == MessageType.MsgSnapshot:
+                follower.take_earlier_snapshot(self, m)
+            else:
+                self._answer_stale(m)
             return False
         kind = m.msg_type
         if kind in _VOTE_REQUESTS and election.keeps_to_leader(self, m):

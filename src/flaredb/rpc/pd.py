@@ -43,6 +43,7 @@ from flaredb.model.region import Region
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, Offset
 from flaredb.rpc.channels import Channel, address_of_url
 from flaredb.rpc.errors import RpcError
+from flaredb.rpc.heads import Metadata
 from flaredb.rpc.outage import Outage
 from flaredb.rpc.pd_channels import PdChannels
 from flaredb.rpc.pd_errors import error_of_header, error_of_status
@@ -54,7 +55,7 @@ from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
 from flaredb.wire.http2 import Status
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from flaredb.wire.pd_convert import route_from_pb, stats_to_pb
-from flaredb.wire.process_metadata import process_metadata
+from flaredb.wire.process_metadata import holder_metadata, process_metadata
 from flaredb.wire.services import PD_METHODS
 
 if TYPE_CHECKING:
@@ -323,24 +324,29 @@ class PdClient:
         """The timestamp below which reads may miss versions that were removed."""
         return int((await self._call("GetGCSafePoint")).safe_point)
 
-    async def update_service_safe_point(self, service: str, ttl_s: int, safe_point: int) -> int:
+    async def update_service_safe_point(self, service: str, ttl_s: int, safe_point: int, holder: str = "") -> int:
         """Have the versions that reads at ``safe_point`` need kept for ``ttl_s`` seconds; 0: not any more.
 
         Returns the oldest timestamp that is kept. If it is above ``safe_point``, the call came too late.
         """
         response = await self._call(
-            "UpdateServiceGCSafePoint", service_id=service.encode(), TTL=ttl_s, safe_point=safe_point
+            "UpdateServiceGCSafePoint",
+            0,
+            holder_metadata(holder),
+            service_id=service.encode(),
+            TTL=ttl_s,
+            safe_point=safe_point,
         )
         return int(response.min_safe_point)
 
-    async def _call(self, name: str, timeout_ms: int = 0, /, **fields: Any) -> Any:
+    async def _call(self, name: str, timeout_ms: int = 0, more: Metadata = (), /, **fields: Any) -> Any:
         """Call PD's leader, with retries. ``timeout_ms`` is that of one attempt; 0: ``call_timeout_ms``."""
-        return await self._retry(self.times.retry_window_ms, lambda: self._call_leader(name, timeout_ms, fields))
+        return await self._retry(self.times.retry_window_ms, lambda: self._call_leader(name, timeout_ms, fields, more))
 
-    async def _call_leader(self, name: str, timeout_ms: int, fields: dict[str, Any]) -> Any:
+    async def _call_leader(self, name: str, timeout_ms: int, fields: dict[str, Any], more: Metadata = ()) -> Any:
         address = await self.leader()
         try:
-            return await self._attempt(address, name, fields, timeout_ms)
+            return await self._attempt(address, name, fields, timeout_ms, more)
         except PdUnavailable:
             self.forget_leader(address)
             raise
@@ -365,13 +371,15 @@ class PdClient:
             await asyncio.sleep(delay_ms / 1000)
             delay_ms = min(delay_ms * 2, self.times.retry_delay_ms_max)
 
-    async def _attempt(self, address: str, name: str, fields: dict[str, Any], timeout_ms: int = 0) -> Any:
+    async def _attempt(
+        self, address: str, name: str, fields: dict[str, Any], timeout_ms: int = 0, more: Metadata = ()
+    ) -> Any:
         method = PD_METHODS[name]
         header = pdpb.RequestHeader(cluster_id=self._cluster_id)
         request = method.request(header=header, **fields)
         loop = asyncio.get_running_loop()
         began_s = loop.time()
-        metadata = (_BOUNDS, *process_metadata(self.process()))
+        metadata = (_BOUNDS, *process_metadata(self.process()), *more)
         timeout_s = (timeout_ms or self.times.call_timeout_ms) / 1000
         call = method.on(self.channel(address))(request, timeout=timeout_s, metadata=metadata)
         try:

@@ -17,13 +17,13 @@ from flaredb.model.errors import ConfigError
 from flaredb.model.features import Feature
 from flaredb.wire.records import StateCorrupted
 
-FORMAT = 4
+FORMAT = 5
 """The newest format. Increase it with any change after which the previous version could misread a directory."""
 
 PLAIN_FORMAT = 2
 """What a directory gets at a start. FlareDB 0.2 reads it."""
 
-FEATURE_FORMATS = {Feature.EXPIRING_VERSIONS: 3, Feature.RANGE_LOCKS: 4}
+FEATURE_FORMATS = {Feature.EXPIRING_VERSIONS: 3, Feature.RANGE_LOCKS: 4, Feature.FRAGMENTS: 5}
 """What a store's directory gets before it first holds something of a feature (store/writes/first_uses.py)."""
 
 VERSION_FILE = "VERSION"

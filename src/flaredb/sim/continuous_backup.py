@@ -28,6 +28,7 @@ from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.commands import PUT
+from flaredb.model.features import Feature, Features
 from flaredb.pd.cluster.backup_log import after_report
 from flaredb.pd.cluster.messages import GcBarrier, UpdateServiceSafePoint
 from flaredb.sim.backups import END_KEY, FIRST_KEY
@@ -54,7 +55,7 @@ BARRIER_MS = 8_000
 CHECK_MS = 5_000
 SETTLE_SECONDS = 120
 COMMITS_CHECKED = 15
-CUTS = (b"d/r", b"k500", b"r", b"x")
+CUTS = (b"d/r", b"k500", b"m/09", b"r", b"x")
 DESTROYED = ((b"d/m", b"d/n"), (b"x/m", b"x/n"))
 """The keys of meetings.py. Destroying one also takes it from the snapshots that are being read."""
 
@@ -204,7 +205,10 @@ class ContinuousBackup:
         core, driver = self._connect(f"b{len(self._followers)}")
         driver.sets_barriers = True
         self._followers.append(driver)
-        driver.start(Follower(core, self._files, self, self._pace).run(), raise_error)
+        pd = self._cluster.pd.core
+        may_log_ranges = pd is not None and Features(str(pd.stores.version)).has(Feature.LOGGED_RANGES)
+        with_ranges = may_log_ranges and len(self._followers) % 4 != 3  # a member of PD may be older than the stores
+        driver.start(Follower(core, self._files, self, self._pace, with_ranges).run(), raise_error)
         if not self._cluster.is_healing:
             self._world.after(rng.randrange(LIFE_MS_MAX) * MS, self._change_followers)
 

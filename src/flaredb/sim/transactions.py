@@ -269,7 +269,7 @@ class TxnClient:
 
 def _take_turn(operations: TxnOperations, key: bytes) -> Plan[None]:
     core, txn, retries = operations.core, operations.txn, RetryPolicy()
-    retries.start(core, txn.deadline_ms(core.now_ms()))
+    retries.start(core, core.deadline(None))
     while not retries.needs_turn:
         yield from retries.pause(core, txn, ConflictError("lost", key=key))
     yield from retries.take_turn(core, txn)

@@ -16,8 +16,9 @@ from flaredb.raft import EntryType
 from flaredb.sim.world import SECOND, Violation
 from flaredb.store.store import Store
 from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Prewrite
-from flaredb.txn.commits import Commits
+from flaredb.txn.commits import Commits, ReadCommits
 from flaredb.txn.rows import encode_key, is_expiring_row
+from flaredb.txn.span_changes import FRAGMENT
 from flaredb.wire.entries import MERGE, SPLIT_BEHIND_ENCODED, TIMED_WRITE, WRITE, decode_entry, decode_merge
 
 if TYPE_CHECKING:
@@ -122,6 +123,8 @@ def _feature_of_entry(data: bytes) -> Feature:
     if payload[0] == MERGE and decode_merge(payload).is_watched:
         return Feature.WATCHED_MERGES
     if payload[0] in (WRITE, TIMED_WRITE):
+        if any(tuple(operation) == FRAGMENT for operation in payload[-1]):
+            return Feature.FRAGMENTS
         if any(operation[0] == CHANGE_SPANS for operation in payload[-1]):
             return Feature.RANGE_LOCKS
         puts = (operation[1:] for operation in payload[-1] if operation[0] == PUT and operation[1] in TXN_CFS)
@@ -136,4 +139,10 @@ def _feature_of_call(request: Request, result: object) -> Feature:
         return Feature.SINGLE_GETS
     if isinstance(command, Prewrite) and any(mutation.expires_ms for mutation in command.mutations):
         return Feature.EXPIRING_VERSIONS
-    return Feature.COMMIT_WATCHES if isinstance(result, Commits) else Feature.BASE
+    if isinstance(result, Commits):
+        return (
+            Feature.LOGGED_RANGES
+            if isinstance(command, ReadCommits) and command.with_ranges
+            else Feature.COMMIT_WATCHES
+        )
+    return Feature.BASE

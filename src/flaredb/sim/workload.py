@@ -263,10 +263,10 @@ class SimClient:
             low, high, is_reverse = b"", start, True
         else:
             low, high, is_reverse = start, KEYS_END, False
-        cursor, page_ms = self._operations.cursor(low, high, None, is_reverse, False, SCAN_LIMIT, None, None)
-        self._next_page(cursor, page_ms)
+        cursor = self._operations.cursor(low, high, None, is_reverse, False, SCAN_LIMIT, None, None)
+        self._next_page(cursor)
 
-    def _next_page(self, cursor: Cursor, page_ms: int) -> None:
+    def _next_page(self, cursor: Cursor) -> None:
         low, high, invoked, invoked_us = cursor.low, cursor.high, self.world.moment(), self.world.now_us
 
         def finish(rows: Any) -> None:
@@ -285,9 +285,9 @@ class SimClient:
             if cursor.finished:
                 self._think()
             else:
-                self._next_page(cursor, page_ms)
+                self._next_page(cursor)
 
-        self._driver.start(self._operations.page(cursor, page_ms), finish)
+        self._driver.start(self._operations.page(cursor, None), finish)
 
     # ------------------------------------------------ answers
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from flaredb.model.holds import Hold
+
 
 class Reach(StrEnum):
     """Result of asking a store directly."""
@@ -208,3 +210,5 @@ class ClusterFacts:
     leader_zones: tuple[str, ...] = ()
     gc_holders: tuple[str, ...] = ()
     """The barriers that hold garbage collection back. Asked for only while a store is short of space."""
+
+    holds: tuple[Hold, ...] = ()

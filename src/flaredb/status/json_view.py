@@ -46,6 +46,7 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
             "members": [] if facts is None else [_member(member) for member in facts.pd_members],
         },
         "backups": {"sentence": verdict.backup_sentence, **asdict((facts or ClusterFacts((), ())).backups)},
+        "late_holds": [] if facts is None else [hold._asdict() for hold in facts.holds if hold.is_late],
         "notes": list(verdict.notes),
         "stores": [] if facts is None else [_store(store, verdict, warnings) for store in facts.stores],
         "wrong_clocks": [] if facts is None else [asdict(clock) for clock in facts.wrong_clocks],

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from flaredb.model.cluster import SLOW_SCORE_MIN
+from flaredb.model.holds import Hold
 from flaredb.model.units import parse_duration_ms, parse_size_bytes
 from flaredb.status.facts import WrongClock
 
@@ -217,6 +218,11 @@ class Member(NamedTuple):
     labels: tuple[tuple[str, str], ...] = ()
     is_full: bool = False
 
+    @property
+    def state(self) -> str:
+        """One word for its health. A member that joins answers, but cannot stand in for another one yet."""
+        return "unwell" if not self.is_well else "joining" if self.is_learner else "well"
+
 
 def decode_member(raw: Json) -> Member:
     """The answer to /leader, or an item of /members or /health."""
@@ -371,3 +377,8 @@ def decode_gc_holders(raw: Json) -> tuple[str, ...]:
     points = {one["service_id"]: one["safe_point"] for one in raw["service_gc_safe_points"]}
     reached = points.pop("gc_worker", 0)
     return tuple(name for name, point in points.items() if point <= reached)
+
+
+def decode_holds(raw: list[Json]) -> tuple[Hold, ...]:
+    """The answer to /holds."""
+    return tuple(Hold(*(item[name] for name in Hold._fields)) for item in raw)

@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError, FlareDBError
+from flaredb.model.holds import Hold
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
@@ -154,6 +155,13 @@ class Pd:
         """The names of the barriers that hold garbage collection back; none if PD does not say."""
         try:
             return self._read("/gc/safepoint", answers.decode_gc_holders)
+        except PdRefused:
+            return ()
+
+    def holds(self) -> tuple[Hold, ...]:
+        """What keeps garbage collection and the continuous backup behind; nothing if PD does not say."""
+        try:
+            return self._read("/holds", answers.decode_holds)
         except PdRefused:
             return ()
 

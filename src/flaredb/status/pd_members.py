@@ -20,8 +20,9 @@ def missing(members: Sequence[PdMemberFacts]) -> list[str]:
 
 def pd_survives(members: Sequence[PdMemberFacts]) -> int:
     """Number of further members that may fail while PD keeps serving."""
-    well = sum(member.is_well and not member.is_slow for member in members)
-    return max(well - (len(members) // 2 + 1), 0)
+    voters = [member for member in members if not member.is_learner]
+    well = sum(member.is_well and not member.is_slow for member in voters)
+    return max(well - (len(voters) // 2 + 1), 0)
 
 
 def pd_sentence(members: Sequence[PdMemberFacts]) -> str:
@@ -29,7 +30,11 @@ def pd_sentence(members: Sequence[PdMemberFacts]) -> str:
     if len(members) < 2:
         return ""
     left, gone = pd_survives(members), missing(members)
-    needed = f"{len(members) // 2 + 1} of its {len(members)} members are needed"
+    joining = [member.name for member in members if member.is_learner]
+    voters = len(members) - len(joining)
+    needed = f"{voters // 2 + 1} of its {voters} members are needed"
+    if joining:
+        needed = f"it needs {voters // 2 + 1} of {count(voters, 'voting member')}, until {', '.join(joining)} can vote"
     if gone:
         who = f"PD's {'member' if len(gone) == 1 else 'members'} {', '.join(gone)} {'does' if len(gone) == 1 else 'do'}"
         more = f"only the failure of {count(left, 'other')}" if left else "no other failure"
@@ -37,7 +42,7 @@ def pd_sentence(members: Sequence[PdMemberFacts]) -> str:
     if not left and any(member.is_slow for member in members):
         return f"PD survives no failure without waiting for a slow disk: {needed}."
     if not left:
-        return f"PD survives no failure: {needed}; 3 members would survive one."
+        return f"PD survives no failure: {needed}{'' if joining else '; 3 members would survive one'}."
     return f"PD survives the failure of any {count(left, 'member')}: {needed}."
 
 

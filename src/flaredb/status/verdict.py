@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from flaredb.model.holds import BACKUP
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.backups import backup_note, backup_sentence, log_note
@@ -13,6 +14,7 @@ from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import Survival, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
+from flaredb.status.holds import hold_notes, is_named, late_work
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
 from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members, held_versions_note, space_note
 from flaredb.status.stalls import (
@@ -142,7 +144,8 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
         start = f"start {named('store', (store.id for store in awaited))} again"
     if any(store.reach != Reach.GONE for store in awaited):
         return f"{CHECK_SILENT}; {start}"
-    return start or "wait, then run flaredb status again to see the progress"
+    late = " ".join(hold_notes([hold for hold in facts.holds if hold.is_late]))
+    return start or late or "wait, then run flaredb status again to see the progress"
 
 
 def unreachable(reason: str) -> Verdict:
@@ -284,6 +287,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
     if absent := missing(facts.pd_members):
         troubles.append(f"{count(len(absent), 'member')} of PD {'does' if len(absent) == 1 else 'do'} not answer")
     troubles += clock_troubles(facts.wrong_clocks)
+    troubles += late_work(facts.holds)
     if troubles:
         serve = (
             ""
@@ -495,5 +499,7 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     versions = {store.version for store in facts.stores if store.version}
     if len(versions) > 1:
         yield f"Stores run different versions: {', '.join(sorted(versions))}."
-    yield from filter(None, (backup_note(facts.backups), log_note(facts.backups)))
+    is_log_held = any(hold.work == BACKUP and is_named(hold) for hold in facts.holds)
+    yield from filter(None, (backup_note(facts.backups), "" if is_log_held else log_note(facts.backups)))
+    yield from hold_notes(facts.holds)
     yield from zone_notes(facts, gone)

@@ -23,6 +23,7 @@ from flaredb.model.region import Region
 from flaredb.model.watch import Entry as Changed
 from flaredb.model.watch import position_at
 from flaredb.raft import Entry, EntryType
+from flaredb.store.index.change_index import ChangeIndex
 from flaredb.store.ranges.merge import MergeApplied, MergeMarked, SourceNotReady, TakeSource, apply_merge
 from flaredb.store.ranges.split import SplitApplied, apply_split, end_split
 from flaredb.store.replicas.lifecycle import Creation, stage_destruction
@@ -80,6 +81,7 @@ class Applier:
         "_stops",
         "_take_source",
         "changes",
+        "may_uncover",
         "outcomes",
         "refused",
         "rows",
@@ -93,6 +95,7 @@ class Applier:
         decide_creation: Callable[[Region], Creation],
         take_source: TakeSource,
         operations_max: int,
+        index: ChangeIndex,
     ) -> None:
         """``decide_creation``: says for each new region of a split whether the split creates its replica here.
 
@@ -102,12 +105,14 @@ class Applier:
         self._short_bytes_max = operations_max * OPERATION_BYTES_MIN
         self._engine = engine
         self._batch = batch
-        self.rows = RowWriter(engine, batch)
+        self.rows = RowWriter(engine, batch, index)
         self._answer = answer
         self._decide_creation = decide_creation
         self._take_source = take_source
         self.changes: dict[RegionId, list[Changed]] = {}
         """What the entries of watched regions have changed, in order."""
+        self.may_uncover = False
+        """Rows that a range tombstone has hidden may be visible again, as after a restore."""
         self._stops = False
         """The entry that is being applied is the last one of its region in this batch."""
         self.outcomes: list[Outcome] = []
@@ -133,6 +138,7 @@ class Applier:
             self._stops = False  # the caller tries again
         if peer.is_destroyed:
             return
+        storage.set_size(peer.stats.stored())
         storage.set_apply_state(self._batch)
         peer.node.advance_apply_to(peer.applied_index)
 
@@ -173,7 +179,7 @@ class Applier:
         operations = write.take(self._operations_max)
         self._operations_left -= len(operations)
         peer.parts.first_uses.check_operations(operations)
-        note_write(peer, operations, self._batch)
+        self.may_uncover |= note_write(peer, operations, self._batch)
         write.results += self.rows.apply(peer, operations, write.wall_ms)
         if not write.is_over:
             return
@@ -237,7 +243,7 @@ class Applier:
         if proposal is not None and proposal.txns and peer.parts.check_txns is not None:
             peer.parts.check_txns(proposal.txns)
         peer.parts.first_uses.check_operations(operations)
-        note_write(peer, operations, self._batch)
+        self.may_uncover |= note_write(peer, operations, self._batch)
         if peer.history is None:
             outcomes = self.rows.apply(peer, operations, wall_ms)
         else:

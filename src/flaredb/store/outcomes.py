@@ -11,6 +11,7 @@ from flaredb.store.ranges.split import SplitApplied, finish_split
 from flaredb.store.reads.rounds import confirm_again, take_unconfirmed
 from flaredb.store.replicas.lifecycle import finish_destruction
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.replicas.recounts import save_sizes
 from flaredb.store.replication.conf_change import ChangeApplied, on_change_applied
 from flaredb.store.snapshots.filling import tell_leaders
 from flaredb.store.snapshots.install import InstallBegun, await_snapshot, take_received, wipe_unfinished
@@ -86,6 +87,8 @@ def _finish_install(store: StoreState, begun: InstallBegun) -> None:
     store.replicas.change_region(begun.before, after)
     store.merges.expect(after, store.now_ms)
     peer.set_members(after)
+    store.readiness.note_snapshot(after.id)
+    store.split_checks.cancel(after.id)
     store.answer_undetermined(peer, peer.take_proposed(up_to_index=peer.applied_index))
     store.installer.start(peer, take_received(peer))
     tell_leaders(store)
@@ -108,6 +111,7 @@ def continue_installs(store: StoreState) -> None:
         return
     peer.node.advance_apply_to(peer.applied_index)
     confirm_again(peer)
+    save_sizes(store, [peer])
     store.syncs.want()
     store.touched.add(peer.region.id)
     store.note(INSTALLED, region_id=peer.region.id, keys=peer.stats.keys)

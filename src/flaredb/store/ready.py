@@ -24,6 +24,7 @@ from flaredb.model.region import Region
 from flaredb.raft import Entry, Ready
 from flaredb.store.applier import Applier
 from flaredb.store.config import StoreConfig
+from flaredb.store.index.change_index import ChangeIndex
 from flaredb.store.ranges.merge import TakeSource
 from flaredb.store.reads.rounds import on_read_states
 from flaredb.store.replicas.lifecycle import Creation, stage_destruction
@@ -64,13 +65,14 @@ class ReadyStep:
         on_soft_state: OnSoftState,
         decide_creation: Callable[[Region], Creation],
         take_source: TakeSource,
+        index: ChangeIndex,
     ) -> None:
         self._apply_bytes_max = config.apply_size_bytes_max
         self._engine = engine
         self._batch = batch
         self._outbox = outbox
         operations_max = config.apply_operations_max
-        self.applier = Applier(engine, batch, answer, decide_creation, take_source, operations_max)
+        self.applier = Applier(engine, batch, answer, decide_creation, take_source, operations_max, index)
         self._on_soft_state = on_soft_state
         self._appended: list[RaftStorage] = []
         """The logs that have new entries in this batch."""

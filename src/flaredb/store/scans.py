@@ -7,7 +7,7 @@ followed by a pause for all jobs. Only a job that is urgent, or that falls behin
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Generic, NamedTuple
 
 from flaredb.engine.base import Engine, TooManyDeleted
@@ -23,10 +23,11 @@ from flaredb.store.writes.rows import RowWriter
 
 SLICE_US = 100
 READ_US = 2
+LOOKUP_US = 10
 PROPOSE_US = 8
 APPLY_US = 4
 BYTES_PER_US = 512
-"""Estimated microseconds: for any slice, to read a row, to propose its deletion, and to apply that."""
+"""Estimated microseconds: for any slice, to read a row, to look one up, to propose its deletion, and to apply that."""
 
 SLOWDOWN = 10
 """While clients are active, the jobs get one part in so many of the time."""
@@ -47,12 +48,13 @@ PURGES_MAX = 8
 
 
 class Work(NamedTuple):
-    """What a slice has read, and how many rows it has proposed to delete."""
+    """What a slice has read, how many rows it has proposed to delete, and how many it has looked up one by one."""
 
     rows: int = 0
     size_bytes: int = 0
     deleted: int = 0
     has_followers: bool = False
+    lookups: int = 0
 
 
 class Job(ABC):
@@ -141,7 +143,7 @@ class Runner:
         """A leader cannot know whether its followers have clients, so it always limits what they have to apply."""
         if now_ms < self._active_until_ms:
             cost_us = SLICE_US + work.rows * READ_US + work.size_bytes // BYTES_PER_US
-            cost_us += work.deleted * PROPOSE_US + self._applied * APPLY_US
+            cost_us += work.lookups * LOOKUP_US + work.deleted * PROPOSE_US + self._applied * APPLY_US
         else:
             cost_us = work.deleted * APPLY_US if work.has_followers else 0
         self._resume_us = max(self._resume_us, 1000 * now_ms) + min(cost_us * SLOWDOWN, PAUSE_US_MAX)
@@ -199,7 +201,7 @@ class RegionJob(Job, Generic[S]):
         """See Job."""
         region_id, scan = self.queue.first()
         peer, work, goes_on = store.peers.get(region_id), Work(), False
-        if peer is not None and _has_rows(peer) and (bounds := scan.next_range(peer.region)) is not None:
+        if peer is not None and has_rows(peer) and (bounds := scan.next_range(peer.region)) is not None:
             try:
                 work = self._read(store, peer, scan, *bounds)._replace(has_followers=len(peer.region.peers) > 1)
                 goes_on = bool(scan.ranges)
@@ -214,16 +216,18 @@ class RegionJob(Job, Generic[S]):
             self._finish(store, region_id, self.queue.pop(region_id))
         return work
 
-    def _is_congested(self, store: StoreState) -> bool:
-        """True if the store, or the first region of the queue, has so much to write that deletions should wait."""
-        peer, limits = store.awake.get(self.queue.first()[0]), store.config.raftstore
-        if store.is_busy or peer is None or not peer.is_leader:
-            return store.is_busy
-        return (
-            2 * (peer.writes.size_bytes + peer.proposals.size_bytes) > limits.region_max_waiting_writes_size_bytes
-            or 2 * (peer.last_index - peer.applied_index) > limits.region_max_unapplied_entries
-        )
+
+def is_congested(store: StoreState, region_ids: Iterable[RegionId]) -> bool:
+    """True if the store, or one of these regions, has so much to write that deletions should wait."""
+    limits = store.config.raftstore
+    return store.is_busy or any(
+        2 * (peer.writes.size_bytes + peer.proposals.size_bytes) > limits.region_max_waiting_writes_size_bytes
+        or 2 * (peer.last_index - peer.applied_index) > limits.region_max_unapplied_entries
+        for peer in map(store.awake.get, region_ids)
+        if peer is not None and peer.is_leader
+    )
 
 
-def _has_rows(peer: Peer | Hibernated) -> bool:
+def has_rows(peer: Peer | Hibernated) -> bool:
+    """False for a replica that waits for a snapshot, or is installing one."""
     return bool(peer.region.peers) and (isinstance(peer, Hibernated) or peer.install is None)

@@ -254,6 +254,10 @@ class CoprocessorConfig(Section, frozen=True, kw_only=True):
         """region-max-keys, or what stands for it."""
         return self.region_max_keys or self.split_keys * 3 // 2
 
+    def is_reached(self, size_bytes: int, keys: int) -> bool:
+        """True if a region of that size is at one of its maximums."""
+        return size_bytes >= self.max_size_bytes or keys >= self.max_keys
+
     def without_split_size(self) -> CoprocessorConfig:
         """These sizes if region-split-size is not set: it follows the limits that are."""
         size_bytes = max(self.region_max_size_bytes * 2 // 3, 1) if self.region_max_size_bytes else GIB

@@ -20,12 +20,14 @@ from flaredb.model.region import Region
 from flaredb.raft import LeaseClock
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.timekeeping import Timekeeping
+from flaredb.store.health.readiness import Readiness
 from flaredb.store.health.space import StoreSpace
 from flaredb.store.health.speed import StoreSpeed
 from flaredb.store.health.stuck import StuckReplicas
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.schedule import HibernationSchedule
 from flaredb.store.hibernation.store_liveness import StoreLiveness
+from flaredb.store.index.change_index import ChangeIndex
 from flaredb.store.messages import Effect, Note, Reply, ReportRegion, SnapshotFiles
 from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import LoadWindow
@@ -126,6 +128,7 @@ class StoreState:
         self.early = EarlyMessages()
         self.outgoing_snapshots = OutgoingSnapshots(config, engine)
         self.first_uses = FirstUses()
+        self.index = ChangeIndex(engine)
         self.installer = SnapshotInstaller(config, engine, self.first_uses)
         self.split_checks = SplitChecks(config, self.features)
         self.region_views = RegionViews(engine)
@@ -143,6 +146,7 @@ class StoreState:
         self.awake: Mapping[RegionId, Peer] = self.replicas.awake
         """The replicas that do not hibernate."""
         self.region_map = self.replicas.region_map
+        self.readiness = Readiness(election_ticks, self.peers)
         self.flow = FlowControl(config.flow_control, engine, now_ms)
         self.busy_counts: dict[str, int] = {}
         """Number of requests refused with ServerIsBusy, by the limit that was reached."""
@@ -181,6 +185,7 @@ class StoreState:
             self.lease_clock,
             self.read_counts,
             self.first_uses,
+            self.index,
         )
         self._answers: list[tuple[Any, Any]] = []
         self._effects: list[Effect] = []
@@ -270,6 +275,7 @@ class StoreState:
         assert meta is not None, f"region {region.id} has no peer on store {self.store_id}"
         peer = Peer(self.parts, meta, region, first_start=first_start, eager=eager)
         self.replicas.add(peer)
+        self.readiness.note_created(region.id)
         self.merges.expect(region, self.now_ms)
         if len(region.peers) == 1 or peer.eager:
             peer.node.campaign()

@@ -37,6 +37,7 @@ from flaredb.store.hibernation.sleep import (
     wake_affected,
     wake_all,
 )
+from flaredb.store.index.backfill import find_unindexed
 from flaredb.store.messages import (
     FULL,
     NOT_FULL,
@@ -74,7 +75,6 @@ from flaredb.store.outcomes import continue_installs, finish, report_synced_chan
 from flaredb.store.placement import orders
 from flaredb.store.ranges.merging import take_source
 from flaredb.store.ranges.split import on_split_ids, split_request
-from flaredb.store.ranges.split_check import outgrown
 from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.reads.lease_trust import update_lease_trust
@@ -165,12 +165,14 @@ class Store(StoreState):
         installs = unfinished_installs(self.engine)
         for region in bootstrap.load_regions(self.engine, self.store_id):
             peer = self.add_peer(region, first_start=False)
+            self.readiness.doubt(region.id)
             if region.id in installs:
                 resume_install(self, peer, installs.pop(region.id))
                 continue
-            peer.stats.load(self.engine, region)
+            peer.stats.load(self.engine, region, peer.storage.apply_state.size)
         if installs:
             raise StateCorrupted(f"regions {sorted(installs)} are being installed, but are not on disk")
+        find_unindexed(self)
 
     # ------------------------------------------------ the step
 
@@ -405,6 +407,7 @@ class Store(StoreState):
         self.is_started = True
         for region in created:
             self.add_peer(region, first_start=True, eager=region.peers[0].store_id == self.store_id)
+            self.readiness.doubt(region.id)
         self.note("regions created", region_ids=[region.id for region in created])
         admit_unstarted(self)
 
@@ -457,10 +460,7 @@ class Store(StoreState):
             tick_watches(self)
         if self.now_ms >= self._next_split_check_ms:
             self._next_split_check_ms = self.now_ms + self.config.raftstore.split_region_check_tick_interval_ms
-            self.split_checks.fit_limits(len(self.peers))
-            for peer in self.awake.values():
-                if outgrown(self.split_checks.limits, peer) and self.split_checks.start(peer.region):
-                    peer.stats.check_begun()
+            self.upkeep.check_sizes(self)
 
     def _tick_stores(self) -> None:
         tick_liveness(self)
@@ -525,6 +525,7 @@ class Store(StoreState):
             lambda peer: on_soft_state(self, peer),
             lambda region: decide_creation(self, region),
             lambda peer, merge, index: take_source(self, peer, merge, index),
+            self.index,
         )
         if self.syncs.done is not None:
             self._take_synced(step, touched, self.syncs.done)
@@ -547,7 +548,9 @@ class Store(StoreState):
         if self._untrimmed_bytes > self.config.log_caches_bytes_max // 2:
             self._untrimmed_bytes = 0
             trim_log_caches(self)
-        if self._executor.empty_ranges:
+        if step.applier.may_uncover:
+            self._executor.empty_ranges.clear()
+        elif self._executor.empty_ranges:
             self._executor.empty_ranges.written(step.applier.rows.written)
         self.upkeep.note_written(self.now_ms, step.applier.rows)
         if step.applier.rows.vanishing:

@@ -11,6 +11,7 @@ from typing import Any
 from flaredb.model.timestamps import first_timestamp
 from flaredb.store.watches.feeds import RegionFeeds
 from flaredb.txn.answers import Deadlock, Locked, PessimisticLockAnswer, WaitForEntry
+from flaredb.txn.change_index import rows_of_writes
 from flaredb.txn.commands import (
     MAX_TS,
     CollectGarbage,
@@ -27,12 +28,12 @@ from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.reads import read
 from flaredb.txn.rows import encode_key
-from flaredb.txn.span_changes import after_operations
+from flaredb.txn.span_changes import after_operations, fragmenting
 from flaredb.txn.span_view import for_readers, with_spans
 from flaredb.txn.spans import NO_SPANS, Spans
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import lock_on
-from flaredb.txn.view import MemoryRows
+from flaredb.txn.view import INDEX_CF, MemoryRows
 
 WAIT_MS = 1_000
 """A transaction that did not ask for a lock again within this time does not wait for it any more."""
@@ -105,7 +106,9 @@ class MemoryTransactions:
     def _decide(self, command: Any) -> Any:
         decision = decide(command, with_spans(self._rows, self._spans), self._max_ts)
         self._rows.apply(decision.operations)
-        before, self._spans = self._spans, after_operations(self._spans, decision.operations)
+        for key, value in rows_of_writes(decision.operations, 0):
+            self._rows.set(INDEX_CF, key, value)
+        before, self._spans = self._spans, after_operations(self._spans, fragmenting(self._spans) + decision.operations)
         if self._ticked_ms:
             self._feeds.note_spans(before, self._spans)
             self._feeds.note(decision.operations)

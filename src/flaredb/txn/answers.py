@@ -202,6 +202,8 @@ class PairsAnswer:
     """Key -> expires_ms, of the values that expire."""
     tally: Tally | None = None
     """If it was asked for, and the store knows how. ``pairs`` then has only the errors that have stopped a count."""
+    rest: bytes | None = None
+    """A scan has stopped early: the lower bound of what is left, or in reverse its upper bound."""
 
 
 @dataclass(slots=True)
@@ -340,6 +342,8 @@ class GarbageAnswer:
     """Rows that were removed."""
 
     removed_rows: int = 0
+    has_more: bool = False
+    """The keys have more garbage than one command removes."""
 
 
 WriteAnswer = (

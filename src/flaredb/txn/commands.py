@@ -147,6 +147,8 @@ class KvScan:
     """COUNT or ESTIMATE: answer with a Tally instead of the rows. An estimate takes about ``limit`` short scans."""
     left_out: frozenset[bytes] = frozenset()
     """Keys that a count passes over."""
+    may_stop: bool = False
+    """The client understands an answer that stops early, after many deleted rows (PairsAnswer.rest)."""
 
 
 COUNT, ESTIMATE = 1, 2
@@ -370,6 +372,11 @@ class CollectGarbage:
     RESULT: ClassVar[answers.GarbageAnswer]
     safe_point: int
     keys: list[bytes] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class CollectScattered(CollectGarbage):
+    """The same for keys between which the history may have any number of rows."""
 
 
 @dataclass(slots=True)

@@ -15,6 +15,10 @@ timestamp at which the value is gone, and start_ts 0."""
 Change = tuple[Position, bytes | None, bytes | None, bool, int]
 """(position, new value, old value, whether it is an expiry, Unix milliseconds at which the new value expires or 0)."""
 
+DeletedRange = tuple[int, int, bytes, bytes]
+"""(commit_ts, start_ts, start, end) of a range delete, or of a part of one. It deletes every key of [start, end) whose
+newest version has a lower commit_ts. An empty end is no bound. Its position is (commit_ts, start_ts, b"")."""
+
 
 def behind(ts: int) -> Position:
     """The position behind all that a read at ``ts`` sees."""
@@ -40,6 +44,9 @@ class ReadCommits(ScanLock):
 
     pushed: dict[int, int] = field(default_factory=dict)
     """By start_ts: a timestamp above which that transaction commits, as its primary has promised."""
+
+    with_ranges: bool = False
+    """Range deletes come in ``Commits.deleted``, and their keys need not be listed. Some may be all the same."""
 
 
 @dataclass(slots=True)
@@ -71,3 +78,6 @@ class Commits:
 
     lost: str = ""
     """Why changes up to ``reached`` are missing. Empty: none is."""
+
+    deleted: list[DeletedRange] = field(default_factory=list)
+    """If asked for: the range deletes whose positions are behind ``after`` and up to ``reached``, in any order."""

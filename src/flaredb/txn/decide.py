@@ -14,6 +14,7 @@ from flaredb.txn.commands import (
     Cleanup,
     CollectGarbage,
     CollectRange,
+    CollectScattered,
     Commit,
     KvBatchGet,
     KvGet,
@@ -56,6 +57,7 @@ _DECIDERS: dict[type, Callable[[Any, View], Decision]] = {
     TxnHeartBeat: decide_heart_beat,
     PessimisticRollback: decide_pessimistic_rollback,
     CollectGarbage: decide_garbage,
+    CollectScattered: decide_garbage,
     CollectRange: decide_collect_range,
 }
 

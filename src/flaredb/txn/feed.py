@@ -1,22 +1,23 @@
-"""An index by time of the changes in one range, in memory. It lets a watch read them without scanning the range.
+"""The changes of one range that a watch is about to read, in order and in memory, and the locks that hold it up.
 
-A feed is filled by one scan, and from its creation on by every write. It holds hints, of which none may be missing but
-any may be outdated: what a watch gets is read from the rows. So the scan needs no snapshot.
+A feed is filled part by part from the store's index (change_index.py), and from its creation on by every write. It
+holds hints, of which none may be missing but any may be outdated: what a watch gets is read from the rows. So filling
+it needs no snapshot.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator
+from collections.abc import Callable, Generator, Iterator
 from itertools import islice
 
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import LockInfo
+from flaredb.txn.change_index import last_ts_of, next_period, parse_row_key, period_key
 from flaredb.txn.commands import MAX_TS, Op
 from flaredb.txn.commits import Change, Commits, Position, ReadCommits, behind
 from flaredb.txn.rows import (
     LOCK,
-    PUT_EXPIRING,
     Lock,
     decode_key,
     decode_lock,
@@ -24,20 +25,27 @@ from flaredb.txn.rows import (
     encode_key,
     expiry_of,
     has_value,
-    version_key,
-    versions_end,
 )
 from flaredb.txn.span_view import SpanView, deletion_of, spans_in
-from flaredb.txn.spans import interval_of
+from flaredb.txn.spans import END, Spans, interval_of
 from flaredb.txn.versions import lock_on, value_of, version_row
-from flaredb.txn.view import View
+from flaredb.txn.view import INDEX_CF, View
 
 ENTRIES_MAX = 1 << 16
-"""Changes in one feed. Of more it keeps the earliest; the others are found by another scan when their turn comes."""
+"""Changes in one feed. Of more it keeps the earliest; the others are added again when their turn comes."""
 
-SCAN_ROWS = 1_000
+FILL_ENTRIES = 4_096
+"""Filling ends once so many changes were added, and their period is complete."""
+
+AHEAD_MS = 60_000
+"""How far ahead of a read the feed of a wide range knows the expiries."""
+
+NARROW_ROWS = 1_000
+"""A range with fewer keys is read itself. That tells all its expiries, and when it has changed last."""
+
+PAGE_ROWS = 256
 SEEK_ROWS = 16
-"""Rows in a slice of the scan, and how many of them a seek counts for."""
+"""Rows that are read at a time, and how many of them a seek counts for."""
 
 READ_ENTRIES = 512
 """Changes that one read looks up."""
@@ -53,6 +61,9 @@ _FEW_LOCKS = 8
 
 _ENDLESS = behind(MAX_TS)
 
+Backfill = Callable[[View, bytes, bytes], Iterator[int]]
+"""Completes the index for a range of encoded keys. Yields how many rows it has read."""
+
 
 class _Locked:
     """The keys that one transaction has locked for a change."""
@@ -66,14 +77,31 @@ class _Locked:
 
 
 class Feed:
-    """The changes and locks of [start, end). Invariant, after the scan: ``entries`` has all in (since, until]."""
+    """The changes and locks of [start, end). Invariant, once it is filled: ``entries`` has all in (since, until]."""
 
-    __slots__ = ("_holders", "_range_locks", "_txns", "end", "entries", "read_up_to", "since", "start", "until")
+    __slots__ = (
+        "_ended",
+        "_has_read_locks",
+        "_holders",
+        "_is_wide",
+        "_range_locks",
+        "_txns",
+        "end",
+        "entries",
+        "read_up_to",
+        "since",
+        "start",
+        "until",
+        "with_ranges",
+    )
 
-    def __init__(self, start: bytes, end: bytes, since: Position) -> None:
-        self.start, self.end = start, end
-        self.since = self.read_up_to = since
-        self.until = _ENDLESS
+    def __init__(self, start: bytes, end: bytes, since: Position, with_ranges: bool = False) -> None:
+        """``with_ranges``: as in ReadCommits, for all of its reads."""
+        self.start, self.end, self.with_ranges = start, end, with_ranges
+        self.since = self.until = self.read_up_to = since
+        self._has_read_locks = self._is_wide = False
+        self._ended: set[int] = set()
+        """start_ts of the range deletes that have ended, and whose keys are not listed yet."""
         self.entries: list[Position] = []
         self._holders: dict[bytes, int] = {}
         """By key: the start_ts of its lock."""
@@ -87,52 +115,106 @@ class Feed:
         return bool(self._holders or self._range_locks)
 
     def covers(self, after: Position) -> bool:
-        """True if it knows what follows this position."""
-        return self.since <= after < self.until
+        """True if it knows what follows this position, or can go on from there."""
+        return self.since <= after <= self.until
 
     # ------------------------------------------------ filling it
 
-    def scan(self, view: View) -> Iterator[None]:
-        """Find what was written before the feed began. Yields after each slice; the rows may change then."""
-        low, high = encode_key(self.start), encode_key(self.end) if self.end else None
-        for rows in _pages(view, "txn-lock", low, high):
-            for encoded, row in rows:
-                self.note_lock(decode_key(encoded), decode_lock(row))
-            if len(rows) == SCAN_ROWS:
-                yield
-        left, spans = SCAN_ROWS, spans_in(view)
-        if isinstance(view, SpanView):
-            view = view.rows  # so that only keys with newer real rows cost a seek
-        for rows in _pages(view, "txn-latest", low, high):
-            since = self.since[0].to_bytes(8, "big")
-            for encoded, row in rows if spans.tombstones else ():
-                if (deletion := deletion_of(spans, encoded, row)) is not None and deletion[1:9] >= since:
-                    self.note_version(decode_key(encoded), deletion)
-            for encoded, row in [each for each in rows if each[1][1:9] >= since or each[1][0] >= PUT_EXPIRING]:
-                key = decode_key(encoded)
-                self.note_version(key, row)
-                for count in self._scan_older(view, key, encoded) if row[1:9] >= since else ():
-                    left -= count
-                    if left <= 0:
-                        left = SCAN_ROWS
-                        yield
-            if len(rows) == SCAN_ROWS:
-                yield
+    def needs_filling(self, command: ReadCommits) -> bool:
+        """True if ``fill`` must run before this read."""
+        return command.after == self.until or bool(self._ended)
 
-    def _scan_older(self, view: View, key: bytes, encoded: bytes) -> Iterator[int]:
-        """Note the versions of a key down to the last one before ``since``. Yields how many rows it has read."""
-        first, end, limit = version_key(encoded, MAX_TS), versions_end(encoded), 2
-        while True:
-            rows = list(view.scan("txn-history", first, end, limit=limit))
-            for _, row in rows:
-                self.note_version(key, row)
-            yield SEEK_ROWS + 2 * len(rows)
-            if len(rows) < limit:
-                return
-            oldest = decode_version(rows[-1][1])
-            if oldest.kind != LOCK and oldest.commit_ts < self.since[0]:
-                return
-            first, limit = rows[-1][0] + b"\0", min(4 * limit, SCAN_ROWS // 2)
+    def fill(self, command: ReadCommits, view: View, backfill: Backfill) -> Iterator[int]:
+        """Add the next changes. Yields how many rows it has read; they may change then."""
+        spans, rows = spans_in(view), view.rows if isinstance(view, SpanView) else view
+        ended, self._ended = self._ended, set()
+        low, high = encode_key(self.start), encode_key(self.end) if self.end else b""
+        if not self._has_read_locks:
+            self._has_read_locks = True
+            for page in _pages(rows, "txn-lock", low, high):
+                for encoded, row in page:
+                    self.note_lock(decode_key(encoded), decode_lock(row))
+                yield SEEK_ROWS + len(page)
+        if ended:
+            yield from self._list_deleted(rows, spans, max(self.since, (min(ended), 0, b"")), ended)
+        if command.after == self.until:
+            after = self.read_up_to = self.until
+            last_ts = yield from self._look_ahead(rows, low, high, max(command.max_version, after[0]))
+            if behind(last_ts) > after:
+                yield from backfill(rows, low, high)
+                yield from self._read_index(rows, low, high, after, last_ts)
+            yield from self._list_deleted(rows, spans, after, None)
+
+    def _look_ahead(self, rows: View, low: bytes, high: bytes, ts: int) -> Generator[int, None, int]:
+        """Raise ``until``. Returns up to which timestamp the index has to be read for that."""
+        self.until, last_ts, count = _ENDLESS, 0, 0
+        for page in () if self._is_wide else _pages(rows, "txn-latest", low, high):
+            count += len(page)
+            if count >= NARROW_ROWS:
+                self._is_wide = True
+                break
+            for encoded, row in page:
+                last_ts = max(last_ts, decode_version(row).commit_ts)
+                if expires_ms := expiry_of(row):
+                    self._add((expires_ms << LOGICAL_BITS, 0, decode_key(encoded)))
+            yield SEEK_ROWS + len(page)
+        if self._is_wide:
+            last_ts = min(ts + (AHEAD_MS << LOGICAL_BITS), MAX_TS)
+            self._cut(behind(last_ts))
+        return last_ts
+
+    def _read_index(self, rows: View, low: bytes, high: bytes, after: Position, last_ts: int) -> Iterator[int]:
+        """Add the changes behind a position, period by period."""
+        ts, start_ts, key = after
+        count = 0
+        if start_ts != MAX_TS:  # the rest of one transaction is in order, so its period is not read whole for each part
+            for page in _index_pages(rows, period_key(ts), max(low, encode_key(key)), high):
+                own = [position for position in page if position[:2] == (ts, start_ts)]
+                count += sum(map(self._add, own))
+                if count >= FILL_ENTRIES:
+                    self._cut(own[-1])
+                    return
+                yield SEEK_ROWS + len(page)
+        while period := next_period(rows, period_key(ts) + low, period_key(min(last_ts, self.until[0]), later=1)):
+            for page in _index_pages(rows, period, low, high):
+                count += sum(map(self._add, page))
+                yield 2 * SEEK_ROWS + 2 * len(page)
+            ts = last_ts_of(period) + 1
+            if count >= FILL_ENTRIES:
+                self._cut(behind(ts - 1))
+
+    def _list_deleted(self, rows: View, spans: Spans, after: Position, only: set[int] | None) -> Iterator[int]:
+        """Add the keys of the range deletes behind a position, or ``only`` of those transactions."""
+        count = 0
+        deleted = () if self.with_ranges else spans.deleted_since(*interval_of(self.start, self.end), after[0])
+        for ts, start_ts, low, high in deleted:
+            if (ts, start_ts) < after[:2] or (only is not None and start_ts not in only):
+                continue
+            first = max(low, encode_key(after[2])) if (ts, start_ts) == after[:2] else low
+            pages = _pages(rows, "txn-latest", first, b"" if high == END else high)
+            while (ts, start_ts, decode_key(first)) <= self.until and (page := next(pages, None)):
+                for encoded, row in page:
+                    if (deletion := deletion_of(spans, encoded, row)) and decode_version(deletion)[1:3] == (
+                        ts,
+                        start_ts,
+                    ):
+                        count += self._add((ts, start_ts, decode_key(encoded)))
+                first = page[-1][0]
+                if count >= FILL_ENTRIES:
+                    self._cut((ts, start_ts, decode_key(first)))
+                yield SEEK_ROWS + 3 * len(page)
+                if count >= FILL_ENTRIES:
+                    break
+
+    def _cut(self, until: Position) -> None:
+        """Leave the changes behind a position to a later filling."""
+        self.until = min(self.until, until)
+        del self.entries[bisect_right(self.entries, self.until) :]
+
+    def note_ended(self, range_deletes: set[int]) -> None:
+        """Take the start_ts of range deletes whose locks have gone."""
+        if not self.with_ranges:
+            self._ended |= range_deletes
 
     def note_version(self, key: bytes, row: bytes) -> bool:
         """Take a version that is written. True if that is news."""
@@ -141,7 +223,7 @@ class Feed:
             return False
         expiry_ts = expiry_of(row) << LOGICAL_BITS
         expires = expiry_ts > version.commit_ts and self._add((expiry_ts, 0, key))
-        return self._add((version.commit_ts, version.start_ts, key)) or expires
+        return self._add((version.commit_ts, version.start_ts, key)) or expires or version.commit_ts > self.until[0]
 
     def _add(self, position: Position) -> bool:
         entries = self.entries
@@ -193,7 +275,7 @@ class Feed:
     # ------------------------------------------------ reading it
 
     def read(self, command: ReadCommits, view: View, now_ms: int) -> Commits:
-        """Answer a command. Pre: the scan is over, and the feed covers the command's position."""
+        """Answer a command. Pre: the feed needs no filling, and covers the command's position."""
         answer = Commits()
         resolved_ts = self._resolved_ts(command, view, now_ms, answer.locks)
         answer.is_held = resolved_ts < command.max_version
@@ -214,6 +296,13 @@ class Feed:
         answer.reached = max(reached, command.after)
         answer.next_ts = entries[at][0] if at < len(entries) else 0 if self.until == _ENDLESS else self.until[0]
         self.read_up_to = max(self.read_up_to, answer.reached)
+        if command.with_ranges:
+            deleted = spans_in(view).deleted_since(*interval_of(self.start, self.end), command.after[0])
+            answer.deleted = [
+                (commit_ts, start_ts, decode_key(low), b"" if high == END else decode_key(high))
+                for commit_ts, start_ts, low, high in deleted
+                if command.after < (commit_ts, start_ts, b"") <= answer.reached
+            ]
         return answer
 
     def _resolved_ts(self, command: ReadCommits, view: View, now_ms: int, reported: list[LockInfo]) -> int:
@@ -259,13 +348,22 @@ class Feed:
         return None
 
 
-def _pages(view: View, cf: str, low: bytes, high: bytes | None) -> Iterator[list[tuple[bytes, bytes]]]:
+def _pages(view: View, cf: str, low: bytes, high: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
     while True:
-        rows = list(view.scan(cf, low, high, limit=SCAN_ROWS))
+        rows = list(view.scan(cf, low, high or None, limit=PAGE_ROWS))
         yield rows
-        if len(rows) < SCAN_ROWS:
+        if len(rows) < PAGE_ROWS:
             return
         low = rows[-1][0] + b"\0"
+
+
+def _index_pages(view: View, period: bytes, low: bytes, high: bytes) -> Iterator[list[Position]]:
+    """The changes and expiries of a range of encoded keys in one period, in key order."""
+    for page in _pages(
+        view, INDEX_CF, period + low, period + high if high else period_key(last_ts_of(period), later=1)
+    ):
+        found = (parse_row_key(row_key) for row_key, _ in page)
+        yield [(ts, start_ts, decode_key(encoded)) for encoded, ts, start_ts in found if start_ts != MAX_TS]
 
 
 def change_at(view: View, position: Position, with_old: bool) -> Change | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from flaredb.model.commands import DELETE as DELETE_ROW
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, Operation
 from flaredb.txn.answers import GarbageAnswer
-from flaredb.txn.commands import CollectGarbage
+from flaredb.txn.commands import CollectGarbage, CollectScattered
 from flaredb.txn.decision import Decision
 from flaredb.txn.rows import (
     ABSENT,
@@ -29,7 +29,7 @@ KEY_ROWS_MAX = 1_000
 """Versions that one command removes of one key, the oldest first. The same for rollback records."""
 
 KEYS_BYTES_MAX = 1024 * 1024
-"""Size of the keys that one command removes, because they are written in one log entry. The next round goes on."""
+"""Size of the keys that one command removes, because they are written in one log entry."""
 
 READ_BYTES_MAX = 1024 * 1024
 """A read of the history also ends after long values of this size: the engine reads them even for their keys alone."""
@@ -41,11 +41,11 @@ NEAR_ROWS_MAX = 512
 Rows = list[tuple[bytes, bytes]]
 
 
-def read_history(view: View, start: bytes, end: bytes, limit: int) -> tuple[Rows, bool]:
-    """The first rows of a range of the history, and whether they are all."""
+def read_rows(view: View, cf: str, start: bytes, end: bytes, limit: int) -> tuple[Rows, bool]:
+    """The first rows of a range, and whether they are all."""
     rows = []
     left_bytes = READ_BYTES_MAX
-    for row in view.scan("txn-history", start, end or None, limit=limit):
+    for row in view.scan(cf, start, end or None, limit=limit):
         rows.append(row)
         left_bytes -= len(row[1])
         if left_bytes <= 0:
@@ -56,32 +56,44 @@ def read_history(view: View, start: bytes, end: bytes, limit: int) -> tuple[Rows
 def decide_garbage(command: CollectGarbage, view: View) -> Decision:
     """Remove the garbage of each key. Pre: there is one.
 
-    The keys are usually neighbours, so one scan finds their rows. Keys that it does not reach need scans of their own.
+    One scan finds the rows of neighbouring keys. Keys that it does not reach need scans of their own.
     """
     keys, safe_point = [encode_key(key) for key in command.keys], command.safe_point
     old_versions = version_key(b"", safe_point), versions_end(b"")
     old_rollbacks = rollback_key(b"", safe_point - 1), rollback_key(b"", 0) + b"\x00"
-    end = max(keys) + old_rollbacks[1]
-    near, is_all = read_history(view, min(keys), end, min(NEAR_ROWS * len(keys), NEAR_ROWS_MAX))
-    reached = end if is_all else near[-1][0][:-SUFFIX_BYTES]
-    near_versions, near_rollbacks = _by_key(near, *old_versions), _by_key(near, *old_rollbacks)
+
+    def read_near(first: bytes, last: bytes, limit: int) -> tuple[bytes, dict[bytes, Rows], dict[bytes, Rows]]:
+        end = last + old_rollbacks[1]
+        near, is_all = read_rows(view, "txn-history", first + old_versions[0], end, limit)
+        reached = end if is_all else near[-1][0][:-SUFFIX_BYTES]
+        return reached, _by_key(near, *old_versions), _by_key(near, *old_rollbacks)
+
+    are_scattered = isinstance(command, CollectScattered)
+    if not are_scattered:
+        reached, near_versions, near_rollbacks = read_near(
+            min(keys), max(keys), min(NEAR_ROWS * len(keys), NEAR_ROWS_MAX)
+        )
     operations: list[Operation] = []
-    left_bytes = KEYS_BYTES_MAX
+    left_bytes, has_more = KEYS_BYTES_MAX, False
     for encoded, latest in zip(keys, view.multi_get("txn-latest", keys), strict=True):
         rows_max = min(KEY_ROWS_MAX, left_bytes // len(encoded))
-        if rows_max <= 0:
+        if rows_max <= 0 or (are_scattered and len(operations) >= KEY_ROWS_MAX):
+            has_more = True
             break
+        if are_scattered:
+            reached, near_versions, near_rollbacks = read_near(encoded, encoded, NEAR_ROWS)
         if encoded < reached:
             versions, rollbacks = near_versions.get(encoded, []), near_rollbacks.get(encoded, [])
         else:
             versions = _oldest(view, encoded + old_versions[0], encoded + old_versions[1], rows_max + 1)
             rollbacks = _oldest(view, encoded + old_rollbacks[0], encoded + old_rollbacks[1], rows_max)
+        has_more |= len(versions) > rows_max or len(rollbacks) >= rows_max
         found = _old_versions(encoded, latest, versions[:rows_max], len(versions) <= rows_max, safe_point)
         for row_key, _ in rollbacks[:rows_max]:
             found.append((DELETE_ROW, TXN_HISTORY, row_key))
         operations += found
         left_bytes -= len(found) * len(encoded)
-    return Decision(operations, GarbageAnswer(len(operations)))
+    return Decision(operations, GarbageAnswer(len(operations), has_more))
 
 
 def _by_key(rows: Rows, first: bytes, end: bytes) -> dict[bytes, Rows]:

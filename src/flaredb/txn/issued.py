@@ -44,7 +44,8 @@ REQUIRED_TS: dict[type, Callable[[Any], int]] = {
     c.ResolveLock: _of_resolving,
     c.TxnHeartBeat: lambda command: command.min_commit_ts - 1,
     c.PessimisticRollback: _of_unlocking,
-    **dict.fromkeys((c.CollectGarbage, c.CollectRange), lambda _: 0),  # only the store makes them, from PD's safe point
+    # Only the store makes these, from PD's safe point.
+    **dict.fromkeys((c.CollectGarbage, c.CollectScattered, c.CollectRange), lambda _: 0),
 }
 """By the type of a command: the timestamp that PD must have reached."""
 

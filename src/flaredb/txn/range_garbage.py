@@ -2,56 +2,87 @@
 
 from __future__ import annotations
 
+from itertools import islice, takewhile
+
 from flaredb.model.commands import DELETE_RANGE, TXN_HISTORY, TXN_LATEST, Operation
 from flaredb.txn.answers import GarbageAnswer
 from flaredb.txn.commands import CollectRange
 from flaredb.txn.decision import Decision
 from flaredb.txn.rows import decode_key
 from flaredb.txn.span_changes import Collect, as_operation
-from flaredb.txn.span_view import SpanView, as_key_rows
-from flaredb.txn.spans import END, Spans, interval_of, next_key, outside
+from flaredb.txn.span_view import Row, SpanView, as_key_rows
+from flaredb.txn.spans import END, Span, Spans, interval_of, next_key
 from flaredb.txn.view import View
 
 ROWS_MAX = 256
 ROWS_BYTES_MAX = 256 * 1024
 """Rows that one command looks at where keys were written after the range delete. They are written in one log entry."""
 
+COVERED_MAX = 16
+"""Tombstones from which one command removes the part that a later one covers."""
+
 
 def next_range(view: SpanView, safe_point: int) -> CollectRange | None:
     """The next command that removes spans up to the safe point; None: there are none."""
-    span = next((span for span in view.spans.tombstones if span.commit_ts <= safe_point), None)
-    if span is None:
-        fence = next((span for span in view.spans.fences if span.commit_ts <= safe_point), None)
-        return None if fence is None else _command(fence.start, next_key(fence.start), safe_point)
-    if not span.written or span.start < span.written[0][0]:
-        return _command(*span.unwritten()[0], safe_point)
-    return _command(span.start, _first_rows(view.rows, span.start, span.written[0][1])[1], safe_point)
-
-
-def _command(start: bytes, end: bytes, safe_point: int) -> CollectRange:
+    oldest = _due(view.spans, b"", END, safe_point, 1)
+    if oldest:
+        start, end = oldest[0].start, oldest[0].end
+        if (cover := view.spans.tombstones.newest(start, end, safe_point)) and cover.commit_ts > oldest[0].commit_ts:
+            start, end = cover.start, cover.end
+        else:
+            end = _first_part(view, start, end, safe_point)[1]
+    elif (fence := next(view.spans.fences.oldest_first(b"", END), None)) and fence.commit_ts <= safe_point:
+        start, end = fence.start, next_key(fence.start)
+    else:
+        return None
     return CollectRange(safe_point, [decode_key(start)], b"" if end == END else decode_key(end))
 
 
 def decide_collect_range(command: CollectRange, view: View) -> Decision:
-    """Delete the range physically if nothing was written there since. Otherwise the keys get deletes of their own,
-    which are collected like all others."""
+    """Remove a part of the tombstones up to the safe point in the range.
+
+    Where the newest of them covers others, the oldest of these just go: so rows are read once, however many
+    tombstones lie over them. Otherwise the range is deleted physically if nothing was written there since, or else its
+    keys get deletes of their own, which are collected like all others.
+    """
     if not isinstance(view, SpanView):
         return Decision([], GarbageAnswer(0))
-    start, end = interval_of(command.keys[0], command.end_key)
-    due = [span for span in view.spans.tombstones.overlapping(start, end) if span.commit_ts <= command.safe_point]
+    (start, end), safe_point = interval_of(command.keys[0], command.end_key), command.safe_point
     operations: list[Operation] = []
-    if not outside(start, end, (part for span in due for part in span.unwritten())):
-        operations += [(DELETE_RANGE, cf, start, b"" if end == END else end) for cf in (TXN_LATEST, TXN_HISTORY)]
-    elif due:
-        rows, end = _first_rows(view.rows, start, end)
-        spans = Spans(due)
-        operations += [operation for key, row in rows for operation in as_key_rows(spans, key, row)]
+    cover = view.spans.tombstones.newest(start, end, safe_point)
+    if cover is not None:
+        start, end = max(start, cover.start), min(end, cover.end)
+    if cover is not None and (covered := _due(view.spans, start, end, cover.commit_ts - 1, COVERED_MAX)):
+        safe_point = covered[-1].commit_ts
+    elif cover is not None:
+        rows, end = _first_part(view, start, end, safe_point)
+        if rows is None:
+            operations += [(DELETE_RANGE, cf, start, b"" if end == END else end) for cf in (TXN_LATEST, TXN_HISTORY)]
+        else:
+            due = Spans([cover])
+            operations += [operation for key, row in rows for operation in as_key_rows(due, key, row)]
     # It comes first: an entry that begins with a range deletion is a gap for watches.
-    collect = as_operation(Collect(start, b"" if end == END else end, command.safe_point))
+    collect = as_operation(Collect(start, b"" if end == END else end, safe_point))
     return Decision([collect, *operations], GarbageAnswer(len(operations)))
 
 
-def _first_rows(view: View, start: bytes, end: bytes) -> tuple[list[tuple[bytes, bytes]], bytes]:
+def _due(spans: Spans, start: bytes, end: bytes, safe_point: int, count: int) -> list[Span]:
+    """The oldest tombstones in an interval, up to the safe point."""
+    oldest = islice(spans.tombstones.oldest_first(start, end), count)
+    return list(takewhile(lambda span: span.commit_ts <= safe_point, oldest))
+
+
+def _first_part(view: SpanView, start: bytes, end: bytes, safe_point: int) -> tuple[list[Row] | None, bytes]:
+    """The rows of the first part of an interval, or None if it can be deleted physically; and the end of that part."""
+    parts = (part for span in view.spans.trackers.covering(start) for part in span.unwritten())
+    hidden_end = min(end, max((high for low, high in parts if low <= start), default=start))
+    while start < hidden_end and (later := next(view.spans.tombstones.find(start, hidden_end, safe_point), None)):
+        hidden_end = later.start
+    rows, rows_end = ([], end) if hidden_end == end else _first_rows(view.rows, start, end)
+    return (None, hidden_end) if hidden_end >= rows_end else (rows, rows_end)
+
+
+def _first_rows(view: View, start: bytes, end: bytes) -> tuple[list[Row], bytes]:
     """The first rows of txn-latest in an interval, and up to where they are all."""
     rows = list(view.scan("txn-latest", start, None if end == END else end, limit=ROWS_MAX + 1))
     size_bytes = 0

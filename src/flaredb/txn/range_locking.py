@@ -103,8 +103,8 @@ def _refused(error: TxnKeyError) -> Decision:
 def _obstacle(command: LockRange, spans: Spans, near: list[Span], new: Span) -> TxnKeyError | None:
     """What keeps the lock from being placed. A late duplicate of a range delete that has committed meets its fence."""
     start_ts = command.start_ts
-    for fence in spans.fences.overlapping(new.start, new.end) if command.mode == RangeMode.DELETE else ():
-        if fence.commit_ts > max(start_ts, command.for_update_ts):
+    if command.mode == RangeMode.DELETE:
+        for fence in spans.fences.find(new.start, new.end, max(start_ts, command.for_update_ts)):
             key = decode_key(max(fence.start, new.start))
             reason = ConflictReason.OPTIMISTIC
             return WriteConflict(start_ts, fence.start_ts, fence.commit_ts, key, command.primary, reason)
@@ -161,7 +161,7 @@ def decide_among_spans(command: WriteCommand, view: SpanView, decide_keys: Decid
 def _uncovering(view: SpanView, operations: list[Operation]) -> list[Operation]:
     """What must be stored before these operations, which rest on the rows that the view has made up."""
     written = (each[2] for each in operations if each[1] == TXN_LATEST)
-    keys = [key for key in written if view.spans.tombstones.covering(key)]
+    keys = [key for key in written if any(view.spans.tombstones.find(key, key + b"\x00"))]
     rows = view.rows.multi_get("txn-latest", keys) if keys else []
     made = (as_key_rows(view.spans, key, row) for key, row in zip(keys, rows, strict=True))
     return [operation for some in made for operation in some if operation[1] != TXN_LATEST]
@@ -247,7 +247,7 @@ def _decide_end(
     else:
         txns = {command.start_ts: command.commit_ts if isinstance(command, Commit) else 0}
     keys = command.keys
-    if any(txns.get(span.start_ts) for span in (*spans.deleting, *spans.fences)):
+    if any(txns.get(span.start_ts) for span in (*spans.deleting, *spans.fences.find(b"", END, min(txns, default=0)))):
         keys = [key for key in keys if not _is_only_in_range(view, key, txns)]
     decision = decide_keys(command if keys is command.keys else replace(command, keys=keys), view)
     changes: list[Change] = []

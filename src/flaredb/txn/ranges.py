@@ -6,16 +6,13 @@ from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.grants import Prefixes
 from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, RangeCommand, RangeMode, ResolveLock
 from flaredb.txn.confined import bounds_of
-from flaredb.txn.garbage import read_history
+from flaredb.txn.garbage import read_rows
 from flaredb.txn.range_garbage import ROWS_MAX, next_range
 from flaredb.txn.rows import (
     SUFFIX_BYTES,
     decode_key,
     decode_keys,
     decode_lock,
-    encode_key,
-    is_expiry_key,
-    parse_history_key,
     version_key,
     without_values,
 )
@@ -43,12 +40,6 @@ class Slice:
 
     next_start: bytes | None
     """Where the next slice begins, to be passed as ``start``; None: the region is done."""
-
-    expiry_ts: int = 0
-    """Of garbage collection: the earliest timestamp above the safe point at which a value here expires; 0: none."""
-
-    is_clean: bool = False
-    """Of garbage collection: these rows have nothing that could become garbage, whatever the safe point."""
 
     rows: int = 0
     size_bytes: int = 0
@@ -101,24 +92,19 @@ def _ends(command: ResolveLock | PessimisticRollback, span: Span) -> bool:
 def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> Slice:
     """Find the keys with versions, rollback records or an expiry up to the safe point, garbage or not."""
     if isinstance(view, SpanView) and (of_range := next_range(view, command.safe_point)) is not None:
-        # Where keys were written since, their rows are read here and by the decision. Other ranges are deleted whole.
-        spans = view.spans.tombstones.covering(encode_key(of_range.keys[0]))
-        count = ROWS_MAX if any(span.written for span in spans) else ROWS_MAX // 8
+        count = ROWS_MAX  # so many rows may be read here, and again by the decision
         return Slice(of_range, start, rows=2 * count, old_rows=count)
     found: dict[bytes, int] = {}
-    expiry_ts = 0
-    rows, is_over = read_history(view.rows if isinstance(view, SpanView) else view, start, end, HISTORY_ROWS_MAX)
-    records = without_values(rows)
+    rows, is_over = read_rows(
+        view.rows if isinstance(view, SpanView) else view, "txn-history", start, end, HISTORY_ROWS_MAX
+    )
     old = version_key(b"", command.safe_point)[1:]  # older timestamps sort behind this one
-    for row_key in records:
+    for row_key in without_values(rows):
         if row_key[-8:] >= old:
             encoded = row_key[:-SUFFIX_BYTES]
             found[encoded] = found.get(encoded, 0) + 1
-        elif is_expiry_key(row_key):
-            expiry_ts = min(expiry_ts or MAX_TS, parse_history_key(row_key).ts)
     next_start = None if is_over else rows[-1][0] + b"\x00"
     if next_start is not None and found.get(rows[0][0][:-SUFFIX_BYTES]) == HISTORY_ROWS_MAX:
         next_start = start  # one key fills the slice, and has more: all but one of these rows will be gone
     part = CollectGarbage(command.safe_point, decode_keys(found)) if found else None
-    is_clean, size_bytes = not records and not isinstance(view, SpanView), sum([len(row) for _, row in rows])
-    return Slice(part, next_start, expiry_ts, is_clean, len(rows), size_bytes, sum(found.values()))
+    return Slice(part, next_start, len(rows), sum([len(row) for _, row in rows]), sum(found.values()))

@@ -61,7 +61,10 @@ CHUNK_ROWS_MIN = 16
 """The least, even if fewer are wanted: deleted keys have rows, too. It doubles with each chunk of a scan."""
 
 COUNT_ROWS = 16_384
-"""Rows that one request counts, deleted ones included. That takes some tens of milliseconds."""
+"""Rows that one request counts, deleted ones included. That takes some tens of milliseconds.
+
+A scan that may stop passes over as many rows without a value.
+"""
 
 CHUNK_KEYS = 64
 """Keys that a batch of gets looks up at once."""
@@ -126,6 +129,7 @@ def read_slices(
 def _too_old(version: int, safe_point: int) -> Abort:
     return Abort(
         f"cannot read at timestamp {version}: versions before {safe_point} may have been removed (GC safe point). "
+        "Its client has not kept them, or an operator has ended that hold. "
         "Begin a new transaction, or keep versions for longer with PD's setting gc-life-time"
     )
 
@@ -236,8 +240,11 @@ def _scan(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, 
     step = max(command.sample_step, 1)
     wanted = (command.limit - 1) * step + 1
     start, end = encoded_bounds(command.start_key, command.end_key, region)
-    least = CHUNK_ROWS_MIN
+    least, passed = CHUNK_ROWS_MIN, 0
     while len(answer.pairs) < wanted and (end is None or start < end):
+        if command.may_stop and passed - len(answer.pairs) >= COUNT_ROWS:
+            answer.rest = plain_key_from(end if command.reverse and end is not None else start)
+            break
         count = min(max(wanted - len(answer.pairs), least), CHUNK_ROWS)
         least = 2 * count
         chunk = _take_chunk(command, view, start, end, count)
@@ -246,6 +253,7 @@ def _scan(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, 
         if chunk.rest is None:
             break
         start, end = chunk.rest
+        passed += count
     del answer.pairs[wanted:], answer.commit_ts[wanted:]
     if step > 1:
         answer.pairs, answer.commit_ts = answer.pairs[::step], answer.commit_ts[::step]

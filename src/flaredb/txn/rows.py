@@ -97,6 +97,16 @@ def is_expiry_key(key: bytes) -> bool:
     return key[-SUFFIX_BYTES] == _EXPIRY[0]
 
 
+def is_version_key(key: bytes) -> bool:
+    """Whether a key of ``txn-history`` was made by :func:`version_key`."""
+    return key[-SUFFIX_BYTES:-8] == _VERSION
+
+
+def is_rollback_key(key: bytes) -> bool:
+    """Whether a key of ``txn-history`` was made by :func:`rollback_key`."""
+    return key[-SUFFIX_BYTES:-8] == _ROLLBACK
+
+
 def without_values(rows: Iterable[tuple[bytes, bytes]]) -> list[bytes]:
     """The keys of those rows of ``txn-history`` that are no long values."""
     kind = _VALUE[0]

@@ -6,6 +6,7 @@ The changes name transactions, not rows. So those that end a lock need no latch:
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice, takewhile
 
 import msgspec
 from msgspec.structs import replace
@@ -13,18 +14,14 @@ from msgspec.structs import replace
 from flaredb.model.commands import CHANGE_SPANS, PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation
 from flaredb.txn.commands import RangeMode
 from flaredb.txn.rows import split_key
-from flaredb.txn.spans import (
-    END,
-    FENCE,
-    NO_SPANS,
-    TOMBSTONE,
-    Interval,
-    Span,
-    Spans,
-    from_stored,
-    joined,
-    spans_of,
-)
+from flaredb.txn.span_lists import committed_in_list, fragmented
+from flaredb.txn.spans import END, FENCE, NO_SPANS, TOMBSTONE, Interval, Span, Spans, from_stored, joined, outside
+
+PIECES_MAX = 4
+"""Tombstones that one range delete leaves in a region."""
+
+COLLECTED_FENCES_MAX = 64
+"""Fragments of fences that one change removes."""
 
 
 class Place(msgspec.Struct, array_like=True, tag=1):
@@ -54,7 +51,7 @@ class Finish(msgspec.Struct, array_like=True, tag=4):
 
 
 class Collect(msgspec.Struct, array_like=True, tag=5):
-    """Remove the fences up to the safe point, and of such tombstones the part [start, end), which hides no row now."""
+    """Remove the part [start, end) of the tombstones up to the safe point, where no row needs them; and such fences."""
 
     start: bytes
     end: bytes
@@ -62,7 +59,11 @@ class Collect(msgspec.Struct, array_like=True, tag=5):
     safe_point: int
 
 
-Change = Place | Prolong | Release | Finish | Collect
+class Fragment(msgspec.Struct, array_like=True, tag=6):
+    """Turn the list that 0.4 keeps into fragments. It is the first operation of its entry; 0.4 cannot apply it."""
+
+
+Change = Place | Prolong | Release | Finish | Collect | Fragment
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Change).decode
@@ -71,6 +72,14 @@ _decode = msgspec.msgpack.Decoder(Change).decode
 def as_operation(change: Change) -> Operation:
     """The change as part of a log entry."""
     return (CHANGE_SPANS, TXN_LOCK, b"", _encode(change))
+
+
+FRAGMENT = as_operation(Fragment())
+
+
+def fragmenting(spans: Spans | None) -> list[Operation]:
+    """What the next log entry begins with, if all stores know fragments. Only a new range delete needs them."""
+    return [FRAGMENT] if spans is not None and not spans.is_fragmented and spans.deleting else []
 
 
 def ends_locks(operation: Operation) -> bool:
@@ -94,18 +103,29 @@ def after_operations(spans: Spans | None, operations: Sequence[Operation]) -> Sp
             if operation[1] in (TXN_LATEST, TXN_HISTORY):
                 written.add(split_key(operation[1], operation[2]))
         elif operation[0] == CHANGE_SPANS:
-            spans = spans_of(_changed(_with_written(spans, written) or NO_SPANS, _decode(operation[3])))
+            spans = _changed(_with_written(spans, written) or NO_SPANS, _decode(operation[3])) or None
     return _with_written(spans, written)
 
 
 def without_deletes(spans: Spans | None, hole: Interval) -> Spans | None:
     """The spans after all rows of an interval were removed or restored: no range delete concerns what is there now."""
-    cut = [*spans.deleting.overlapping(*hole), *spans.tombstones.overlapping(*hole)] if spans is not None else []
-    if spans is None or not cut:
-        return spans
-    gone = set(map(id, cut))
-    kept = [span for span in spans.all() if id(span) not in gone]
-    return spans_of(kept + [part for span in cut for part in span.without([hole])])
+    if spans is None:
+        return None
+    cut = [*spans.deleting.find(*hole), *spans.tombstones.find(*hole)]
+    left = [part for span in cut for part in span.without([hole])]
+    for fence in spans.fences.find(*hole) if spans.is_fragmented else ():
+        inside = max(fence.start, hole[0]), min(fence.end, hole[1])
+        left.append(replace(fence, written=joined([*fence.written, inside])))
+    return spans.changed(cut, left) or None
+
+
+def merged(target: Spans | None, source: Spans) -> Spans:
+    """The spans of two regions that become one."""
+    if target is None:
+        return source
+    if target.is_fragmented or source.is_fragmented:
+        target, source = fragmented(target), fragmented(source)
+    return target.changed((), source.all())
 
 
 def _with_written(spans: Spans | None, written: set[bytes]) -> Spans | None:
@@ -114,41 +134,35 @@ def _with_written(spans: Spans | None, written: set[bytes]) -> Spans | None:
     written.clear()
     if spans is None or not keys:
         return spans
-    bounds = keys[0], keys[-1] + b"\x00"
-    near = [*spans.deleting.overlapping(*bounds), *spans.tombstones.overlapping(*bounds)]
-    changed = {id(span): new for span in near if (new := span.with_written(keys)) is not span}
-    return Spans([changed.get(id(span), span) for span in spans.all()]) if changed else spans
+    near = [*spans.deleting.holding(keys), *spans.trackers.holding(keys)]
+    return spans.changed((), [new for span in near if (new := span.with_written(keys)) is not span])
 
 
-def _changed(spans: Spans, change: Change) -> list[Span]:
+def _changed(spans: Spans, change: Change) -> Spans:
+    if isinstance(change, Fragment):
+        return fragmented(spans)
     if isinstance(change, Place):
         return _placed(spans, from_stored(change.lock))
     if isinstance(change, Collect):
-        hole, safe_point = (change.start, change.end or END), change.safe_point
-        parts = (span.without([hole]) if span.commit_ts <= safe_point else [span] for span in spans.tombstones)
-        fences = [span for span in spans.fences if span.commit_ts > safe_point]
-        return [*spans.locks(), *(part for some in parts for part in some), *fences]
-    ended = [*spans.tombstones, *spans.fences]
+        return _collected(spans, (change.start, change.end or END), change.safe_point)
+    own = [span for span in spans.locks() if span.start_ts == change.start_ts]
     if isinstance(change, Prolong):
-        own = change.start_ts
-        return ended + [replace(s, ttl=max(s.ttl, change.ttl)) if s.start_ts == own else s for s in spans.locks()]
-    others = [span for span in spans.protecting if span.start_ts != change.start_ts]
+        return spans.changed((), [replace(span, ttl=max(span.ttl, change.ttl)) for span in own])
     if isinstance(change, Release):
-        return [*ended, *others, *spans.deleting]
-    for lock in spans.deleting:
-        if lock.start_ts != change.start_ts:
-            others.append(lock)
-        elif change.commit_ts:
-            ended = _committed(ended, lock, change.commit_ts)
-    return ended + others
+        return spans.changed([span for span in own if span.kind != RangeMode.DELETE], ())
+    spans = spans.changed(own, ())
+    for lock in own if change.commit_ts else ():
+        if lock.kind == RangeMode.DELETE:
+            spans = (_committed if spans.is_fragmented else committed_in_list)(spans, lock, change.commit_ts)
+    return spans
 
 
-def _placed(spans: Spans, new: Span) -> list[Span]:
-    kept = []
-    for span in spans.all():
+def _placed(spans: Spans, new: Span) -> Spans:
+    touched = []
+    for span in spans.locks():
         if (span.kind, span.start_ts) != (new.kind, new.start_ts) or span.end < new.start or new.end < span.start:
-            kept.append(span)
             continue
+        touched.append(span)
         new = replace(
             new,
             start=min(span.start, new.start),
@@ -157,18 +171,29 @@ def _placed(spans: Spans, new: Span) -> list[Span]:
             awaited=tuple(sorted({*span.awaited, *new.awaited})),
             written=joined([*span.written, *new.written]),
         )
-    return [*kept, new]
+    return spans.changed(touched, [new])
 
 
-def _committed(ended: list[Span], lock: Span, commit_ts: int) -> list[Span]:
-    """Add the tombstone and the fence of a range delete to the earlier ones.
+def _committed(spans: Spans, lock: Span, commit_ts: int) -> Spans:
+    """Let the fence of a range delete replace the earlier ones in its range, and add its tombstones.
 
-    Where an earlier tombstone hides all rows already, none is added. So a log that is trimmed from its first key again
-    and again has tombstones side by side, not on top of each other.
+    None is needed where nothing was written since an earlier range delete. So a log that is trimmed from its first key
+    again and again has one fence, and tombstones side by side.
     """
-    assert lock.kind == RangeMode.DELETE
-    earlier = (span.part(lock.start, lock.end) for span in ended if span.kind == TOMBSTONE)
-    emptied = [(part.start, part.end) for part in earlier if part is not None and not part.written]
-    tombstone = Span(lock.start, lock.end, TOMBSTONE, lock.start_ts, commit_ts, written=lock.written)
-    kept = [span for span in ended if span.kind != FENCE or span.start < lock.start or lock.end < span.end]
-    return [*kept, *tombstone.without(emptied), Span(lock.start, lock.end, FENCE, lock.start_ts, commit_ts)]
+    earlier = spans.fences.overlapping(lock.start, lock.end)
+    filled = outside(lock.start, lock.end, (part for fence in earlier for part in fence.unwritten()))
+    added = [Span(start, end, TOMBSTONE, lock.start_ts, commit_ts) for start, end in joined(filled, PIECES_MAX)]
+    added += [part for fence in earlier for part in fence.without([(lock.start, lock.end)])]
+    added.append(Span(lock.start, lock.end, FENCE, lock.start_ts, commit_ts, written=lock.written))
+    return spans.changed(earlier, added)
+
+
+def _collected(spans: Spans, hole: Interval, safe_point: int) -> Spans:
+    cut = list(takewhile(lambda span: span.commit_ts <= safe_point, spans.tombstones.oldest_first(*hole)))
+    spans = spans.changed(cut, [part for span in cut for part in span.without([hole])])
+    count = None
+    if spans.is_fragmented:  # a fence tells where the tombstones up to it hide all rows, so it stays as long as they
+        oldest = next(spans.tombstones.oldest_first(b"", END), None)
+        count, safe_point = COLLECTED_FENCES_MAX, min(safe_point, oldest.commit_ts - 1) if oldest else safe_point
+    due = takewhile(lambda span: span.commit_ts <= safe_point, spans.fences.oldest_first(b"", END))
+    return spans.changed(list(islice(due, count)), ())

@@ -27,7 +27,7 @@ from flaredb.txn.rows import (
     expiry_of,
     version_key,
 )
-from flaredb.txn.spans import END, NO_SPANS, Span, Spans, outside
+from flaredb.txn.spans import END, NO_SPANS, Span, Spans
 from flaredb.txn.view import View
 
 Row = tuple[bytes, bytes]
@@ -35,14 +35,43 @@ Row = tuple[bytes, bytes]
 
 def deletion_of(spans: Spans, encoded: bytes, latest: bytes | None) -> bytes | None:
     """The version by which a tombstone deletes a key whose real row in txn-latest is given; None: none does."""
-    if latest is None or latest[0] == DELETE or not (covering := spans.tombstones.covering(encoded)):
+    if latest is None or latest[0] == DELETE or not spans.tombstones:
         return None
-    version = decode_version(latest)
-    later = [(span.commit_ts, span.start_ts) for span in covering if span.commit_ts > version.commit_ts]
-    if not later:
+    span = next(spans.tombstones.oldest_first(encoded, encoded + b"\x00", int.from_bytes(latest[1:9], "big")), None)
+    if span is None:
         return None
-    commit_ts, start_ts = min(later)
-    return encode_version(DELETE, commit_ts, start_ts, max(commit_ts, version.newest_ts))
+    return encode_version(DELETE, span.commit_ts, span.start_ts, max(span.commit_ts, decode_version(latest).newest_ts))
+
+
+def deleted_at(spans: Spans, rows: list[Row], ts: int) -> list[Row]:
+    """Neighbouring rows of txn-latest, with a delete in place of each that a tombstone up to ``ts`` hides.
+
+    The delete may be that of a later tombstone than :func:`deletion_of` tells, so that one serves many rows. The result
+    is ``rows`` itself if there is no such tombstone.
+    """
+    if not rows or not spans.tombstones:
+        return rows
+    first, last = sorted((rows[0][0], rows[-1][0]))
+    newest = spans.tombstones.newest(first, last + b"\x00", ts)
+    if newest is None:
+        return rows
+    start, end, deletion = newest.start, newest.end, _deletion(newest)
+    newest_ts = commit_ts = deletion[1:9]
+    if start <= first and last < end:
+        return [(key, deletion if row[1:9] < commit_ts else row) for key, row in rows]
+    shown = []
+    for key, row in rows:
+        is_hidden = start <= key < end and row[1:9] < commit_ts
+        if not is_hidden and row[1:9] < newest_ts and (span := spans.tombstones.newest(key, key + b"\x00", ts)):
+            start, end, deletion = span.start, span.end, _deletion(span)
+            commit_ts = deletion[1:9]
+            is_hidden = row[1:9] < commit_ts
+        shown.append((key, deletion if is_hidden else row))
+    return shown
+
+
+def _deletion(span: Span) -> bytes:
+    return encode_version(DELETE, span.commit_ts, span.start_ts, span.commit_ts)
 
 
 def as_key_rows(spans: Spans, encoded: bytes, latest: bytes | None) -> list[Operation]:
@@ -111,7 +140,7 @@ class SpanView:
         """See View. Of ``txn-history`` it adds a row only to ascending scans of one key's versions."""
         rows = self.rows.scan(cf, start, end, reverse=reverse, limit=limit, keys_only=keys_only)
         encoded = whole_key(start)
-        if keys_only or cf == "txn-lock" or not self.spans.tombstones.overlapping(encoded, end or END):
+        if keys_only or cf == "txn-lock" or not any(self.spans.tombstones.find(encoded, end or END)):
             return rows
         if cf == "txn-latest":
             return ((key, deletion_of(self.spans, key, row) or row) for key, row in rows)
@@ -137,6 +166,10 @@ class ReadersView(SpanView):
     def _shown(self, cf: str, key: bytes, row: bytes | None) -> bytes | None:
         if cf == "txn-lock" and self.spans.deleting.covering(key):
             return lock_for_readers(self.spans, key, row, self.get("txn-latest", key))
+        if cf == "txn-latest" and row is not None and not self._checks_newer:
+            span = next(self.spans.tombstones.find(key, key + b"\x00", int.from_bytes(row[1:9], "big")), None)
+            if span is None or span.commit_ts <= self._ts:  # the read need not know which tombstone was the first
+                return row if span is None else _deletion(span)
         return super()._shown(cf, key, row)
 
     def scan(
@@ -166,32 +199,16 @@ class ReadersView(SpanView):
         return islice(sorted(locks.items(), reverse=reverse), limit)
 
     def _latest(self, start: bytes, end: bytes, reverse: bool, limit: int | None) -> list[Row]:
-        seen = (span for span in self.spans.tombstones.overlapping(start, end) if span.commit_ts <= self._ts)
-        pieces = outside(start, end, (part for span in seen for part in span.unwritten()))
+        pieces = self.spans.to_read(start, end, self._ts, reverse)
         rows: list[Row] = []
         for low, high in reversed(pieces) if reverse else pieces:
             left = None if limit is None else limit - len(rows)
             if left == 0:
                 break
-            real = self.rows.scan("txn-latest", low, None if high == END else high, reverse=reverse, limit=left)
-            rows += self._under_tombstones(list(real))
-        return rows
-
-    def _under_tombstones(self, rows: list[Row]) -> list[Row]:
-        """What the read sees of neighbouring rows. Nearly always one tombstone, or none, decides about all of them."""
-        if not rows:
-            return rows
-        first, last = sorted((rows[0][0], rows[-1][0]))
-        near = self.spans.tombstones.overlapping(first, last + b"\x00")
-        near = [span for span in near if span.commit_ts <= self._ts or self._checks_newer]
-        if not near:
-            return rows
-        newest = max(near, key=lambda span: span.commit_ts)
-        if newest.commit_ts <= self._ts and newest.start <= first and last < newest.end:
-            deletion = encode_version(DELETE, newest.commit_ts, newest.start_ts, newest.commit_ts)
-            commit_ts = deletion[1:9]
-            return [(key, deletion if row[1:9] < commit_ts else row) for key, row in rows]
-        return [(key, deletion_of(self.spans, key, row) or row) for key, row in rows]
+            rows += self.rows.scan("txn-latest", low, None if high == END else high, reverse=reverse, limit=left)
+        if self._checks_newer:
+            return [(key, deletion_of(self.spans, key, row) or row) for key, row in rows]
+        return deleted_at(self.spans, rows, self._ts)
 
 
 class PrewrittenView(SpanView):

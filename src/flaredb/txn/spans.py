@@ -7,8 +7,8 @@ keeps those of its moment.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import accumulate, pairwise
+from collections.abc import Iterable, Sequence
+from itertools import accumulate, islice, pairwise
 
 import msgspec
 from msgspec.structs import replace
@@ -17,6 +17,7 @@ from flaredb.model.keys import plain_key_from, shared_bytes
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, Op, RangeMode
 from flaredb.txn.rows import Lock, decode_key, encode_key
+from flaredb.txn.span_index import SortKey, SpanIndex
 
 END = b"\xff" * (1 << 15)
 """Stands for no upper bound, and is above every key. It is stored as an empty end."""
@@ -30,6 +31,9 @@ it may hide a row; this is the whole range of the delete."""
 
 WRITTEN_MAX = 32
 """Intervals in ``Span.written``. Beyond that the closest ones are joined."""
+
+SKIPPED_FENCES_MAX = 32
+"""Fences by which one look of a scan skips rows. Where there are more, it reads on, and the store learns the range."""
 
 TXN_SIZE = 1 << 20
 """What a range lock shows as the size of its transaction, so that clients resolve the whole region at once."""
@@ -52,7 +56,8 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
     awaited: tuple[int, ...] = ()
     """Of a lock that protects: the transactions that held keys of the range before it. They may lock more there."""
     written: tuple[Interval, ...] = ()
-    """Of a range delete: outside these ascending intervals no row was written since its prewrite."""
+    """Of a range delete's lock and of ``Spans.trackers``: outside these ascending intervals no row was written since
+    the prewrite. Other spans leave it empty."""
 
     def as_lock(self) -> Lock:
         """The lock that others meet on a key of the range."""
@@ -116,8 +121,8 @@ def outside(start: bytes, end: bytes, holes: Iterable[Interval]) -> list[Interva
     return [*parts, (start, end)] if start < end else parts
 
 
-def joined(intervals: list[Interval]) -> tuple[Interval, ...]:
-    """At most WRITTEN_MAX ascending intervals that cover the given ones. The widest gaps between them stay."""
+def joined(intervals: list[Interval], count: int = 0) -> tuple[Interval, ...]:
+    """At most ``count``, or WRITTEN_MAX, ascending intervals that cover the given ones. The widest gaps stay."""
     if not intervals:
         return ()
     intervals = sorted(intervals)
@@ -127,69 +132,88 @@ def joined(intervals: list[Interval]) -> tuple[Interval, ...]:
         for at in range(1, len(intervals))
         if ends[at - 1] < intervals[at][0]
     ]
-    cuts = [0, *sorted(at for _, at in sorted(gaps)[: WRITTEN_MAX - 1]), len(intervals)]
+    cuts = [0, *sorted(at for _, at in sorted(gaps)[: (count or WRITTEN_MAX) - 1]), len(intervals)]
     return tuple((intervals[first][0], ends[stop - 1]) for first, stop in pairwise(cuts))
 
 
-class SpanIndex:
-    """Spans in the order of their starts. They may overlap."""
+def _by_prefix(span: Span) -> SortKey:
+    """Tombstones with a key begin with a prefix of it. So this order keeps those of one place together, by age."""
+    return span.start[: shared_bytes(span.start, span.end)], span.commit_ts, span.start_ts, span.start, span.end
 
-    __slots__ = ("_reach", "_starts", "spans")
 
-    def __init__(self, spans: Iterable[Span]) -> None:
-        self.spans = sorted(spans, key=lambda span: (span.start, span.kind, span.start_ts, span.end))
-        self._starts = [span.start for span in self.spans]
-        self._reach = list(accumulate((span.end for span in self.spans), max))
-        """The highest end of the spans up to each one."""
-
-    def __iter__(self) -> Iterator[Span]:
-        return iter(self.spans)
-
-    def __bool__(self) -> bool:
-        return bool(self.spans)
-
-    def covering(self, key: bytes) -> list[Span]:
-        """Those that have an encoded key."""
-        near = self.spans[bisect_right(self._reach, key) : bisect_right(self._starts, key)]
-        return [span for span in near if key < span.end]
-
-    def overlapping(self, start: bytes, end: bytes) -> list[Span]:
-        """Those that have a part of [start, end)."""
-        near = self.spans[bisect_right(self._reach, start) : bisect_left(self._starts, end)]
-        return [span for span in near if start < span.end]
+_NONE, _NO_TOMBSTONES = SpanIndex(), SpanIndex(_by_prefix)
+_INDEX_OF = {RangeMode.DELETE: 0, RangeMode.SHARED: 1, RangeMode.EXCLUSIVE: 1, TOMBSTONE: 2, FENCE: 3}
 
 
 class Spans:
     """All spans of a region, by their kind."""
 
-    __slots__ = ("deleting", "fences", "protecting", "tombstones")
+    __slots__ = ("deleting", "fences", "is_fragmented", "protecting", "tombstones")
 
-    def __init__(self, spans: Sequence[Span] = ()) -> None:
-        self.protecting = SpanIndex(span for span in spans if span.kind in (RangeMode.SHARED, RangeMode.EXCLUSIVE))
-        self.deleting = SpanIndex(span for span in spans if span.kind == RangeMode.DELETE)
-        self.tombstones = SpanIndex(span for span in spans if span.kind == TOMBSTONE)
-        self.fences = SpanIndex(span for span in spans if span.kind == FENCE)
+    def __init__(self, spans: Sequence[Span] = (), is_fragmented: bool = False) -> None:
+        self.is_fragmented = is_fragmented
+        """Its fences do not overlap, and note the writes. Otherwise it follows the rules of 0.4 (span_lists.py)."""
+        self.deleting = self.protecting = self.fences = _NONE
+        self.tombstones = _NO_TOMBSTONES
+        if spans:
+            self.deleting, self.protecting, self.tombstones, self.fences = self.changed((), spans).indexes
+
+    @property
+    def indexes(self) -> tuple[SpanIndex, ...]:
+        """One for each kind."""
+        return self.deleting, self.protecting, self.tombstones, self.fences
+
+    @property
+    def trackers(self) -> SpanIndex:
+        """The committed spans that note where rows are written."""
+        return self.fences if self.is_fragmented else self.tombstones
+
+    def __bool__(self) -> bool:
+        return any(self.indexes)
+
+    def changed(self, removed: Sequence[Span], added: Sequence[Span]) -> Spans:
+        """The same without some spans, and then with others; itself if there are none."""
+        if not removed and not added:
+            return self
+        changes: list[tuple[list[Span], list[Span]]] = [([], []) for _ in self.indexes]
+        for side, spans in enumerate((removed, added)):
+            for span in spans:
+                changes[_INDEX_OF[span.kind]][side].append(span)
+        new = Spans((), self.is_fragmented)
+        indexes = (index.changed(*change) for index, change in zip(self.indexes, changes, strict=True))
+        new.deleting, new.protecting, new.tombstones, new.fences = indexes
+        return new
 
     def all(self) -> list[Span]:
         """Every span."""
-        return [*self.deleting, *self.protecting, *self.tombstones, *self.fences]
+        return [span for index in self.indexes for span in index]
 
     def locks(self) -> list[Span]:
         """The locks; first those of range deletes."""
         return [*self.deleting, *self.protecting]
 
+    def deleted_since(self, start: bytes, end: bytes, ts: int) -> list[tuple[int, int, bytes, bytes]]:
+        """(commit_ts, start_ts, start, end), ascending, of the parts of [start, end) in which a range delete that has
+        committed at ``ts`` or later may have deleted a key."""
+        later = self.tombstones.find(start, end, ts - 1)
+        return sorted((span.commit_ts, span.start_ts, max(span.start, start), min(span.end, end)) for span in later)
+
+    def to_read(self, start: bytes, end: bytes, ts: int, reverse: bool) -> list[Interval]:
+        """The parts of [start, end) that a scan at ``ts`` must read, ascending. In the others all rows are hidden."""
+        trackers = islice(self.trackers.find(start, end, reverse=reverse), SKIPPED_FENCES_MAX)
+        pieces = outside(start, end, (part for span in trackers for part in span.unwritten()))
+        if pieces == [(start, end)] or not (later := list(self.tombstones.find(start, end, ts))):
+            return pieces
+        return outside(start, end, outside(start, end, pieces + [(span.start, span.end) for span in later]))
+
     def part(self, start: bytes, end: bytes) -> Spans | None:
-        """What a region with these bounds keeps of them; None: nothing."""
+        """What a region with these bounds keeps of them; None: nothing. So regions without spans need a single test."""
         bounds = rounded(start, end)
-        return spans_of([part for span in self.all() if (part := span.part(*bounds)) is not None])
+        parts = [part for span in self.all() if (part := span.part(*bounds)) is not None]
+        return Spans(parts, self.is_fragmented) or None
 
 
 NO_SPANS = Spans()
-
-
-def spans_of(spans: Sequence[Span]) -> Spans | None:
-    """None stands for no spans, so that regions without any need a single test."""
-    return Spans(spans) if spans else None
 
 
 def to_stored(span: Span) -> Span:

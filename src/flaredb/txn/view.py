@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
 from flaredb.model.commands import CHANGE_SPANS, DATA_CFS, DELETE, DELETE_RANGE, PUT, Operation
+
+INDEX_CF = "meta"
+"""The column family with the index of changes (change_index.py)."""
 
 
 class View(Protocol):
@@ -38,28 +41,34 @@ class MemoryRows:
     """Rows in memory: a View to which decided operations can be applied."""
 
     def __init__(self) -> None:
-        self._values: dict[str, dict[bytes, bytes]] = {cf: {} for cf in DATA_CFS}
-        self._keys: dict[str, list[bytes]] = {cf: [] for cf in DATA_CFS}
+        self._values: dict[str, dict[bytes, bytes]] = {cf: {} for cf in (*DATA_CFS, INDEX_CF)}
+        self._keys: dict[str, list[bytes]] = {cf: [] for cf in (*DATA_CFS, INDEX_CF)}
 
     def apply(self, operations: Iterable[Operation]) -> None:
         """Apply puts, deletes and range deletions in order."""
         for operation in operations:
             cf, key = DATA_CFS[operation[1]], operation[2]
-            values, keys = self._values[cf], self._keys[cf]
-            at = bisect_left(keys, key)
             if operation[0] == PUT:
-                if key not in values:
-                    keys.insert(at, key)
-                values[key] = operation[3]
+                self.set(cf, key, operation[3])
             elif operation[0] == DELETE:
-                if values.pop(key, None) is not None:
-                    del keys[at]
+                self.set(cf, key, None)
             elif operation[0] != CHANGE_SPANS:
                 assert operation[0] == DELETE_RANGE, operation
-                below = bisect_left(keys, operation[3]) if operation[3] else len(keys)
+                values, keys = self._values[cf], self._keys[cf]
+                at, below = bisect_left(keys, key), bisect_left(keys, operation[3]) if operation[3] else len(keys)
                 for gone in keys[at:below]:
                     del values[gone]
                 del keys[at:below]
+
+    def set(self, cf: str, key: bytes, value: bytes | None) -> None:
+        """Put a row, or with None delete it."""
+        values, keys = self._values[cf], self._keys[cf]
+        if value is not None:
+            if key not in values:
+                insort(keys, key)
+            values[key] = value
+        elif values.pop(key, None) is not None:
+            del keys[bisect_left(keys, key)]
 
     def get(self, cf: str, key: bytes) -> bytes | None:
         """See View."""
@@ -81,7 +90,8 @@ class MemoryRows:
     ) -> Iterator[tuple[bytes, bytes]]:
         """See View."""
         keys, values = self._keys[cf], self._values[cf]
-        found = keys[bisect_left(keys, start) : len(keys) if end is None else bisect_left(keys, end)]
+        first, stop = bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end)
+        found = keys[first : stop if reverse or limit is None else min(stop, first + limit)]
         if reverse:
             found.reverse()
         return iter([(key, b"" if keys_only else values[key]) for key in found[:limit]])

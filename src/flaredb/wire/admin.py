@@ -28,8 +28,8 @@ ROWS_READ_MAX = 1_000
 Family = Annotated[int, msgspec.Meta(ge=0, lt=len(DATA_CFS))]
 """A column family by its index in DATA_CFS."""
 
-Key = Annotated[bytes, msgspec.Meta(max_length=16 * KIB)]
-"""No engine takes longer keys."""
+Key = Annotated[bytes, msgspec.Meta(max_length=16 * KIB - 32)]
+"""No engine takes longer keys, together with what the index of changes adds to them."""
 
 
 class ListReplicas(msgspec.Struct, tag="list-replicas", frozen=True):

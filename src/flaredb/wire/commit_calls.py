@@ -1,8 +1,12 @@
 """The payloads of watches on transactional data in RawCoprocessor, for the server and for clients.
 
-request     ["read", ts, after, with_old, size_bytes_max, pushed] or ["await", stamp, wait_ms]; the range in ``ranges``
-response    [changes, reached, next_ts, stamp, is_held, locks, lost]     as txn/commits.py documents Commits
+request     ["read", ts, after, with_old, size_bytes_max, pushed, with_ranges] or ["await", stamp, wait_ms]; the range
+            in ``ranges``
+response    [changes, reached, next_ts, stamp, is_held, locks, lost, deleted]     as txn/commits.py documents Commits
 lock        [key, primary, start_ts, ttl, txn_size]
+
+Stores before 0.5 ignore ``with_ranges``. Clients before 0.5 refuse a response with ``deleted``, so an empty one is left
+out.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ from flaredb.model.errors import InvalidRequest
 from flaredb.model.outcomes import Rejected
 from flaredb.txn.answers import Abort, LockInfo, ScanLockAnswer
 from flaredb.txn.commands import MAX_TS, Op
-from flaredb.txn.commits import AwaitCommits, Change, Commits, Position, ReadCommits
+from flaredb.txn.commits import AwaitCommits, Change, Commits, DeletedRange, Position, ReadCommits
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.raw_client import RawMethod
 from flaredb.wire.refusals import refusal_from_pb
@@ -33,6 +37,7 @@ class _Read(msgspec.Struct, array_like=True, tag="read"):
     with_old: bool
     size_bytes_max: _Count
     pushed: dict[_Count, _Count]
+    with_ranges: bool = False
 
 
 class _Await(msgspec.Struct, array_like=True, tag="await"):
@@ -40,11 +45,20 @@ class _Await(msgspec.Struct, array_like=True, tag="await"):
     wait_ms: _Count
 
 
+class _Response(msgspec.Struct, array_like=True):
+    changes: list[Change]
+    reached: Position
+    next_ts: int
+    stamp: int
+    is_held: bool
+    locks: list[tuple[bytes, bytes, int, int, int]]
+    lost: str
+    deleted: list[DeletedRange] = []
+
+
 _encode = msgspec.msgpack.Encoder().encode
 _decode_request = msgspec.msgpack.Decoder(_Read | _Await).decode
-_decode_response = msgspec.msgpack.Decoder(
-    tuple[list[Change], Position, int, int, bool, list[tuple[bytes, bytes, int, int, int]], str]
-).decode
+_decode_response = msgspec.msgpack.Decoder(_Response).decode
 
 
 def read_commits(request: Any, _rules: object) -> TxnRead:
@@ -59,14 +73,17 @@ def read_commits(request: Any, _rules: object) -> TxnRead:
     if MAX_TS in (asked.ts, asked.after[0]):
         raise InvalidRequest(f"{COMMITS_PLUGIN}: {MAX_TS} is not one of PD's timestamps")
     size_bytes = min(asked.size_bytes_max, SIZE_BYTES_MAX)
-    command = ReadCommits(asked.ts, start, end, 0, asked.after, asked.with_old, size_bytes, asked.pushed)
+    command = ReadCommits(
+        asked.ts, start, end, 0, asked.after, asked.with_old, size_bytes, asked.pushed, asked.with_ranges
+    )
     return TxnRead(command, signed_ts=request.signed_ts)
 
 
 def encode_commits(found: Commits) -> bytes:
     """RawCoprocessorResponse."""
     locks = [(lock.key, lock.primary, lock.start_ts, lock.ttl, lock.txn_size) for lock in found.locks]
-    data = _encode((found.changes, found.reached, found.next_ts, found.stamp, found.is_held, locks, found.lost))
+    fields = found.changes, found.reached, found.next_ts, found.stamp, found.is_held, locks, found.lost
+    data = _encode((*fields, found.deleted) if found.deleted else fields)
     return pb.RawCoprocessorResponse(data=data).SerializeToString()
 
 
@@ -83,7 +100,14 @@ def encode_request(command: ReadCommits | AwaitCommits) -> tuple[RawMethod, Any,
         method, asked = _AWAIT, _Await(command.stamp, command.wait_ms)
     else:
         method = _READ
-        asked = _Read(command.max_version, command.after, command.with_old, command.size_bytes_max, command.pushed)
+        asked = _Read(
+            command.max_version,
+            command.after,
+            command.with_old,
+            command.size_bytes_max,
+            command.pushed,
+            command.with_ranges,
+        )
     ranges = [pb.KeyRange(start_key=command.start_key, end_key=command.end_key)]
     request = pb.RawCoprocessorRequest(
         copr_name=COMMITS_PLUGIN, copr_version_req="*", ranges=ranges, data=_encode(asked)
@@ -98,8 +122,9 @@ def decode_commits(data: bytes) -> Any:
         return refusal_from_pb(response.region_error)
     if response.error:
         return Rejected(response.error)
-    changes, reached, next_ts, stamp, is_held, locks, lost = _decode_response(response.data)
-    return Commits(changes, reached, next_ts, stamp, is_held, [LockInfo(*lock, Op.PUT) for lock in locks], lost)
+    got = _decode_response(response.data)
+    locks = [LockInfo(*lock, Op.PUT) for lock in got.locks]
+    return Commits(got.changes, got.reached, got.next_ts, got.stamp, got.is_held, locks, got.lost, got.deleted)
 
 
 _READ = RawMethod("RawCoprocessor", decode_commits)

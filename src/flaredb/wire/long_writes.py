@@ -81,9 +81,14 @@ def check_received(data: bytes) -> None:
         raise EntryCorrupted(f"log entry of {len(data)} bytes does not decode: {error}") from error
 
 
-def begins_with_spans(data: bytes) -> bool:
-    """Whether a payload is a write that first changes spans, as each does that gives a region its first."""
-    return _CHANGE_SPANS in data[:_HEAD_BYTES_MAX] and data[1] == WRITE and WriteReader(data).changes_spans
+def begins_with_spans(data: bytes, change: Operation | None = None) -> bool:
+    """Whether a payload is a write that first changes spans, as each does that gives a region its first.
+
+    ``change``: only this operation counts.
+    """
+    if _CHANGE_SPANS not in data[:_HEAD_BYTES_MAX] or data[1] != WRITE:
+        return False
+    return WriteReader(data).goes_on_with(_CHANGE_SPANS if change is None else _encode(change))
 
 
 class WriteReader:
@@ -119,10 +124,9 @@ class WriteReader:
         """The next operation may be applied before others: it puts or deletes a row of the first column family."""
         return self._data[self._at : self._at + 3] in (_PUT, _DELETE, _PUT_EXPIRING)
 
-    @property
-    def changes_spans(self) -> bool:
-        """The next operation is CHANGE_SPANS."""
-        return self._data.startswith(_CHANGE_SPANS, self._at)
+    def goes_on_with(self, encoded: bytes) -> bool:
+        """Whether the next operation begins with these bytes."""
+        return self._data.startswith(encoded, self._at)
 
     def take(self, count: int) -> list[Operation]:
         """The next ``count`` operations. All that are left if there are fewer, or if one of them is not divisible.

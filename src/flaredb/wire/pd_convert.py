@@ -93,6 +93,7 @@ def _cpu_to_pb(cpu: CpuLoad) -> pdpb_pb2.CpuLoad:
             write_share=region.write_share,
             cuts=[pdpb_pb2.LoadCut(key=cut.key, left=cut.left, right=cut.right) for cut in region.cuts],
             obstacle=region.obstacle,
+            keys_per_s=region.keys_per_s,
         )
         for region in cpu.regions
     ]
@@ -111,6 +112,7 @@ def _cpu_from_pb(cpu: pdpb_pb2.CpuLoad) -> CpuLoad:
             _within(region.write_share, 1),
             tuple(Cut(cut.key, _within(cut.left, 1), _within(cut.right, 1)) for cut in region.cuts),
             Obstacle(region.obstacle) if region.obstacle <= max(Obstacle) else Obstacle.NONE,
+            _within(region.keys_per_s, float("inf")),
         )
         for region in cpu.regions
     )

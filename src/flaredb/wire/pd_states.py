@@ -9,6 +9,7 @@ import msgspec
 
 from flaredb.model.cluster import NodeState, StoreMeta, StoreProcess, StoreState
 from flaredb.model.ids import StoreId
+from flaredb.model.region import PeerRole, Region
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
 
 
@@ -75,6 +76,9 @@ class LogReport(msgspec.Struct, frozen=True):
     earlier_ts: int | None = None
     """Of a new log: the last timestamp that the place can still restore without it; 0: none."""
 
+    lock_ts: int = 0
+    """With ``error``: the start_ts of the transaction whose lock the log waits for; 0: there is none."""
+
 
 class ServiceClaim(msgspec.Struct, array_like=True, frozen=True):
     """A GC barrier: the timestamp that it protects, and when it expires, in unix seconds; 0: never."""
@@ -91,6 +95,9 @@ class GcRecord(msgspec.Struct, array_like=True, frozen=True):
     txn_safe_point: int = 0
     client_until_ms: int = 0
     """Unix time until which PD leaves garbage collection to a client."""
+
+    ended: dict[bytes, int] = {}
+    """Barriers that an operator has ended, and below which timestamp they cannot be set again. 0.4 ignores it."""
 
 
 class TsoRecord(msgspec.Struct, array_like=True, frozen=True):
@@ -134,6 +141,33 @@ class ScheduleRecord(msgspec.Struct, array_like=True, frozen=True):
 
     is_complete: bool = False
     """False in records of older versions: ``settings`` has only what was changed while PD ran."""
+
+
+class MoveRecord(msgspec.Struct, array_like=True, frozen=True):
+    """What an operator that copies a region is to achieve. 0.4 ignores it."""
+
+    desc: str
+    kinds: list[str]
+    priority: int
+    """These three are the operator's."""
+
+    added: dict[int, int]
+    """Store -> the peer that is to become a voter there."""
+
+    removed: list[int]
+    """Peers."""
+
+    leader: int = 0
+    """The store that is to lead in the end; 0: any."""
+
+    copied_from: int = 0
+    """The region whose split is to make this one, until it has."""
+
+    def is_under_way(self, region: Region) -> bool:
+        """True if the region has one of the new replicas, and something is left to do."""
+        new = [peer for peer in region.peers if peer.id == self.added.get(peer.store_id)]
+        voters = sum(peer.role == PeerRole.VOTER for peer in new)
+        return bool(new) and (voters < len(self.added) or any(peer.id in self.removed for peer in region.peers))
 
 
 class _Store(msgspec.Struct, array_like=True, frozen=True):

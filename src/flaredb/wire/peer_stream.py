@@ -56,6 +56,9 @@ class FrameKind(IntEnum):
 
     IDENTITY = 12
 
+    SNAPSHOT_TRANSFER_HEAD = 13
+    """In place of SNAPSHOT_HEAD, if the chunks are packed and the transfer can be resumed."""
+
 
 @dataclass(frozen=True, slots=True)
 class Hello:

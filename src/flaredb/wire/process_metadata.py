@@ -1,4 +1,4 @@
-"""StoreProcess in the gRPC metadata of a store's calls to PD. TiKV's PD ignores it there."""
+"""What a store or client says of its process in the gRPC metadata of its calls to PD. TiKV's PD ignores it there."""
 
 from __future__ import annotations
 
@@ -10,9 +10,15 @@ from flaredb.model.features import Feature
 
 PROCESS_KEY = "flaredb-store-process"
 RELEASE_KEY = "flaredb-release"
-USED_KEYS = {"flaredb-has-expiring": Feature.EXPIRING_VERSIONS, "flaredb-has-spans": Feature.RANGE_LOCKS}
+USED_KEYS = {
+    "flaredb-has-expiring": Feature.EXPIRING_VERSIONS,
+    "flaredb-has-spans": Feature.RANGE_LOCKS,
+    "flaredb-has-fragments": Feature.FRAGMENTS,
+}
 RELEASE_CHARACTERS_MAX = 64
 _NUMBER_MAX = 2**63 - 1
+_HOLDER_KEY = "flaredb-holder"
+_HOLDER_CHARS_MAX = 200
 
 
 def process_metadata(process: StoreProcess) -> tuple[tuple[str, str], ...]:
@@ -39,3 +45,16 @@ def _number(text: str) -> int:
     if not 0 < number <= _NUMBER_MAX:
         raise ValueError(f"{PROCESS_KEY} is not two numbers with a slash between them")
     return number
+
+
+def holder_metadata(holder: str) -> tuple[tuple[str, str], ...]:
+    """The header in which a client says what its GC barrier is for, and which process it is."""
+    return ((_HOLDER_KEY, holder[:_HOLDER_CHARS_MAX].encode(errors="replace").hex()),) if holder else ()
+
+
+def holder_in(metadata: Iterable[tuple[str, str]]) -> str:
+    """The text of that header; "" if it is missing or invalid."""
+    try:
+        return bytes.fromhex(dict(metadata).get(_HOLDER_KEY, "")).decode()[:_HOLDER_CHARS_MAX]
+    except ValueError:
+        return ""

@@ -30,7 +30,10 @@ HISTORY_ROWS = 255
 SPANS_ROWS = 254
 """The same if the region's spans are among these rows. Older stores refuse it; they would show the deleted rows."""
 
-RECORD_ROWS = (SPANS_ROWS, HISTORY_ROWS)
+FRAGMENT_ROWS = 253
+"""The same if the spans are fragmented. Stores of 0.4 refuse it."""
+
+RECORD_ROWS = (FRAGMENT_ROWS, SPANS_ROWS, HISTORY_ROWS)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(tuple[Annotated[int, msgspec.Meta(ge=0, le=255)], list[tuple[bytes, bytes]]])

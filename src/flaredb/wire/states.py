@@ -25,6 +25,10 @@ class StoreIdent(msgspec.Struct, array_like=True, frozen=True):
     store_id: _Count
 
 
+StoredSize = tuple[_Count, _Count, float, int]
+"""(bytes, keys, variance of the bytes, progress towards the next sample), as in store/replicas/stats.py."""
+
+
 class ApplyState(msgspec.Struct, array_like=True):
     """Positions up to which the log is applied and truncated; written in the same batch as the data.
 
@@ -34,6 +38,20 @@ class ApplyState(msgspec.Struct, array_like=True):
     applied_index: _Count
     truncated_index: _Count
     truncated_term: _Count
+    is_indexed: bool = False
+    """The index of changes knows of all that was applied. Releases before 0.5 drop this field when they write."""
+
+    size: StoredSize | None = None
+    """Of the region's rows at the applied index; None: unknown. Releases before 0.5 drop this field too."""
+
+
+class CountedPieces(msgspec.Struct, array_like=True, frozen=True):
+    """What a split check has counted for a split of a region of that version. It is sent to followers, not stored."""
+
+    version: _Count
+    keys: list[bytes]
+    sizes: list[tuple[_Count, _Count]]
+    """(bytes, keys) of each piece."""
 
 
 class _HardState(msgspec.Struct, array_like=True):
@@ -156,6 +174,11 @@ def decode_tombstone_commit(data: bytes) -> tuple[int, int]:
     """(index, term) of the last entry that the replica knew to be committed. Errors: StateCorrupted."""
     record = load_record(data, Tombstone)
     return record.index, record.term
+
+
+def decode_counted_pieces(data: bytes) -> CountedPieces:
+    """Errors: StateCorrupted."""
+    return load_record(data, CountedPieces)
 
 
 def encode_install(snapshot_name: str) -> bytes:

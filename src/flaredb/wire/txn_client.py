@@ -142,6 +142,8 @@ def _scan_answer(response: Any) -> answers.PairsAnswer:
     answer = _pairs_answer(response)
     if response.is_tally:
         answer.tally = answers.Tally(response.keys, response.size, next(iter(response.rest), None))
+    elif response.rest:
+        answer.rest = response.rest[0]
     return answer
 
 
@@ -278,6 +280,8 @@ def _scan(command: commands.KvScan) -> _Request:
     if command.tally:
         request.tally = command.tally
         request.left_out.extend(command.left_out)
+    elif command.may_stop:
+        request.may_stop = True
     return _SCAN, request, _seen(command)
 
 

@@ -139,7 +139,7 @@ def encode_get(answer: bytes | a.GetAnswer | None) -> bytes:
 def encode_pairs(answer: a.PairsAnswer) -> bytes:
     """ScanResponse."""
     if (tally := answer.tally) is None:
-        return _encode_pairs(pb.ScanResponse(), answer)
+        return _encode_pairs(pb.ScanResponse() if answer.rest is None else pb.ScanResponse(rest=[answer.rest]), answer)
     rest = [] if tally.rest is None else [tally.rest]
     return _encode_pairs(pb.ScanResponse(is_tally=True, keys=tally.keys, size=tally.size_bytes, rest=rest), answer)
 

@@ -137,7 +137,8 @@ def read_scan(request: pb.ScanRequest, _rules: RequestRules) -> TxnRead | Immedi
             context.committed_locks,
             context.isolation,
             tally=request.tally,
-            left_out=frozenset(request.left_out if request.tally else ()),
+            left_out=frozenset(request.left_out),
+            may_stop=request.may_stop,
         ),
         signed_ts=request.signed_ts,
     )

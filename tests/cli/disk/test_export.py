@@ -162,7 +162,7 @@ def test_range_deletes_are_judged(stored, value, doubt, export):
 
 
 def test_the_spans_of_a_replica_are_counted(export, tmp_path):
-    export([spans(DELETING, DELETED, DELETED)])
+    export([spans(DELETING, DELETED, msgspec.structs.replace(DELETED, start_ts=20, commit_ts=21))])
     (shown,) = json.loads(run("disk", "regions", str(tmp_path / "store"), "-o", "json").out)["regions"]
     assert (shown["range_locks"], shown["range_tombstones"]) == (1, 2)
 

@@ -38,9 +38,11 @@ async def test_the_gc_safe_point_waits_for_older_transactions(pd: PdRig) -> None
     await worker.collect()
     state = await loop.call(GetGcState())
     assert state.gc_safe_point == 0 < state.txn_safe_point
+    assert [hold.error for hold in loop.core.holds(0)] == ["a store is away"]
     await worker.collect()
     state = await loop.call(GetGcState())
     assert finished == [state.gc_safe_point] == [state.txn_safe_point]
+    assert not loop.core.holds(0)
 
 
 async def test_a_slow_round_delays_the_stores_but_not_the_client(pd: PdRig, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,21 +5,25 @@ from __future__ import annotations
 import os
 import threading
 import time
-import zlib
 from pathlib import Path
 
 import pytest
 
-from flaredb.model.ids import RegionId
 from flaredb.server.peers.snapshot_files import (
-    MAGIC,
-    SYNC_EVERY_BYTES,
+    FREE_STEP_BYTES,
+    PARTIAL_FILES_MAX,
+    PARTIAL_SECONDS_MAX,
     UNUSED_SECONDS_MAX,
     DiskSnapshotFiles,
     SnapshotFile,
+    SnapshotWriter,
 )
 from flaredb.wire.frames import FrameError
+from flaredb.wire.peer_stream import FrameKind, FrameReader
 from flaredb.wire.records import StateCorrupted
+from flaredb.wire.snapshot_file import MAGIC, PLAIN_MAGIC
+from flaredb.wire.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, encode_end
+from tests.server.snapshot_rig import snapshot_envelope
 
 CHUNKS = [b"first", b"second " * 1000, b"3"]
 
@@ -29,11 +33,18 @@ def files(tmp_path: Path) -> DiskSnapshotFiles:
     return DiskSnapshotFiles(tmp_path / "snap")
 
 
-def write(files: DiskSnapshotFiles, chunks: list[bytes] = CHUNKS) -> SnapshotFile:
-    writer = files.create(RegionId(10), 25)
-    for chunk in chunks:
-        writer.add(memoryview(chunk), zlib.crc32(chunk))
-    return writer.finish(writer.totals)
+def begin(files: DiskSnapshotFiles, region_id: int = 10, transfer_id: bytes = b"a" * 16) -> SnapshotWriter:
+    writer = files.create(SnapshotHead(snapshot_envelope(region_id), 0, transfer_id))
+    writer.begin(lambda chunk: None)
+    return writer
+
+
+def write(files: DiskSnapshotFiles, chunks: list[bytes] = CHUNKS, transfer_id: bytes = b"a" * 16) -> SnapshotFile:
+    writer, sent = begin(files, 10, transfer_id), SentChunks(0)
+    frames = b"".join(sent.add(ChunkFrame.of(chunk, bool(transfer_id))) for chunk in chunks)
+    file = writer.write(FrameReader(1 << 20).feed(frames + encode_end(sent.totals)))
+    writer.close()
+    return file
 
 
 def names(files: DiskSnapshotFiles) -> list[str]:
@@ -46,6 +57,7 @@ def test_files_survive_a_restart_under_their_names(files: DiskSnapshotFiles) -> 
     found = again.open(name)
     assert found is not None
     assert list(found.chunks()) == CHUNKS
+    assert found.size_bytes == sum(map(len, CHUNKS)) > 10 * (files.directory / name).stat().st_size
     assert again.open("10-25-00000000.snap") is None
 
 
@@ -63,22 +75,33 @@ def test_only_names_of_snapshots_are_opened_or_deleted(files: DiskSnapshotFiles,
     assert (files.directory / "x.tmp").exists()
 
 
-def test_an_unfinished_file_is_swept_after_a_kill_but_not_while_it_is_written(files: DiskSnapshotFiles) -> None:
-    writer = files.create(RegionId(10), 25)
+def test_a_partial_file_outlives_a_restart_and_expires_unless_it_is_written(files: DiskSnapshotFiles) -> None:
+    writer = begin(files)
+    (name,) = names(files)
+    assert DiskSnapshotFiles(files.directory).sweep(set()) == []
+    os.utime(files.directory / name, (0, time.time() - PARTIAL_SECONDS_MAX - 60))
     assert files.sweep(set()) == []
-    assert len(names(files)) == 1
-    assert len(DiskSnapshotFiles(files.directory).sweep(set())) == 1
-    assert names(files) == []
-    writer.give_up()
+    writer.close(keep=True)
+    assert files.sweep(set()) == [name]
 
 
-def test_giving_up_deletes_what_was_written_and_nothing_once_it_is_whole(files: DiskSnapshotFiles) -> None:
-    files.create(RegionId(10), 25).give_up()
+def test_partial_files_are_bounded_for_a_region_and_for_the_store(files: DiskSnapshotFiles) -> None:
+    for transfer_id in (b"a" * 16, b"b" * 16):
+        begin(files, 1, transfer_id).close(keep=True)
+    assert names(files) == [f"1-25-{'62' * 16}.tmp"]
+    for region_id in range(10, 10 + PARTIAL_FILES_MAX):
+        begin(files, region_id).close(keep=True)
+    oldest = names(files)[0]
+    os.utime(files.directory / oldest, (0, time.time() - PARTIAL_SECONDS_MAX / 2))
+    assert files.trim_partial() == [oldest]
+    assert len(files.trim_partial(0)) == PARTIAL_FILES_MAX
+
+
+def test_closing_deletes_what_was_written_and_nothing_once_it_is_whole(files: DiskSnapshotFiles) -> None:
+    begin(files).close()
     assert names(files) == []
-    writer = files.create(RegionId(10), 25)
-    file = writer.finish(writer.totals)
-    writer.give_up()
-    assert names(files) == [file.name]
+    name = write(files).name
+    assert names(files) == [name]
 
 
 def test_a_sweep_keeps_what_the_core_names_and_what_is_young_enough(files: DiskSnapshotFiles) -> None:
@@ -95,7 +118,7 @@ def test_a_sweep_keeps_what_the_core_names_and_what_is_young_enough(files: DiskS
 @pytest.mark.parametrize("is_linked", [False, True])
 def test_a_large_file_is_freed_in_steps_unless_it_has_another_name(files: DiskSnapshotFiles, is_linked: bool) -> None:
     path = files.directory / write(files).name
-    os.truncate(path, 4 * SYNC_EVERY_BYTES)
+    os.truncate(path, 4 * FREE_STEP_BYTES)
     if is_linked:
         os.link(path, files.directory.parent / "copy")
     with path.open("rb") as kept:
@@ -104,19 +127,20 @@ def test_a_large_file_is_freed_in_steps_unless_it_has_another_name(files: DiskSn
         for thread in threading.enumerate():
             if thread.name == "flaredb-snapshot-delete":
                 thread.join()
-        assert os.fstat(kept.fileno()).st_size == (4 if is_linked else 1) * SYNC_EVERY_BYTES
+        assert os.fstat(kept.fileno()).st_size == (4 if is_linked else 1) * FREE_STEP_BYTES
 
 
 def test_a_damaged_chunk_is_not_taken(files: DiskSnapshotFiles) -> None:
-    writer = files.create(RegionId(10), 25)
+    writer = begin(files)
     with pytest.raises(FrameError, match="chunk 0 of the snapshot was damaged"):
-        writer.add(memoryview(b"abc"), 1)
-    writer.give_up()
+        writer.write([(FrameKind.SNAPSHOT_CHUNK, memoryview(b"crc!abc"))])
+    writer.close()
 
 
-def test_any_flipped_bit_and_any_cut_is_noticed(files: DiskSnapshotFiles) -> None:
-    small = [b"ab", b"cde"]
-    path = files.directory / write(files, small).name
+@pytest.mark.parametrize(("transfer_id", "magic"), [(b"a" * 16, MAGIC), (b"", PLAIN_MAGIC)])
+def test_any_flipped_bit_and_any_cut_is_noticed(files: DiskSnapshotFiles, transfer_id: bytes, magic: bytes) -> None:
+    small = [b"ab", b"c" * 50]
+    path = files.directory / write(files, small, transfer_id).name
     whole = path.read_bytes()
     for position in range(len(whole)):
         path.write_bytes(whole[:position] + bytes([whole[position] ^ 4]) + whole[position + 1 :])
@@ -127,7 +151,7 @@ def test_any_flipped_bit_and_any_cut_is_noticed(files: DiskSnapshotFiles) -> Non
             list(SnapshotFile(path).chunks())
     path.write_bytes(whole)
     assert list(SnapshotFile(path).chunks()) == small
-    assert whole.startswith(MAGIC)
+    assert whole.startswith(magic)
 
 
 def test_a_file_that_vanished_is_corruption_to_its_reader(files: DiskSnapshotFiles) -> None:

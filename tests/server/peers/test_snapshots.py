@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import multiprocessing
+import os
 import threading
 import zlib
 from collections.abc import AsyncIterator, Callable
@@ -20,7 +21,6 @@ from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.limits import MIB
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.server.peers.frame_stream import FrameStream
-from flaredb.server.peers.snapshot_files import DiskSnapshotFiles
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.server.peers.snapshot_receiver import check_rows
 from flaredb.store.messages import ReadFailed, SnapshotSent
@@ -33,6 +33,7 @@ from flaredb.wire.states import encode_region
 from tests.server import fake_pd
 from tests.server.snapshot_rig import CLUSTER, ONE, TWO, SnapshotRig, Source, snapshot_envelope, snapshot_rig
 
+NOISE = os.urandom(MIB)
 CHUNKS = [bytes([number]) * (1000 + 7 * number) for number in range(200)]
 DEADLINE_S = 30.0
 """Snapshots are synced to a disk that others use, too."""
@@ -49,7 +50,7 @@ async def rig(tmp_path: Path) -> AsyncIterator[SnapshotRig]:
 
 
 async def exchange(rig: SnapshotRig) -> None:
-    big = [b"x" * 16 * MIB, *CHUNKS]
+    big = [b"x" * 16 * MIB, NOISE * 16, *CHUNKS]
     source = rig.send(Source(big))
     await eventually(lambda: rig.outcomes)
     assert rig.told_one == [SnapshotSent(RegionId(10), PeerId(12), True)]
@@ -62,7 +63,7 @@ async def exchange(rig: SnapshotRig) -> None:
     assert threading.current_thread().name not in source.threads
     assert (rig.sent.sent, rig.got.received) == (1, 1)
     await eventually(lambda: (rig.sender.count, rig.receiver.count) == (0, 0))
-    assert rig.sent.bytes_sent > sum(map(len, big))
+    assert 16 * MIB < rig.sent.bytes_sent < 17 * MIB
 
 
 async def test_a_snapshot_arrives_whole_and_is_told_to_both_cores_once(rig: SnapshotRig) -> None:
@@ -208,7 +209,7 @@ async def test_a_receiver_that_stops_leaves_nothing_and_the_sender_is_told(rig: 
     assert (rig.outcomes, source.closed, rig.on_disk()) == ([False], 1, [])
 
 
-async def test_a_sender_that_stops_closes_its_sources_and_the_receiver_cleans_up(rig: SnapshotRig) -> None:
+async def test_a_sender_that_stops_closes_its_sources(rig: SnapshotRig) -> None:
     gate = threading.Event()
     sources = [rig.send(Source([b"x" * MIB] * 9, {7: gate.wait}), snapshot_envelope(10 + n)) for n in range(5)]
     await eventually(lambda: rig.receiver.count == 3)
@@ -218,7 +219,9 @@ async def test_a_sender_that_stops_closes_its_sources_and_the_receiver_cleans_up
     await stopping
     assert [source.closed for source in sources] == [1] * 5
     assert rig.outcomes == [False] * 5
-    await eventually(lambda: rig.on_disk() == [])
+    await eventually(lambda: rig.receiver.count == 0)
+    rig.files.trim_partial(0)
+    assert rig.on_disk() == []
     late = rig.send(Source(CHUNKS))
     assert (late.closed, len(rig.outcomes)) == (1, 6)
 
@@ -236,7 +239,7 @@ async def test_too_slow_a_snapshot_is_given_up_by_its_receiver(tmp_path: Path) -
 
 async def test_too_slow_a_snapshot_is_given_up_by_its_sender(tmp_path: Path) -> None:
     """At its pace it would take minutes."""
-    slow = SnapshotLimits(seconds_min=0.2, bytes_per_second=1000)
+    slow = SnapshotLimits(seconds_min=0.2, bytes_per_second=10)
     async with snapshot_rig(tmp_path, sending=slow) as rig:
         source = rig.send(Source(CHUNKS))
         await eventually(lambda: rig.outcomes)
@@ -266,7 +269,7 @@ async def test_a_receiver_that_hangs_does_not_hold_the_senders_place(rig: Snapsh
     server = await asyncio.start_server(welcome_then_nothing, "127.0.0.1", 0, limit=1024)
     async with snapshot_rig(tmp_path / "other", SnapshotLimits(stall_timeout_ms=200)) as sending:
         sending.address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        source = sending.send(Source([b"x" * MIB] * 60))
+        source = sending.send(Source([NOISE] * 60))
         await eventually(lambda: sending.outcomes == [False])
         assert source.closed == 1
         await eventually(lambda: sending.sender.count == 0)
@@ -275,19 +278,23 @@ async def test_a_receiver_that_hangs_does_not_hold_the_senders_place(rig: Snapsh
     await server.wait_closed()
 
 
-async def test_a_new_leaders_snapshot_takes_the_place_of_the_old_ones(rig: SnapshotRig) -> None:
+@pytest.mark.parametrize(("timeout_ms", "taken_term"), [(0, 7), (3_600_000, 6)], ids=["hangs", "goes on"])
+async def test_a_new_leaders_snapshot_replaces_only_one_that_hangs(
+    tmp_path: Path, timeout_ms: int, taken_term: int
+) -> None:
     gate = threading.Event()
-    rig.send(Source(CHUNKS, {100: gate.wait}))
-    await eventually(lambda: rig.receiver.count == 1)
-    rig.send(Source(CHUNKS), snapshot_envelope(term=6))
-    await eventually(lambda: rig.outcomes == [False])
-    rig.send(Source(CHUNKS), snapshot_envelope(term=7))
-    await eventually(lambda: rig.received)
-    gate.set()
-    await eventually(lambda: len(rig.outcomes) == 3)
-    assert sorted(rig.outcomes) == [False, False, True]
-    assert [received.envelope.message.term for received in rig.received] == [7]
-    await eventually(lambda: rig.on_disk() == [rig.received[0].file.name])
+    async with snapshot_rig(tmp_path, SnapshotLimits(former_leader_timeout_ms=timeout_ms)) as rig:
+        rig.send(Source(CHUNKS, {100: gate.wait}))
+        await eventually(lambda: rig.receiver.count == 1)
+        rig.send(Source(CHUNKS), snapshot_envelope(term=6))
+        await eventually(lambda: rig.outcomes == [False])
+        rig.send(Source(CHUNKS), snapshot_envelope(term=7))
+        await eventually(lambda: len(rig.outcomes) >= 2)
+        gate.set()
+        await eventually(lambda: len(rig.outcomes) == 3)
+        assert sorted(rig.outcomes) == [False, False, True]
+        assert [received.envelope.message.term for received in rig.received] == [taken_term]
+        await eventually(lambda: rig.on_disk() == [rig.received[0].file.name])
 
 
 async def test_a_store_that_is_not_there_is_an_answer_too(rig: SnapshotRig) -> None:
@@ -312,14 +319,14 @@ async def test_the_source_is_read_only_a_little_ahead_of_the_network(rig: Snapsh
     gate = threading.Event()
     create = rig.files.create
 
-    def slow(region_id: RegionId, index: int) -> Any:
-        writer = create(region_id, index)
-        add = writer.add
-        writer.add = lambda chunk, crc: (gate.wait(), add(chunk, crc))  # type: ignore[assignment]
+    def slow(head: SnapshotHead) -> Any:
+        writer = create(head)
+        write = writer.write
+        writer.write = lambda frames: gate.wait() and write(frames)  # type: ignore[assignment]
         return writer
 
     rig.files.create = slow  # type: ignore[method-assign]
-    source = rig.send(Source([b"x" * 256 * 1024] * 400))
+    source = rig.send(Source([NOISE[: 256 * 1024]] * 400))
     await eventually(lambda: source.made > 8)
     made, unchanged = -1, 0
     while unchanged < 4:
@@ -341,7 +348,7 @@ def _receive_until_killed(directory: Path, pipe: Connection) -> None:
     asyncio.run(run())
 
 
-async def test_a_receiver_killed_in_the_middle_leaves_only_what_the_next_start_sweeps(tmp_path: Path) -> None:
+async def test_a_transfer_is_resumed_after_its_receiver_was_killed(tmp_path: Path) -> None:
     context = multiprocessing.get_context("spawn")
     ours, theirs = context.Pipe()
     process = context.Process(target=_receive_until_killed, args=(tmp_path / "two", theirs), daemon=True)
@@ -351,17 +358,20 @@ async def test_a_receiver_killed_in_the_middle_leaves_only_what_the_next_start_s
         async with snapshot_rig(tmp_path / "one") as rig:
             port = await asyncio.get_running_loop().run_in_executor(None, ours.recv)
             rig.address = f"127.0.0.1:{port}"
-            source = rig.send(Source([b"x" * MIB] * 9, {5: gate.wait}))
+            source = rig.send(Source([NOISE] * 9, {5: gate.wait}))
             snapshots = tmp_path / "two" / "snap"
             await eventually(lambda: [path for path in snapshots.iterdir() if path.stat().st_size > 2 * MIB])
             process.kill()
             await asyncio.to_thread(process.join)
-            gate.set()
-            await eventually(lambda: rig.outcomes)
-            assert (rig.outcomes, source.closed) == ([False], 1)
-            assert [path.suffix for path in snapshots.iterdir()] == [".tmp"]
-            DiskSnapshotFiles(snapshots).sweep(set())
-            assert list(snapshots.iterdir()) == []
+            async with snapshot_rig(tmp_path / "two") as restarted:
+                assert restarted.files.sweep(set()) == []
+                rig.address = restarted.address
+                gate.set()
+                await eventually(lambda: rig.outcomes)
+                assert (rig.outcomes, source.made, source.closed) == ([True], 9, 1)
+                assert list(restarted.received[0].file.chunks()) == [NOISE] * 9
+                assert restarted.got.bytes_received < 8 * MIB
+                assert len(restarted.on_disk()) == 1
     finally:
         gate.set()
         process.kill()

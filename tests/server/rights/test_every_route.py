@@ -159,7 +159,7 @@ def test_every_method_that_clients_can_call_is_listed(served):
 def test_every_command_has_a_rule():
     kinds = {*get_args(commands.Command), *get_args(txn.ReadCommand), *get_args(txn.WriteCommand)}
     kinds |= {derived for kind in kinds for derived in kind.__subclasses__()}
-    unsent = {"TxnRead", "TxnWrite", "ChangeMembers", "CollectGarbage", "CollectRange"}
+    unsent = {"TxnRead", "TxnWrite", "ChangeMembers", "CollectGarbage", "CollectRange", "CollectScattered"}
     assert {kind.__name__ for kind in kinds} - unsent == {kind.__name__ for kind in RULES}
 
 

@@ -62,6 +62,11 @@ def test_only_the_cores_that_the_process_may_use_count(tmp_path, monkeypatch):
             {"cpu/cpu.cfs_quota_us": "50000\n", "cpu/cpu.cfs_period_us": "100000\n", "cpu/cpu.stat": ""},
             lambda s: {"cpu/cpuacct.usage": f"{s * 10**9}\n"},
         ),
+        (
+            "2:cpuacct:/store\n1:cpu:/store",
+            {"cpu/store/cpu.cfs_quota_us": "50000\n", "cpu/store/cpu.cfs_period_us": "100000\n"},
+            lambda s: {"cpuacct/store/cpuacct.usage": f"{s * 10**9}\n"},
+        ),
     ],
 )
 def test_a_containers_quota_is_its_machine(tmp_path, monkeypatch, group, quota, used):

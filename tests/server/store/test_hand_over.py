@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -23,6 +24,8 @@ class FakeParts:
     def __init__(self, led_count: int) -> None:
         self.store = self
         self.led_count = led_count
+        self.awake: dict[int, Any] = {}
+        self.outgoing_snapshots = SimpleNamespace(count=0)
         self.inputs: list[Input] = []
         self.beats = 0
 
@@ -48,6 +51,39 @@ async def test_the_store_serves_until_it_leads_nothing() -> None:
     assert parts.beats == 1, "PD is told that it stops"
     assert not handing.done()
     parts.led_count = 0
+    await asyncio.wait_for(handing, HANG_S)
+
+
+@pytest.mark.parametrize("led", [0, 1])
+async def test_the_store_serves_until_it_knows_the_results_of_its_writes(
+    led: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flaredb.server.store.node.HAND_OVER_LOOK_SECONDS", 0)
+    parts = FakeParts(led)
+    parts.awake[1] = SimpleNamespace(is_leader=False, proposals=SimpleNamespace(has_requests=lambda: True))
+    handing = asyncio.ensure_future(node_with(parts, "10m").hand_over())
+    await asyncio.sleep(0)
+    parts.led_count = 0
+    for _ in range(10):
+        await asyncio.sleep(0)
+    assert not handing.done()
+    parts.awake.clear()
+    await asyncio.wait_for(handing, HANG_S)
+
+
+@pytest.mark.parametrize("stalls", [False, True])
+async def test_the_store_sends_its_snapshots_while_they_progress(stalls: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flaredb.server.store.node.HAND_OVER_LOOK_SECONDS", 0)
+    monkeypatch.setattr("flaredb.server.store.node.SNAPSHOT_STALL_SECONDS", 0)
+    parts = FakeParts(0)
+    parts.outgoing_snapshots.count = 1
+    node = node_with(parts, "10m")
+    handing = asyncio.ensure_future(node.hand_over())
+    for _ in range(10):
+        node.counters.snapshots.bytes_sent += 1
+        await asyncio.sleep(0)
+    assert not handing.done()
+    parts.outgoing_snapshots.count = int(stalls)
     await asyncio.wait_for(handing, HANG_S)
 
 

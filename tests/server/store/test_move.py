@@ -75,7 +75,7 @@ async def test_a_replica_is_added_by_a_snapshot_and_leads_after_the_first_store_
         # The receiver has it, and tells Raft so, before the sender has ended.
         await eventually(lambda: (one.counters.snapshots.sent, rows(two)) == (1, len(KEYS)))
         assert two.counters.snapshots.received == 1
-        assert two.counters.snapshots.bytes_received > len(KEYS) * len(VALUE)
+        assert 0 < two.counters.snapshots.bytes_received < len(KEYS) * len(VALUE) // 10
         snap = tmp_path / "2" / "store" / "snap"
         await eventually(lambda: list(snap.iterdir()) == [])
         voter = Peer(learner.id, learner.store_id)

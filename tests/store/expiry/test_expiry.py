@@ -212,11 +212,13 @@ def test_deletions_overtake_writes_that_bring_more_rows_in_a_step_than_a_slice_h
     def rows(prefix: bytes, ttl_ms: int) -> Write:
         return Write([(PUT_EXPIRING, 0, b"%b%03d" % (prefix, at), b"", ttl_ms) for at in range(count)], 8 * count)
 
+    due_ms = cluster.now_ms + 1_000
     for number in range(12):
-        cluster.call(leader, WHOLE, rows(b"old%02d" % number, 1_000))
+        cluster.call(leader, WHOLE, rows(b"old%02d" % number, due_ms - cluster.now_ms))
     peer = leader.store.peers[WHOLE.id]
     cluster.run_until(lambda: peer.stats.deleted)
+    began_ms = leader.store.wall_ms
     for number in range(14):  # slices of a fixed size would need 24 steps
         leader.inbox.append(RequestsReceived([cluster.request(leader, WHOLE, rows(b"young%02d" % number, 10**6))]))
         cluster.round()
-    assert all(scan.ranges[-1][0] > b"old11" for scan in leader.store.upkeep._sweeps.queue.values())
+    assert not leader.store.index.due_expiries(began_ms, 1)

@@ -13,9 +13,8 @@ HOUR_MS = 3_600_000
 
 
 @pytest.fixture
-def rig(monkeypatch):
-    """A watched region whose 300 rows give it the pauses of 100,000."""
-    monkeypatch.setattr(sweeps, "ROWS_PER_PAUSE_MS", 0.03)
+def rig():
+    """A watched region with 300 rows that stay."""
     made = Rig()
     made.ask(Watch(b"", b""))
     made.write(*(expiring(b"stays%03d" % number, HOUR_MS) for number in range(300)))
@@ -45,7 +44,5 @@ def test_a_new_leader_and_the_parts_of_a_split_know_what_is_due(rig):
 
 
 def test_a_watch_costs_no_reading_while_nothing_is_due(rig, monkeypatch):
-    passes, finish = [], sweeps.Sweeps._finish
-    monkeypatch.setattr(sweeps.Sweeps, "_finish", lambda *given: (passes.append(given[1]), finish(*given)))
+    monkeypatch.setattr(sweeps.Sweeps, "run_slice", lambda *_: pytest.fail("a slice was read"))
     rig.run_for(SWEEP_MS)
-    assert passes.count(rig.await_leader(1).store) <= 1

@@ -15,7 +15,7 @@ from flaredb.model.orders import TransferLeader
 from flaredb.store.messages import RequestsReceived
 from flaredb.store.placement.load import PERIODS
 from flaredb.store.placement.samples import SAMPLES_MAX, Sampler
-from flaredb.txn.commands import KvGet, Mutation, Op, Prewrite
+from flaredb.txn.commands import Commit, KvGet, Mutation, Op, Prewrite
 from tests.store.harness import Cluster, put, region
 
 FULL = CpuLoad(0.95, 3, 1, 7)
@@ -168,3 +168,17 @@ def test_a_cut_is_no_longer_than_a_key_although_reads_may_name_longer_ones():
     found = report(lambda rng: Scan(0, key(rng.randrange(1_000)).ljust(KEY_SIZE_BYTES_MAX + 99), b"", 1))
     assert key(300) < best(found).key < key(700)
     assert max(len(cut.key) for cut in found.regions[0].cuts) <= KEY_SIZE_BYTES_MAX
+
+
+def test_a_small_quota_counts_as_the_whole_core():
+    found = report(lambda rng: Get(0, key(rng.randrange(1_000))), cpu=CpuLoad(0.04, 0.001, 0.049, 7))
+    assert found.is_saturated
+    assert found.regions[0].cuts
+
+
+def test_the_keys_a_second_count_a_transaction_once_however_it_commits():
+    commit = TxnWrite(Commit([key(1), key(2)], 1, 2), 30)
+    one_phase = report(lambda _rng: transfer(1, 2)).regions[0]
+    two_phases = report(lambda rng: rng.choice((transfer(1, 2), commit)), at_once=100).regions[0]
+    assert one_phase.keys_per_s == pytest.approx(2 * 50 * 80 / 1.5, rel=0.1)
+    assert two_phases.keys_per_s == pytest.approx(one_phase.keys_per_s, rel=0.15)

@@ -295,6 +295,7 @@ def test_reads_held_over_a_split_are_refused_never_cut_short(cluster: Cluster) -
     cluster.drop = lambda envelope: (
         envelope.message.msg_type is MessageType.MsgHeartbeatResponse and bool(envelope.message.context)
     )
+    leader.store.peers[WHOLE.id].node.void_lease()
     tokens = [
         cluster.send(leader, WHOLE, command)
         for command in (Scan(0, b"", b"", 10, reverse=True), Get(0, b"a"), Scan(0, b"", b"", 10))

@@ -247,7 +247,7 @@ def test_rows_are_counted_again_after_a_range_was_deleted() -> None:
     peer = node.store.peers[WHOLE.id]
     assert peer.stats.size_bytes == 1200
     cluster.run_until(lambda: peer.stats.size_bytes == 200)
-    assert (peer.stats.keys, peer.stats.is_miscounted) == (2, False)
+    assert (peer.stats.keys, peer.stats.wants_count()) == (2, False)
     assert cluster.regions_of(1) == [WHOLE]
 
 

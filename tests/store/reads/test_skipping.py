@@ -61,7 +61,7 @@ class Table:
     def scan(self, command, between=lambda: None):
         """Reads the first chunk in the engine, and the others in a snapshot."""
         moment = Moment(self.engine, DELETED_MAX)
-        view = SkippingView(self.engine, moment, self.sparse, command.version)
+        view = SkippingView(self.engine, moment, self.sparse, command.version, lambda: None)
         slices = reads.read_slices(command, view)
         try:
             while True:

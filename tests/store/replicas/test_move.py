@@ -27,9 +27,11 @@ from flaredb.store.messages import (
     RaftReceived,
     RegionsListed,
     Sync,
+    SyncDone,
 )
 from flaredb.store.replicas.lifecycle import read_tombstone
 from flaredb.store.replication import conf_change
+from flaredb.store.replication.leadership import awaits_new_leaders
 from flaredb.wire.entries import encode_change_peers
 from flaredb.wire.envelopes import RaftEnvelope
 from tests.store.harness import Cluster, Node, put, region
@@ -361,6 +363,26 @@ def test_a_store_that_is_about_to_stop_hands_every_leadership_over() -> None:
     made.run_for(1000)
     assert leader.store.led_count == 0, "it does not win them back"
     assert made.put(regions[0], b"a", b"1") is None
+
+
+def test_a_store_that_has_handed_over_knows_that_a_write_still_waits() -> None:
+    made = cluster()
+    leader = made.await_leader(1)
+    fill(made, 1)
+    made.crash(follower_of(made, 1).store_id)
+    leader.sync_at_once = False  # so only one replica has the write when it takes over
+    token = made.send(leader, made.newest(1), put(b"k", b"v"))
+    made.round()
+    assert not awaits_new_leaders(leader.store), "a leader needs no successor for its results"
+    leader.inbox.append(LeadersHandedOver())
+    made.run_until(lambda: leader.store.led_count == 0)
+    assert token not in leader.answers
+    assert awaits_new_leaders(leader.store)
+    leader.sync_at_once = True
+    leader.engine.sync()
+    leader.inbox.append(SyncDone(leader.store.syncs.sequence))
+    made.run_until(lambda: not awaits_new_leaders(leader.store))
+    assert leader.answers[token] is None
 
 
 # ------------------------------------------------ splits by order

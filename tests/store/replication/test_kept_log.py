@@ -34,8 +34,10 @@ def test_a_store_that_was_down_gets_a_large_region_from_the_log(region_bytes, gi
     assert made.snapshots_sent == snapshots
 
 
-@pytest.mark.parametrize(("written", "snapshots"), [(2 * ENTRIES_MIN, 1), (5 * ENTRIES_MIN, 2)])
-def test_what_is_written_while_a_snapshot_travels_is_kept_for_its_receiver(written, snapshots):
+@pytest.mark.parametrize(
+    ("written", "afterwards", "snapshots"), [(5 * ENTRIES_MIN, 0, 1), (5 * ENTRIES_MIN, 5 * ENTRIES_MIN, 2)]
+)
+def test_what_is_written_while_a_snapshot_travels_is_kept_for_its_receiver(written, afterwards, snapshots):
     made = cluster(raft_log_gc_threshold=5, raft_log_gc_tick_interval_ms=100)
     fill(made, 5)
     held, carry = [], made.carry
@@ -46,6 +48,7 @@ def test_what_is_written_while_a_snapshot_travels_is_kept_for_its_receiver(writt
     made.drop = lambda each: each.to_store == NEW.store_id and each.message.msg_type is MessageType.MsgAppend
     made.carry = carry
     carry(*held[0])
+    fill(made, afterwards)
     made.run_for(1_000)
     made.drop = lambda _: False
     made.await_caught_up(1, NEW)

@@ -347,6 +347,7 @@ def test_a_snapshot_is_refused_when_a_neighbour_took_its_range_after_its_replica
     made.carry = lambda node, effect: late.append((node, effect))
     made.change(1, (LEARNER, NEW))
     made.run_until(lambda: late)
+    late[0][0].store.outgoing_snapshots.finished(R1, NEW.id, True)  # as if another store led the newborn
     made.split(made.newest(1), b"key0002")
     node, newborn = made.nodes[StoreId(4)], made.newest(101)
     del node.store.awake[R1]

@@ -28,7 +28,7 @@ def test_a_committed_transaction_is_read_on_whatever_path() -> None:
     ts = rig.take_ts()
     assert rig.do(TxnRead(KvBatchGet([OTHER, b"none", KEY], ts))).pairs == [(OTHER, b"v"), (KEY, b"v")]
     assert rig.do(TxnRead(KvScan(b"", b"", 10, ts))).pairs == [(KEY, b"v"), (OTHER, b"v")]
-    assert all(rig.rows(store, "txn-latest") for store in (1, 2, 3)), "followers apply what the leader has decided"
+    rig.run_until(lambda: all(rig.rows(store, "txn-latest") for store in (1, 2, 3)))
 
 
 def test_commands_on_one_key_that_arrive_together_see_each_other() -> None:

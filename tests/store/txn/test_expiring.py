@@ -79,8 +79,9 @@ def test_an_idle_store_takes_a_timestamp_so_that_pd_collects_what_has_expired(ah
     rig.take_ts = lambda true=rig.take_ts: true() + (ahead_ms << 18)
     end_ts = rig.now_ms + ahead_ms + 500 << 18
     put(rig, ahead_ms + 500)
-    raise_safe_point(rig, rig.take_ts())
-    rig.run_until(lambda: rig.leader.store.read_times.max_ts > end_ts)
+    while rig.leader.store.read_times.max_ts <= end_ts:  # PD begins a round only if it has given a timestamp
+        raise_safe_point(rig, rig.take_ts())
+        rig.run_until(lambda: rig.leader.store.read_times.max_ts > rig.safe_point)
     assert rig.rows(rig.leader.id, "txn-latest")
     raise_safe_point(rig, rig.take_ts())
     rig.run_until(lambda: not any(rig.rows(store, cf) for store in (1, 2, 3) for cf in ("txn-latest", "txn-history")))

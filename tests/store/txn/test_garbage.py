@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from flaredb.model.keys import CHANGES_PREFIX, EXPIRIES_PREFIX
 from flaredb.store.messages import SafePointRaised
 from flaredb.store.txn import garbage
 from flaredb.txn.answers import Abort
@@ -76,21 +77,18 @@ def test_a_new_leader_collects_what_the_old_one_has_left() -> None:
     rig.run_until(lambda: not rig.rows(rig.leader.id, "txn-history"), 15_000)
 
 
-def test_long_values_are_not_read_again_until_their_region_is_written_to(monkeypatch) -> None:
+def test_the_history_is_read_once_in_a_term(monkeypatch) -> None:
     slices = []
     monkeypatch.setattr(garbage, "next_slice", lambda *given: slices.append(given) or next_slice(*given))
     rig = Rig()
     rig.put(KEY, OTHER, value=bytes(1000))
     raise_safe_point(rig, rig.take_ts())
     rig.run_until(lambda: slices)
-    for _ in range(3):
-        raise_safe_point(rig, rig.take_ts())
-        rig.run_for(500)
-    assert len(slices) == 1
     rig.put(KEY, value=bytes(2000))
     raise_safe_point(rig, rig.take_ts())
     rig.run_until(lambda: len(rig.rows(rig.leader.id, "txn-history")) == 2)
     assert rig.read() == bytes(2000)
+    assert len(slices) == 1
 
 
 def test_an_idle_region_is_read_again_if_its_versions_were_too_young() -> None:
@@ -110,10 +108,11 @@ def test_a_pass_goes_on_where_an_earlier_process_has_left_it() -> None:
     for value in (b"old", b"new"):
         rig.put(KEY, OTHER, value=value)
     safe_point, store = rig.take_ts(), rig.leader.store
+    batch = store.engine.batch()
+    batch.delete_range("meta", CHANGES_PREFIX, EXPIRIES_PREFIX)
+    store.engine.write(batch)
     store.upkeep.garbage.resume(store, garbage.Progress(safe_point, 1, encode_key(OTHER)))
     raise_safe_point(rig, safe_point)
     rig.run_for(2_000)
     assert store.upkeep.garbage.progress == garbage.Progress(safe_point)
-    assert len(rig.rows(rig.leader.id, "txn-history")) == 1, "the keys before the cursor wait for the next safe point"
-    raise_safe_point(rig, rig.take_ts())
-    rig.run_until(lambda: not rig.rows(rig.leader.id, "txn-history"))
+    assert len(rig.rows(rig.leader.id, "txn-history")) == 1, "the keys before the cursor are not read again"

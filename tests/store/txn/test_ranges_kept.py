@@ -78,7 +78,7 @@ def test_a_snapshot_without_spans_replaces_those_of_a_replica():
     rig.leader.store.read_times.safe_point = rig.take_ts()
     rig.run_until(lambda: rig.leader.store.peers[1].spans is None and node.store.peers[1].spans is None)
     batch = node.engine.batch()
-    node.store.peers[1].spans = stage_spans(1, stale, batch)
+    node.store.peers[1].spans = stage_spans(1, None, stale, batch)
     node.engine.write(batch)
     ask(rig, node, RebuildReplica(1, rig.region.peer_on(node.id).id, "a test"))
     rig.run_until(lambda: node.store.peers[1].install is None)

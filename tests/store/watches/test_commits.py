@@ -84,8 +84,9 @@ def test_a_lock_holds_later_commits_back_until_it_is_decided():
     assert keys(read(rig, rig.region, ts)) == [OTHER, KEY]
 
 
-def test_a_large_range_is_scanned_once_in_slices_beside_writes(monkeypatch):
-    monkeypatch.setattr(feed, "SCAN_ROWS", 2)
+def test_a_feed_is_filled_once_in_slices_beside_writes(monkeypatch):
+    monkeypatch.setattr(feed, "PAGE_ROWS", 2)
+    monkeypatch.setattr(feeds, "SLICE_ROWS", 2)
     rig = hear(Rig())
     rig.put(*(b"old%02d" % n for n in range(40)))
     ts = rig.take_ts()

@@ -1,4 +1,4 @@
-"""PD's process for a continuous backup: ``python -m flaredb.cli.backup.follow PLACE PD WINDOW_MS``."""
+"""PD's process for a continuous backup: ``python -m flaredb.cli.backup.follow PLACE PD WINDOW_MS [ranges]``."""
 
 from __future__ import annotations
 
@@ -52,10 +52,11 @@ class ThreadHost:
         return LogRecord(**answer)
 
 
-async def follow(place: str, address: str, pace: Pace) -> None:
+async def follow(place: str, address: str, pace: Pace, with_ranges: bool) -> None:
     """Never returns. Errors: ConfigError."""
     async with Client(address, options=ClientOptions(watch_wait_ms=WATCH_WAIT_MS)) as client:
-        await client._run(Follower(txn_core(client._core), open_storage(place), ThreadHost(Pd(address)), pace).run())
+        follower = Follower(txn_core(client._core), open_storage(place), ThreadHost(Pd(address)), pace, with_ranges)
+        await client._run(follower.run())
 
 
 if __name__ == "__main__":
@@ -63,6 +64,6 @@ if __name__ == "__main__":
     signal.signal(signal.SIGINT, lambda *_: os._exit(0))
     end_with_parent()
     try:
-        asyncio.run(follow(sys.argv[1], sys.argv[2], Pace(window_ms=int(sys.argv[3]))))
+        asyncio.run(follow(sys.argv[1], sys.argv[2], Pace(window_ms=int(sys.argv[3])), "ranges" in sys.argv[4:]))
     except FlareDBError as error:
         sys.exit(str(error))

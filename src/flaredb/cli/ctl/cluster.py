@@ -46,11 +46,10 @@ def health(session: Session) -> int:
     answer = session.pd.health()
     table = Table([Column("id", True), Column("name"), Column("address"), Column("health")])
     for item in answer:
-        state = "well" if item.is_well else "unwell"
         addresses = ",".join(item.client_urls)
-        table.rows.append([str(item.id), item.name, addresses, state])
+        table.rows.append([str(item.id), item.name, addresses, item.state])
     session.show([item.raw for item in answer], table)
-    return 0 if all(item.is_well for item in answer) else 1
+    return 0 if all(item.state == "well" for item in answer) else 1
 
 
 @click.command(cls=CommonCommand, short_help="how long PD takes to answer")

@@ -21,6 +21,7 @@ _HERE = "flaredb.cli.ctl"
         "config": (f"{_HERE}.config:config", "settings: show, set"),
         "rights": (f"{_HERE}.rights:rights", "rights by prefix: show, grant, revoke, enable"),
         "client": (f"{_HERE}.client:client", "clients: show the busiest, limit, unlimit"),
+        "hold": (f"{_HERE}.hold:hold", "what delays garbage collection or the backup: show, end"),
         "why": (f"{_HERE}.why:why", "why something is or is not happening"),
         "compact": (f"{_HERE}.compact:compact", "give back the disk space of deleted rows now"),
         "unsafe": (f"{_HERE}.unsafe:unsafe", "give up stores that are lost for good, and what only they had"),

@@ -23,7 +23,7 @@ def member() -> None:
 def show(session: Session) -> None:
     """All members, whether they are healthy, and which of them leads."""
     answer = session.pd.members()
-    well = {item.id for item in session.pd.health() if item.is_well}
+    states = {item.id: item.state for item in session.pd.health()}
     table = Table(
         [Column("id", True), Column("name"), Column("address"), Column("version"), Column("health"), Column("leads")]
     )
@@ -37,7 +37,7 @@ def show(session: Session) -> None:
                 item.name,
                 ",".join(item.client_urls) or "not started",
                 item.version,
-                "well" if item.id in well else "unwell",
+                states.get(item.id, "unwell"),
                 "yes" if item.id == answer.leader_id else "",
                 *([",".join(f"{key}={value}" for key, value in item.labels)] if has_labels else []),
             ]

@@ -69,7 +69,7 @@ def _raw(replica: DiskReplica) -> dict[str, object]:
         "is_installing": replica.is_installing,
         "damage": replica.damage,
         "range_locks": len(replica.spans.locks()) if replica.spans else 0,
-        "range_tombstones": len(replica.spans.tombstones.spans) if replica.spans else 0,
+        "range_tombstones": len(list(replica.spans.tombstones)) if replica.spans else 0,
     }
 
 

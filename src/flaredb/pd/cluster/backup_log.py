@@ -38,6 +38,8 @@ class BackupLog:
         """The log that a follower has written to under this leader."""
         self.error = ""
         """Why it does not get on; "": it does."""
+        self.lock_ts = 0
+        """See LogReport."""
 
     @property
     def saved_ts(self) -> int:
@@ -51,7 +53,7 @@ class BackupLog:
             self.record = record
             self._state.put(BACKUP_LOG_KEY, record)
         if report.log and report.log == record.log:
-            self.running, self.error = record.log, report.error
+            self.running, self.error, self.lock_ts = record.log, report.error, report.lock_ts
         elif report.error:
-            self.error = report.error
+            self.error, self.lock_ts = report.error, report.lock_ts
         return record

@@ -10,6 +10,8 @@ client decides when a round runs and how far it goes (ADR 35). ``wall_ms`` is th
 
 from __future__ import annotations
 
+from operator import itemgetter
+
 from flaredb.model.keys import format_key
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET
 from flaredb.pd.cluster.messages import AdvancedSafePoint, GcBarrier, GcState, PdError, PdErrorKind
@@ -37,6 +39,9 @@ CLIENT_TURN_MS = 25 * 3_600_000
 GO_CLIENT_LIFE_MS = 3 * 3_600_000
 """Default life of versions while client-go is in use. JuiceFS relies on three hours, and first says so after one."""
 
+LIFE_MS_MIN = 3_000
+"""Clients need this long to set a barrier for an open transaction (client/core/txn/keeping.py)."""
+
 _NEVER = 0
 _DEFAULT_LIFE_MS = ScheduleConfig().gc_life_time_ms
 
@@ -53,7 +58,13 @@ class GcSafePoints:
         """The GC safe point that clients were told. A new leader forgets it, which only leaves garbage for longer."""
         self._txn = max(record.txn_safe_point, record.safe_point)
         self._barriers = {name: claim for name, claim in record.services.items() if name != GC_WORKER}
+        self._ended = record.ended
         self._client_until_ms = record.client_until_ms
+        self.holders: dict[bytes, str] = {}
+        """Who has set each barrier under this leader, and for GC_WORKER who has moved a safe point."""
+        self.error = ""
+        """Why the last round has failed; "": it has not."""
+        self.failing_since_ms = 0
         self._polled_ms: int | None = None
         self._paused_ms: int | None = None
         self._leapt_ms: int | None = None
@@ -93,9 +104,9 @@ class GcSafePoints:
         barrier = f"barrier {format_key(lowest)} at {barriers[lowest].safe_point}"
         return AdvancedSafePoint(old, self._txn, lowest, f"{barrier} holds the txn safe point back")
 
-    def advance_for_client(self, target: int, wall_ms: int) -> AdvancedSafePoint:
+    def advance_for_client(self, target: int, wall_ms: int, holder: str = "") -> AdvancedSafePoint:
         """``advance_txn`` for a client that collects garbage itself."""
-        self._leave_to_client(target, wall_ms)
+        self._leave_to_client(target, wall_ms, holder)
         return self.advance_txn(target, wall_ms)
 
     def note_poll(self, now_ms: int) -> None:
@@ -117,6 +128,11 @@ class GcSafePoints:
         if self._client_until_ms > before_ms:
             self._client_until_ms = max(self._client_until_ms, wall_ms + GO_CLIENT_LIFE_MS)
 
+    def life_ms(self, configured_ms: int, now_ms: int) -> int:
+        """How long versions are kept, given gc-life-time."""
+        is_go = configured_ms == _DEFAULT_LIFE_MS and _is_within(self._polled_ms, GO_CLIENT_LIFE_MS, now_ms)
+        return GO_CLIENT_LIFE_MS if is_go else configured_ms
+
     def begin(
         self, life_ms: int, newest_ms: int, now_ms: int, wall_ms: int, apart_ms: int | None = None
     ) -> AdvancedSafePoint | None:
@@ -126,8 +142,7 @@ class GcSafePoints:
         last one; ``newest_ms`` is the time of the newest. A ``life_ms`` of 0 switches them off.
         ``now_ms`` is monotonic.
         """
-        if life_ms == _DEFAULT_LIFE_MS and _is_within(self._polled_ms, GO_CLIENT_LIFE_MS, now_ms):
-            life_ms = GO_CLIENT_LIFE_MS
+        life_ms = self.life_ms(life_ms, now_ms)
         interval_ms = min(life_ms, INTERVAL_MS_MAX)
         if 0 < self._client_until_ms <= wall_ms:
             self._end_turn_of_client()
@@ -139,11 +154,13 @@ class GcSafePoints:
             return None
         return self.advance_txn(target, wall_ms)
 
-    def _leave_to_client(self, target: int, wall_ms: int) -> None:
+    def _leave_to_client(self, target: int, wall_ms: int, holder: str) -> None:
         """Also for a target that the safe point has passed: that client wants to keep more. 0 only asks."""
         if target >> LOGICAL_BITS > max(self._tso.physical_ms, self.offset.physical_ms(wall_ms)):
             # Timestamps stay above the safe point, so they would leap, and values would expire early.
             raise _invalid(f"safe point {target} lies in the future; take it from PD's timestamps")
+        if target:
+            self.holders[GC_WORKER] = holder
         if target and self._client_until_ms != wall_ms + CLIENT_TURN_MS:
             self._client_until_ms = wall_ms + CLIENT_TURN_MS
             self._write()
@@ -160,6 +177,13 @@ class GcSafePoints:
         """Raise the GC safe point. Pre: PD's worker has finished all transactions that began up to ``target``."""
         self._save(self._txn, max(self._gc, min(target, self._txn)), self._barriers)
         self._requested = max(self._requested, self._gc)
+        self.error = ""
+
+    def fail(self, error: str, wall_ms: int) -> None:
+        """Note why a round has failed."""
+        if not self.error:
+            self.failing_since_ms = wall_ms
+        self.error = error
 
     def request_round(self, target: int) -> AdvancedSafePoint:
         """Have the next round raise the GC safe point.
@@ -173,22 +197,22 @@ class GcSafePoints:
         old, self._requested = self._requested, target
         return AdvancedSafePoint(old, target)
 
-    def update(self, target: int, wall_ms: int) -> int:
+    def update(self, target: int, wall_ms: int, holder: str = "") -> int:
         """Raise both safe points as far as the barriers allow, for clients that know of one only.
 
         Returns the requested GC safe point. Errors: PdError INVALID_VALUE for a target in the future.
         """
-        self._leave_to_client(target, wall_ms)
+        self._leave_to_client(target, wall_ms, holder)
         if target > self._txn:
             self.advance_txn(target, wall_ms)
         self._requested = max(self._requested, min(target, self._txn))
         return self._requested
 
-    def set_barrier(self, name: bytes, ts: int, ttl_s: int, wall_ms: int) -> GcBarrier:
+    def set_barrier(self, name: bytes, ts: int, ttl_s: int, wall_ms: int, holder: str = "") -> GcBarrier:
         """Create or renew a barrier.
 
         Errors: PdError INVALID_VALUE for a missing or reserved name, a time to live of 0 or less, a timestamp that the
-        txn safe point has passed, and too many barriers.
+        txn safe point has passed or that an operator has ended, and too many barriers.
         """
         now_s = wall_ms // 1_000
         barriers = self._in_force(now_s)
@@ -198,6 +222,8 @@ class GcSafePoints:
             raise _invalid(f"a barrier needs a time to live of at least one second, not {ttl_s}")
         if ts < self._txn:
             raise _invalid(f"too late for a barrier at {ts}: the txn safe point is at {self._txn}")
+        if ts < self._kept_from(name):
+            raise _invalid(f"an operator has ended this barrier: it cannot be set below {self._kept_from(name)}")
         if name not in barriers and len(barriers) >= BARRIERS_MAX:
             raise _invalid(
                 f"{BARRIERS_MAX} barriers are set, which is PD's limit. Each backup uses one, as does each client with "
@@ -205,6 +231,7 @@ class GcSafePoints:
             )
         expires_at_s = _NEVER if ttl_s >= FOREVER_S - now_s else now_s + ttl_s
         barriers[name] = ServiceClaim(ts, expires_at_s)
+        self.holders[name] = holder
         self._save(self._txn, self._gc, barriers)
         return _shown(name, barriers[name], now_s)
 
@@ -219,19 +246,31 @@ class GcSafePoints:
         self._save(self._txn, self._gc, barriers)
         return None if removed is None else _shown(name, removed, now_s)
 
-    def claim(self, name: bytes, ttl_s: int, ts: int, wall_ms: int) -> GcBarrier:
+    def end_barrier(self, name: bytes, life_ms: int, wall_ms: int) -> GcBarrier | None:
+        """``delete_barrier`` for an operator. The owner can set it again only for what is younger than ``life_ms``."""
+        claim = self._in_force(wall_ms // 1_000).get(name)
+        if claim is not None:
+            due_ts = self.offset.physical_ms(wall_ms - life_ms) << LOGICAL_BITS if life_ms else 0
+            present_ts = max(self._tso.physical_ms, self.offset.physical_ms(wall_ms)) + 1 << LOGICAL_BITS
+            # A barrier is just below the transaction that it protects, so one more would still protect that.
+            ended = {**self._ended, name: min(max(claim.safe_point + 2, due_ts), present_ts)}
+            self._ended = dict(sorted(ended.items(), key=itemgetter(1))[-BARRIERS_MAX:])
+        return self.delete_barrier(name, wall_ms)
+
+    def claim(self, name: bytes, ttl_s: int, ts: int, wall_ms: int, holder: str = "") -> GcBarrier:
         """Set or delete (``ttl_s`` <= 0) a barrier in the older protocol, where gc_worker moves the txn safe point.
 
-        Returns what holds the safe point back. Its timestamp is above ``ts`` if the call came too late.
+        Returns what holds the safe point back. Its timestamp is above ``ts`` if the call came too late, or if an
+        operator has ended the barrier: clients of all versions then give up what is older.
         Errors: PdError INVALID_VALUE as above.
         """
         if not name:
             raise _invalid("a service safe point needs a service id")
-        worker = GcBarrier(GC_WORKER, self._txn, FOREVER_S)
+        worker = GcBarrier(GC_WORKER, self._kept_from(name), FOREVER_S)
         if name == GC_WORKER:
             if ttl_s <= 0:
                 raise _invalid("the safe point of gc_worker cannot be removed")
-            self._leave_to_client(ts, wall_ms)
+            self._leave_to_client(ts, wall_ms, holder)
             if ts < self._txn:
                 return worker
             advanced = self.advance_txn(ts, wall_ms)
@@ -240,9 +279,12 @@ class GcSafePoints:
             return GcBarrier(GC_WORKER, self._txn, FOREVER_S)
         if ttl_s <= 0:
             self.delete_barrier(name, wall_ms)
-        elif ts >= self._txn:
-            self.set_barrier(name, ts, ttl_s, wall_ms)
+        elif ts >= worker.ts:
+            self.set_barrier(name, ts, ttl_s, wall_ms, holder)
         return worker
+
+    def _kept_from(self, name: bytes) -> int:
+        return max(self._txn, self._ended.get(name, 0))
 
     def _in_force(self, now_s: int) -> dict[bytes, ServiceClaim]:
         return {name: claim for name, claim in self._barriers.items() if claim.expires_at_s not in range(1, now_s + 1)}
@@ -250,10 +292,12 @@ class GcSafePoints:
     def _save(self, txn: int, gc: int, barriers: dict[bytes, ServiceClaim]) -> None:
         if (txn, gc, barriers) != (self._txn, self._gc, self._barriers):
             self._txn, self._gc, self._barriers = txn, gc, barriers
+            self._ended = {name: ts for name, ts in self._ended.items() if ts > txn}
+            self.holders = {name: text for name, text in self.holders.items() if name in barriers or name == GC_WORKER}
             self._write()
 
     def _write(self) -> None:
-        self._state.put(GC_KEY, GcRecord(self._gc, dict(self._barriers), self._txn, self._client_until_ms))
+        self._state.put(GC_KEY, GcRecord(self._gc, dict(self._barriers), self._txn, self._client_until_ms, self._ended))
 
 
 def _is_within(since_ms: int | None, duration_ms: int, now_ms: int) -> bool:

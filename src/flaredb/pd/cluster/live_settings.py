@@ -16,6 +16,7 @@ from flaredb.model.ids import PeerId, StoreId
 from flaredb.model.labels import HOST_LABEL
 from flaredb.model.units import format_duration
 from flaredb.pd.cluster.kept_bounds import KeptBounds
+from flaredb.pd.cluster.moves import Moves
 from flaredb.pd.cluster.settings import DEFAULT_LABELS, ReplicationConfig, ScheduleConfig, parsed, shown
 from flaredb.pd.cluster.state import CLUSTER_KEY, SCHEDULE_KEY, PdState
 from flaredb.wire.pd_states import ClusterRecord, ScheduleRecord
@@ -59,6 +60,7 @@ class LiveSettings:
         self._kept_learners = dict.fromkeys(record.kept_learners)
         self._forgotten = dict.fromkeys(record.buried_stores)
         self.kept_bounds = KeptBounds(state)
+        self.moves = Moves(state)
         if not record.is_complete:
             self._save()
 

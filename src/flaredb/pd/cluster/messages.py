@@ -237,6 +237,7 @@ class UpdateGcSafePoint:
     """AdvanceTxnSafePoint and AdvanceGcSafePoint in one. Answer: the highest GC safe point requested (int)."""
 
     safe_point: int
+    holder: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,6 +245,7 @@ class AdvanceTxnSafePoint:
     """Forbid reads below ``target``, or below the first barrier. Answer: AdvancedSafePoint."""
 
     target: int
+    holder: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,6 +259,18 @@ class FinishGc(NamedTuple):
     """End a round of PD's worker: stores may remove versions that only reads below ``target`` need. Answer: None."""
 
     target: int
+
+
+class FailGc(NamedTuple):
+    """A round of PD's worker has failed. Answer: None."""
+
+    error: str
+
+
+class EndGcBarrier(NamedTuple):
+    """DeleteGcBarrier by an operator: its owner cannot set it again where it was."""
+
+    name: bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,6 +291,8 @@ class SetGcBarrier:
     name: bytes
     ts: int
     ttl_s: int
+    holder: str = ""
+    """Describes the caller to operators."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -355,6 +371,7 @@ class UpdateServiceSafePoint:
     service_id: bytes
     ttl_s: int
     safe_point: int
+    holder: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -401,6 +418,8 @@ Call = (
     | FinishGc
     | SetGcBarrier
     | DeleteGcBarrier
+    | EndGcBarrier
+    | FailGc
     | UpdateServiceSafePoint
     | ReportBackup
     | RaiseTimestamps

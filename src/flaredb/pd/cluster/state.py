@@ -9,6 +9,7 @@
     10 05                  present once a store has held a transactional value that expires
     10 06                  policies (wire/policies.py)
     10 07                  true while a rebuilt PD has not heard which policies the stores have
+    10 08 region_id:u64be  a move that is under way
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
     13                     upper bound of the issued timestamps, unix milliseconds
@@ -44,8 +45,10 @@ VERSION_GAPS_KEY = b"\x10\x03"
 _BOUND_PREFIX, _BOUNDS_END = b"\x10\x04", b"\x10\x05"
 EXPIRING_KEY = b"\x10\x05"
 SPANS_KEY = b"\x10\x05\x01"
+FRAGMENTS_KEY = b"\x10\x05\x02"
 POLICIES_KEY = b"\x10\x06"
 POLICIES_UNSURE_KEY = b"\x10\x07"
+_MOVE_PREFIX, _MOVES_END = b"\x10\x08", b"\x10\x09"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"
 TSO_BOUND_KEY = b"\x13"
@@ -146,6 +149,19 @@ class PdState:
         """Delete the hash of a bound."""
         self._batch.delete(CF_META, _BOUND_PREFIX + _pack_id(bound))
         self._must_sync = True
+
+    def moves(self) -> Iterator[tuple[RegionId, pd_states.MoveRecord]]:
+        """All saved moves, by region id. Errors: StateCorrupted."""
+        for key, data in self._rows.scan(CF_META, _MOVE_PREFIX, _MOVES_END):
+            yield RegionId(int.from_bytes(key[len(_MOVE_PREFIX) :], "big")), load_record(data, pd_states.MoveRecord)
+
+    def write_move(self, region_id: RegionId, move: pd_states.MoveRecord | None, durably: bool) -> None:
+        """Save a region's move; None deletes it."""
+        self._must_sync |= durably
+        if move is None:
+            self._batch.delete(CF_META, _MOVE_PREFIX + _pack_id(region_id))
+        else:
+            self._batch.put(CF_META, _MOVE_PREFIX + _pack_id(region_id), dump_record(move))
 
     def stores(self) -> Iterator[StoreMeta]:
         """All saved stores, by id. Errors: StateCorrupted."""

@@ -11,12 +11,13 @@ from flaredb.model.features import Feature, Features
 from flaredb.model.ids import INVALID_ID, StoreId
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import AddressTaken, Note, PdError, PdErrorKind, PutStore
-from flaredb.pd.cluster.state import EXPIRING_KEY, SPANS_KEY, PdState
+from flaredb.pd.cluster.state import EXPIRING_KEY, FRAGMENTS_KEY, SPANS_KEY, PdState
 from flaredb.pd.cluster.store_processes import ProcessWatch, copy_refusal
 from flaredb.pd.cluster.store_texts import check_addresses, check_labels
 from flaredb.pd.cluster.version import NO_VERSION, Version, parse_version
 
 _USES = {
+    Feature.FRAGMENTS: (FRAGMENTS_KEY, "had range tombstones in the format of 0.5", "0.5"),
     Feature.RANGE_LOCKS: (SPANS_KEY, "had range locks or range tombstones", "0.4"),
     Feature.EXPIRING_VERSIONS: (EXPIRING_KEY, "transactional values that expire", "0.3"),
 }

@@ -1,6 +1,6 @@
 """Builds the steps that lead from a region's present replicas to the wanted ones.
 
-- New replicas start as learners and must catch up before they vote.
+- New replicas start as learners and must catch up before they vote. So must learners that exist already.
 - A leader that is to be removed first transfers its leadership.
 - Removals come last, and unreachable replicas are removed first.
 - If several voters change, one joint configuration changes them all. If only a new replica could take over the
@@ -105,14 +105,16 @@ class _Draft:
         self._added = [
             PeerAt(PeerId(context.take_id()), store_id) for store_id in sorted(wanted) if store_id not in now
         ]
-        self._promotes = [at for at in self._added if wanted[at.store_id] == PeerRole.VOTER] + [
+        learners = [
             _at(peer)
             for peer in region.peers
             if peer.role == PeerRole.LEARNER and wanted.get(peer.store_id) == PeerRole.VOTER
         ]
+        self._lagging = [at for at in learners if not self._counts(at)]
+        self._promotes = [at for at in self._added if wanted[at.store_id] == PeerRole.VOTER] + learners
 
     def steps(self) -> list[Step]:
-        steps: list[Step] = [AddLearner(at) for at in self._added]
+        steps: list[Step] = [AddLearner(at) for at in (*self._lagging, *self._added)]
         stays = any(peer.store_id == self._leader.store_id for peer in self._stay)
         bridge = None if stays else self._bridge()
         several = len(self._promotes) + len(self._demotes) > 1 and bool(self._demotes)
@@ -139,8 +141,8 @@ class _Draft:
                 raise BuildError(f"store {store_id}, which should get a replica, sends no heartbeats")
             if peer is not None and peer.role == PeerRole.VOTER and role == PeerRole.LEARNER:
                 raise BuildError(f"a voter, here on store {store_id}, is not made a learner; remove it instead")
-            if peer is not None and peer.role != role and not self._counts(_at(peer)):
-                raise BuildError(f"the learner on store {store_id} is lagging, so it cannot vote yet")
+            if peer is not None and peer.role != role and not self._context.is_live(store_id):
+                raise BuildError(f"store {store_id}, whose learner should vote, sends no heartbeats")
 
     def _pick_leader(self, wanted: Wanted, leader: StoreId | None) -> StoreId:
         """Choose the store that leads after the last step."""

@@ -3,6 +3,9 @@
 Only the leader's reports show that a step is done, never the sending of its order. An order is sent when its step
 begins and when the region's epoch or leader changes, and is repeated while reports show no effect. Stores refuse a late
 order, because it names an old epoch.
+
+A move outlasts an operator that was replaced, or whose steps no longer fit the region (cluster/moves.py). It ends with
+one that succeeds, times out or is cancelled by request, and when its target is lost.
 """
 
 from __future__ import annotations
@@ -16,8 +19,10 @@ from typing import Any
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder
 from flaredb.pd.cluster.messages import Note
+from flaredb.pd.cluster.moves import Moves
 from flaredb.pd.cluster.region_tree import RegionRecord, RegionTree
 from flaredb.pd.cluster.schedule_messages import OperatorStatus, SendOrder
+from flaredb.pd.cluster.stores import Stores
 from flaredb.pd.schedule.builder import BuildError, check_quorum
 from flaredb.pd.schedule.operator import Influence, Kind, Operator
 from flaredb.pd.schedule.steps import (
@@ -45,9 +50,13 @@ class OperatorController:
     have outdated entries, which are ignored.
     """
 
-    def __init__(self, regions: RegionTree, limits: StoreLimits, is_live: Callable[[StoreId], bool]) -> None:
+    def __init__(
+        self, regions: RegionTree, stores: Stores, moves: Moves, limits: StoreLimits, is_live: Callable[[StoreId], bool]
+    ) -> None:
         """``is_live`` is true for stores whose replicas count for a quorum now."""
         self._regions = regions
+        self._stores = stores
+        self._saved_moves = moves
         self._is_live = is_live
         self._limits = limits
         self._running: dict[RegionId, Operator] = {}
@@ -166,7 +175,7 @@ class OperatorController:
             return f"an operator is running for region {operator.merges_into}"
         if len(self._running) >= RUNNING_MAX:
             return f"{RUNNING_MAX} operators are already running"
-        return self._limit_in_the_way(operator) if obey_limits else ""
+        return self._limit_in_the_way(operator) if obey_limits and not self._resumes(operator) else ""
 
     def add(self, operator: Operator, *, obey_limits: bool = True) -> str:
         """Start the operator. Returns why it cannot start, or "" if it has."""
@@ -187,7 +196,10 @@ class OperatorController:
         self._adding.update(_moves(operator))
         self._moving_mib.update(dict.fromkeys(_moves(operator), operator.size_mib))
         self._leading.update(_last_leader(operator))
-        self._take_tokens(operator)
+        if not self._resumes(operator):
+            self._take_tokens(operator)
+        if (move := operator.move()) is not None:
+            self._saved_moves.save(operator.region_id, move, durably=Kind.ADMIN in operator.kind)
         self._wake_at(operator, self._now_ms)
         self._count(operator, "create")
         self._note(operator, "operator created", "")
@@ -199,6 +211,7 @@ class OperatorController:
         operator = self._running.get(region_id)
         if operator is not None:
             self._end(operator, OperatorStatus.CANCEL, reason)
+            self._saved_moves.forget(region_id, durably=True)
         return operator
 
     def cancel_adding_to(self, store_id: StoreId, reason: str) -> None:
@@ -222,6 +235,11 @@ class OperatorController:
             if is_hopeless(operator):
                 self._end(operator, OperatorStatus.CANCEL, reason)
 
+    def _resumes(self, operator: Operator) -> bool:
+        """True if it goes on with a move, for which the store limits were charged already."""
+        move = self._saved_moves.of(operator.region_id)
+        return move is not None and move.desc == operator.desc
+
     def _limit_in_the_way(self, operator: Operator) -> str:
         tokens = cost(operator.size_mib)
         for store_id, direction in _moves(operator):
@@ -241,6 +259,17 @@ class OperatorController:
         if operator is not None:
             self._look(operator)
             self._wake_in_time(operator)
+        self._review_move(region_id)
+
+    def _review_move(self, region_id: RegionId) -> None:
+        """Forget the region's move if no operator runs and there is nothing to go on with."""
+        move = self._saved_moves.of(region_id)
+        if move is None:
+            return
+        self._saved_moves.note_exists(region_id)
+        record = self._regions.by_id(region_id)
+        if region_id not in self._running and (record is None or not move.is_under_way(record.region)):
+            self._saved_moves.forget(region_id)
 
     def tick(self) -> None:
         """Repeat orders that had no effect, and end steps that take too long."""
@@ -275,16 +304,26 @@ class OperatorController:
         if operator.advance(record, self._now_ms):
             self._end(operator, OperatorStatus.SUCCESS, "")
             return
+        if isinstance(operator.step, AddLearner) and self._is_copying(operator.step.at.store_id):
+            operator.copying_at_ms = self._now_ms
         problem = operator.problem(record) or self._danger(operator, record, laggards=True)
         if problem:
             self._end(operator, OperatorStatus.CANCEL, problem)
         elif self._now_ms >= operator.deadline_ms():
             took_s = (self._now_ms - operator.step_since_ms) // 1000
             self._end(operator, OperatorStatus.TIMEOUT, f"the step '{operator.step}' took {took_s} s")
+            if operator.move() is not None:
+                self._saved_moves.forget(operator.region_id)
         elif must_wait(operator.step, record) or self._danger(operator, record, laggards=False):
             operator.resend_at_ms = self._now_ms + operator.step.resend_ms
         else:
             self._send(operator, record)
+
+    def _is_copying(self, store_id: StoreId) -> bool:
+        """True if the store receives or installs a snapshot: this region's, or one that it has to wait for."""
+        store = self._stores.find(store_id)
+        stats = store.stats if store is not None and self._is_live(store_id) else None
+        return stats is not None and bool(stats.receiving_snap_count or stats.applying_snap_count)
 
     def _danger(self, operator: Operator, record: RegionRecord, *, laggards: bool) -> str:
         """Why the remaining steps would endanger the quorum, or "". Stores may have failed since the plan was made."""
@@ -325,6 +364,7 @@ class OperatorController:
         operator.ended_at_ms = max(self._wall_ms, 1)
         self._ended.append(operator)
         self.ended_regions.append(operator.region_id)
+        self._review_move(operator.region_id)
         self._count(operator, _EVENTS.get(status, status.name.lower()))
         self._note(operator, f"operator ended: {status.name.lower()}", reason)
 

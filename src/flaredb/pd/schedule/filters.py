@@ -157,6 +157,7 @@ LEADER_SOURCE: tuple[Filter, ...] = (is_tombstone, is_down, is_disconnected)
 
 def refusal(filters: Iterable[Filter], view: View, store: StoreRecord) -> str:
     """The first filter's reason against the store; "" if it passes all."""
+    view.examined += 1
     for reason_of in filters:
         reason = reason_of(view, store)
         if reason:

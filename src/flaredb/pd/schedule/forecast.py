@@ -1,39 +1,51 @@
-"""Estimates how far throughput could grow after a region has moved, or has been split and a part has moved.
+"""Estimates how full stores would be after a region has moved, or has been split and a part has moved.
 
-The estimate is the factor by which all loads could then grow before a store's core, or the cores that it shares with
-others, would be full.
+A store's *usage* is the share that is taken of its core, or of the cores that it shares with others, whichever is
+higher. Throughput can grow until the highest usage is 1.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import NamedTuple
+from collections.abc import Iterator
+from functools import cached_property
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cpu_load import CpuLoad, RegionLoad
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.pd.schedule.labels import label
 from flaredb.pd.schedule.loads import Move
 from flaredb.pd.schedule.view import View
 
 FOLLOWER_SHARE = 0.5
 """A write takes a follower at most about this share of the leader's CPU time."""
 
-SPLIT_WRITE_FACTOR = 1.3
-"""Writes take this many times the CPU time in two regions, because fewer of them share a log entry."""
+SPLIT_WRITE_COST = 0.45
+"""Writes take more CPU time in more regions, because fewer share a log entry: 30 % more once the only region is split,
+and half as much again with the splits that follow. The cost falls quickly with the region's share of all writes."""
 
-LIMITING_LOAD_MIN = 0.1
-"""A follower with less work for a region does not limit its throughput."""
+ESTIMATE_ERROR = 1.1
+"""Work may be this many times the estimate on the store that gets it."""
 
 _LOAD_MIN = 0.001
 
+Work = dict[StoreId, float]
 
-class Headroom(NamedTuple):
-    """The factor by which loads can grow, and what limits it."""
 
-    factor: float
-    store_id: StoreId
-    is_shared: bool
-    """The limit is not the store's own core, but all cores that it may use."""
+@dataclass(frozen=True, slots=True)
+class _Pool:
+    """Cores that stores share: those of a machine, or a container's quota."""
+
+    stores: int
+    load: float
+    """Of the stores' loops."""
+
+    growing: float
+    """With other processes, which may be clients or the engines' threads, whose work grows with that of the loops."""
+
+    cores: float
+    """What ``growing`` could reach."""
 
 
 class Forecast:
@@ -42,54 +54,98 @@ class Forecast:
     def __init__(self, view: View) -> None:
         self._view = view
         self.cpus: dict[StoreId, CpuLoad] = {}
-        self._newest: dict[int, CpuLoad] = {}
-        self._stores_load: dict[int, float] = defaultdict(float)
-        """Like ``_newest``, by the id of shared cores."""
+        self.settled: set[StoreId] = set()
+        """The stores whose reports count no work that has been moved since."""
+        shared: dict[int, list[CpuLoad]] = defaultdict(list)
         for store in sorted(view.stores, key=lambda store: store.heard_at_ms or 0):
             if store.stats is not None and store.stats.cpu is not None and view.is_live(store.meta.id):
-                cpu = self.cpus[store.meta.id] = self._newest[store.stats.cpu.cores_id] = store.stats.cpu
-                self._stores_load[cpu.cores_id] += cpu.load
+                self.cpus[store.meta.id] = store.stats.cpu
+                shared[store.stats.cpu.cores_id].append(store.stats.cpu)
+                if (store.heard_at_ms or 0) >= view.loads.settled_ms(store.meta.id):
+                    self.settled.add(store.meta.id)
+        self._pools = {cores_id: _pool(cpus) for cores_id, cpus in shared.items()}
+        self._load = sum(pool.load for pool in self._pools.values())
+        self._writes = sum(region.load * region.write_share for cpu in self.cpus.values() for region in cpu.regions)
+        self.usages = {at: self._usage(at, 0.0, 0.0) for at in self.cpus}
+        self.idlest = sorted(self.settled, key=lambda at: (self.usages[at], self.cpus[at].load, at))
+        self._capacities: dict[StoreId, float] = {}
 
-    def spare(self, store_id: StoreId) -> float:
-        """The load that a store could add; 0 if it does not say."""
-        cpu = self.cpus.get(store_id)
-        return min(1 - cpu.load, self._newest[cpu.cores_id].idle_cores) if cpu is not None else 0.0
+    def idlest_near(self, store_id: StoreId) -> Iterator[StoreId]:
+        """The settled stores that have the same value of the widest location label, the idlest first."""
+        for name in self._view.replication.location_labels[:1]:
+            place = label(self._view.stores.get(store_id).meta, name)
+            yield from (at for at in self.idlest if self._places[at] == place)
 
-    def now(self, store_id: StoreId) -> Headroom:
-        """The headroom of a store as it is."""
-        return self._headroom({store_id: 0.0}, [store_id], {})
+    @cached_property
+    def _places(self) -> dict[StoreId, str]:
+        view = self._view
+        return {at: label(view.stores.get(at).meta, view.replication.location_labels[0]) for at in self.idlest}
 
-    def after(self, record: RegionRecord, region: RegionLoad, move: Move, staying: float, moving: float) -> Headroom:
-        """The headroom once a share of the region's work has moved. ``staying`` is 0 unless the region is split."""
+    def is_limited_by_pool(self, store_id: StoreId) -> bool:
+        """True if the store shares its cores with others, and they have less than a core each."""
+        pool = self._pools[self.cpus[store_id].cores_id]
+        return pool.stores > 1 and pool.cores < pool.stores
+
+    def even_gain(self, source: StoreId, added: float = 0.0) -> float:
+        """The factor by which the source's usage would fall if all load, and ``added``, were spread evenly."""
+        if source not in self._capacities:
+            scale = self._scale(source)
+            self._capacities[source] = sum(
+                min(pool.stores, pool.load + (pool.cores - pool.growing) / scale) for pool in self._pools.values()
+            )
+        return self.usages[source] * self._capacities[source] / max(self._load + added, _LOAD_MIN)
+
+    def split_factor(self, region: RegionLoad) -> float:
+        """The factor by which a split of the region multiplies the work of its requests."""
+        share = region.load * region.write_share / max(self._writes, _LOAD_MIN)
+        return 1 + SPLIT_WRITE_COST * region.write_share * share**2
+
+    def work(self, record: RegionRecord, region: RegionLoad, move: Move | None = None) -> Work:
+        """The region's load on each of its stores: now, or after a move."""
         assert record.leader is not None
-        source = record.leader.store_id
-        followers = [peer.store_id for peer in record.region.peers if peer.store_id != source]
-        writes = region.load * region.write_share
-        following = min([FOLLOWER_SHARE * writes, *(self.cpus[at].load for at in followers if at in self.cpus)])
-        factor = SPLIT_WRITE_FACTOR if staying else 1.0
-        leading = region.load + (factor - 1) * writes
-        before = {source: region.load} | dict.fromkeys(followers, following)
-        work = {at: staying * (leading if at == source else factor * following) for at in before}
-        for at in move.wanted:
-            work[at] = work.get(at, 0.0) + moving * (leading if at == move.leader else factor * following)
-        changes = {at: load - before.get(at, 0.0) for at, load in work.items() if at in self.cpus}
-        limiting = [at for at in changes if at in (source, move.leader) or work[at] >= LIMITING_LOAD_MIN]
-        weights = self._view.settings.weights
-        cores = {at: min(1.0, weights(at)[1] / weights(source)[1]) for at in changes if at not in before}
-        cores[move.leader] = min(cores.get(move.leader, 1.0), weights(move.leader)[0] / weights(source)[0])
-        return self._headroom(changes, limiting, cores)
+        leader, stores = record.leader.store_id, [peer.store_id for peer in record.region.peers]
+        limits = (self.cpus[at].load for at in stores if at != leader and at in self.cpus)
+        following = min([FOLLOWER_SHARE * region.load * region.write_share, *limits])
+        if move is not None:
+            leader, stores = move.leader, list(move.wanted)
+        return {at: region.load if at == leader else following for at in stores if at in self.cpus}
 
-    def _headroom(
-        self, changes: dict[StoreId, float], limiting: list[StoreId], cores: dict[StoreId, float]
-    ) -> Headroom:
-        """``cores``: the share of its core that a store offers, if its weights are lower than the source's."""
-        found = []
-        for at in limiting:
-            cpu = self.cpus[at]
-            found.append(Headroom(cores.get(at, 1.0) / max(cpu.load + changes[at], _LOAD_MIN), at, False))
-            shared, stores = self._newest[cpu.cores_id], self._stores_load[cpu.cores_id]
-            added = sum(change for other, change in changes.items() if self.cpus[other].cores_id == cpu.cores_id)
-            # Other processes may be clients or the engines' threads, whose work grows with that of the stores.
-            growing = stores + min(max(shared.used_cores - stores, 0.0), stores)
-            found.append(Headroom((growing + shared.idle_cores) / max(growing + added, _LOAD_MIN), at, True))
-        return min(found)
+    def after(self, source: StoreId, changes: Work, shares: Work) -> Work:
+        """The usages of the stores whose load changes. ``shares``: what a store offers of its core, if not all."""
+        scale = self._scale(source)
+        pooled: dict[int, float] = defaultdict(float)
+        for at, change in changes.items():
+            pooled[self.cpus[at].cores_id] += change * scale
+        usages = {}
+        for at, change in changes.items():
+            error, added = ESTIMATE_ERROR if change > 0 else 1.0, pooled[self.cpus[at].cores_id]
+            usage = self._usage(at, change * error, added * error if added > 0 else added)
+            usages[at] = usage / shares.get(at, 1.0)
+        return usages
+
+    def offered_shares(self, record: RegionRecord, source: StoreId, move: Move) -> Work:
+        """A store that gets a replica or the leader offers less of its core if its weight is lower."""
+        assert record.leader is not None
+        weights = self._view.settings.weights
+        new = (at for at in move.wanted if record.region.peer_on(at) is None)
+        shares = {at: min(1.0, weights(at)[1] / weights(source)[1]) for at in new}
+        leading = weights(move.leader)[0] / weights(record.leader.store_id)[0]
+        shares[move.leader] = min(shares.get(move.leader, 1.0), leading)
+        return shares
+
+    def _scale(self, source: StoreId) -> float:
+        """What a load of the store's loop takes of its pool. An idle store's report does not show that."""
+        pool = self._pools[self.cpus[source].cores_id]
+        return max(pool.growing / max(pool.load, _LOAD_MIN), 1.0)
+
+    def _usage(self, store_id: StoreId, change: float, pool_change: float) -> float:
+        cpu = self.cpus[store_id]
+        pool = self._pools[cpu.cores_id]
+        return max(cpu.load + change, (pool.growing + pool_change) / max(pool.cores, _LOAD_MIN), _LOAD_MIN)
+
+
+def _pool(cpus: list[CpuLoad]) -> _Pool:
+    """``cpus``: the newest last."""
+    load = sum(cpu.load for cpu in cpus)
+    growing = load + min(max(cpus[-1].used_cores - load, 0.0), load)
+    return _Pool(len(cpus), load, growing, growing + cpus[-1].idle_cores)

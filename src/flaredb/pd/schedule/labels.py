@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from functools import cache
 from itertools import combinations
 
 from flaredb.model.cluster import StoreMeta
@@ -29,6 +30,8 @@ class Locations:
         near = {store.id for store in stores if label(store, ZONE_LABEL) in zones}
         self._remote = self._places.keys() - near if near else set()
         self._widest = 2 * _BASE ** (len(telling) - 1) if telling else 0
+        self._best_totals: dict[int, int] = {}
+        self._distance = cache(self._find_distance)
 
     def is_remote(self, store_id: StoreId) -> bool:
         """True if there are stores in the leader-zones, and this is none of them."""
@@ -45,8 +48,26 @@ class Locations:
         return sum(self._distance(*pair) for pair in combinations(voters, 2)) + leads
 
     def is_ideal(self, voters: Collection[StoreId]) -> bool:
-        """True where it is plain, without a look at other stores, that no placement is better."""
-        return self.total(voters) == self._widest * len(voters) * (len(voters) - 1) // 2 + bool(self._remote)
+        """True if no placement is better. If stores lack labels, it may be False for a best one, too."""
+        count = len(voters)
+        if count not in self._best_totals:
+            self._best_totals[count] = self._most_distance(count) + bool(self._remote)
+        return self.total(voters) == self._best_totals[count]
+
+    def _most_distance(self, count: int) -> int:
+        """No placement of so many voters has a larger sum of distances.
+
+        With all labels, the places form a tree, in which each voter gains less from a branch than the one before. So
+        taking the farthest store each time gives the best sum.
+        """
+        if not self._widest or not all(map(all, self._places.values())):
+            return self._widest * count * (count - 1) // 2
+        gains, total = dict.fromkeys(self._places, 0), 0
+        for _ in range(min(count, len(gains))):
+            farthest = max(gains, key=gains.__getitem__)
+            total += gains.pop(farthest)
+            gains = {store_id: gain + self._distance(store_id, farthest) for store_id, gain in gains.items()}
+        return total
 
     def choose(
         self, voters: Sequence[StoreId], candidates: Sequence[StoreId], fixed: Collection[StoreId] = ()
@@ -63,7 +84,7 @@ class Locations:
                 chosen[index] = max(scores, key=scores.__getitem__, default=voter)
         return chosen
 
-    def _distance(self, left: StoreId, right: StoreId) -> int:
+    def _find_distance(self, left: StoreId, right: StoreId) -> int:
         """Even, and by the widest label in which two stores differ. A missing label counts as equal."""
         for index, values in enumerate(zip(self._places.get(left, ()), self._places.get(right, ()), strict=False)):
             if all(values) and values[0] != values[1]:

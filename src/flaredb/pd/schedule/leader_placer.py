@@ -20,7 +20,7 @@ from flaredb.pd.schedule.leader_returns import SETTLE_MS, LeaderReturns
 from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.planning import leader_rank
 from flaredb.pd.schedule.schedulers.base import best_leader_target, transfer_operator
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
 BATCH = 128
 REGIONS_PER_PAUSE_MS = 2
@@ -68,7 +68,10 @@ class LeaderPlacer:
         if self._next_ms > view.now_ms:
             return
         self._next_ms = view.now_ms + view.config.patrol_region_interval_ms
+        until = view.examined + EXAMINED_MAX
         for _ in range(min(BATCH, len(self._queue))):
+            if view.examined >= until:
+                return
             if view.controller.count(Kind.LEADER) >= view.config.leader_schedule_limit:
                 self._next_ms = view.now_ms + LIMIT_PAUSE_MS
                 return

@@ -14,13 +14,16 @@ ALL_HEARD_MS = 11_000
 
 BUSY_SHARE = 0.15
 """A region is busy if it takes this share of the CPU time that its store can get. Two others fit into one core, with a
-wide margin."""
+wide margin. While a store is saturated, any load counts, because a merge would undo the spread."""
 
 PLACED_MS = 120_000
 """Balance leaves a region that was placed by load alone for this long after its last load: two of its heartbeats."""
 
 RETURN_MS = 10 * 60_000
 """A region does not move back within this time, in case the estimate of its load was too low."""
+
+STUCK_MS = 35_000
+"""Longer than from one step of a spread to the next."""
 
 REPEATED_MS = 2 * 60 * 60_000
 """A split repeats an earlier one if that was in the same range within this time."""
@@ -31,6 +34,9 @@ CALM_MS_MIN = 15_000
 CALM_MS_MAX = 60 * 60_000
 CALM_FACTOR = 4
 """Each repeated split multiplies the time without load before a merge, up to CALM_MS_MAX."""
+
+UNDONE_MS = 10 * 60_000
+"""A range is not split for this long after a split of it was undone. Repeated splits multiply it as the calm time."""
 
 SPLITS_MAX = 1_024
 MOVE_PLAN_MS = 30_000
@@ -52,6 +58,20 @@ class LoadSplit:
     at_ms: int
     repeats: int
     reason: str
+    undone_ms: int | None = None
+    """When PD found that it had lowered throughput."""
+
+
+@dataclass(slots=True)
+class Trial:
+    """A split by load of which PD does not know yet whether it has lowered throughput."""
+
+    whole: Region
+    keys_per_s: float
+    """What the whole region served."""
+
+    moves_left: bool
+    low_since_ms: int | None = None
 
 
 def calm_time_ms(interval_ms: int, repeats: int) -> int:
@@ -70,15 +90,22 @@ class Loads:
         self.moves: dict[bytes, tuple[bool, Move]] = {}
         """By the key of a split that is under way: whether the left part moves afterwards, and where."""
 
+        self.trials: dict[bytes, Trial] = {}
+        """By the key of the split. A range has one at most."""
+
         self._changes: dict[RegionId, set[StoreId]] = {}
         """Regions that are being changed, and the stores whose load that changes."""
 
+        self._last_change_ms: int | None = None
         self._changed_ms: dict[StoreId, int] = {}
         self._saturated_ms: dict[StoreId, int] = {}
         self._busy_ms: dict[RegionId, int] = {}
         self._placed_ms: dict[RegionId, int] = {}
-        self._left: dict[RegionId, tuple[StoreId, int]] = {}
+        self._led: dict[RegionId, tuple[StoreId, int]] = {}
         """The store that a region's leader has left last, and when."""
+
+        self._left: dict[RegionId, dict[StoreId, tuple[int, int]]] = {}
+        """When a region's replicas have left stores, and its version then."""
 
     def report(self, store_id: StoreId, cpu: CpuLoad | None, now_ms: int) -> None:
         """Take a store's heartbeat."""
@@ -92,7 +119,7 @@ class Loads:
         if cpu is None:
             return
         for region in cpu.regions:
-            if region.load >= BUSY_SHARE * cpu.load_max:
+            if region.load >= BUSY_SHARE * cpu.load_max or self._saturated_ms:
                 self._busy_ms[region.region_id] = now_ms
             if self._is_placed(region.region_id, now_ms):
                 self._placed_ms[region.region_id] = now_ms
@@ -101,6 +128,7 @@ class Loads:
         """Remove a region, which may be unknown."""
         self._busy_ms.pop(region_id, None)
         self._placed_ms.pop(region_id, None)
+        self._led.pop(region_id, None)
         self._left.pop(region_id, None)
 
     def saturated(self, now_ms: int) -> list[StoreId]:
@@ -126,14 +154,50 @@ class Loads:
     def _is_placed(self, region_id: RegionId, now_ms: int) -> bool:
         return region_id in self._placed_ms and now_ms - self._placed_ms[region_id] < PLACED_MS
 
-    def has_left(self, region_id: RegionId, store_id: StoreId, now_ms: int) -> bool:
-        """True if the whole region was moved off that store lately."""
-        left = self._left.get(region_id)
-        return left is not None and left[0] == store_id and now_ms - left[1] < RETURN_MS
+    def is_saturated(self, store_id: StoreId) -> bool:
+        """True if the store's last report says so."""
+        return store_id in self._saturated_ms
 
-    def note_left(self, region_id: RegionId, store_id: StoreId, now_ms: int) -> None:
-        """Note that the whole region is moved off the store."""
-        self._left[region_id] = store_id, now_ms
+    @property
+    def is_changing(self) -> bool:
+        """True while regions are moved or split by load."""
+        return bool(self._changes)
+
+    def has_led(self, region_id: RegionId, store_id: StoreId, now_ms: int) -> bool:
+        """True if the region's leader was moved off that store lately."""
+        led = self._led.get(region_id)
+        return led is not None and led[0] == store_id and now_ms - led[1] < RETURN_MS
+
+    def has_left(self, region: Region, store_id: StoreId, now_ms: int) -> bool:
+        """True if the region was moved off that store lately. A part of it may return once nothing else moves."""
+        left_ms, version = self._left.get(region.id, {}).get(store_id, (-RETURN_MS, 0))
+        return now_ms - left_ms < RETURN_MS and (version == region.epoch.version or self.has_changed(STUCK_MS, now_ms))
+
+    def has_changed(self, within_ms: int, now_ms: int) -> bool:
+        """True if a move or split by load has run within that time."""
+        return self._last_change_ms is not None and now_ms - self._last_change_ms < within_ms
+
+    def note_parts(self, new_id: RegionId, region_id: RegionId) -> None:
+        """Note that a region was split off another."""
+        self._left[new_id] = dict(self._left.get(region_id, {}))
+
+    def note_move(self, region: Region, leader: StoreId, move: Move, now_ms: int) -> None:
+        """Note which stores the region leaves. ``leader`` leads it now."""
+        if move.leader != leader:
+            self._led[region.id] = leader, now_ms
+        left = (peer.store_id for peer in region.peers if peer.store_id not in move.wanted)
+        self._left.setdefault(region.id, {}).update(dict.fromkeys(left, (now_ms, region.epoch.version)))
+
+    def split_refusal(self, region: Region, now_ms: int) -> str:
+        """Why earlier splits keep the region from being split now; "" if they do not."""
+        if region.start_key in self.trials or region.end_key in self.trials:
+            return "it is not known yet whether its last split has helped"
+        for key, split in self.splits.items():
+            if split.undone_ms is not None and key != region.start_key and region.contains(key):
+                left_s = (split.undone_ms + calm_time_ms(UNDONE_MS, split.repeats) - now_ms) // 1000
+                if left_s > 0:
+                    return f"its last split lowered throughput and was undone; the next may follow in {left_s} s"
+        return ""
 
     def note_change(self, region: Region, move: Move, now_ms: int) -> None:
         """Note that an operator for the region begins, which leads to ``move``."""
@@ -153,5 +217,6 @@ class Loads:
         """Look which operators still run. A change counts as having lasted until the first look after its end."""
         for region_id, stores in list(self._changes.items()):
             self._changed_ms.update(dict.fromkeys(stores, now_ms))
+            self._last_change_ms = now_ms
             if not is_running(region_id):
                 del self._changes[region_id]

@@ -10,7 +10,19 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Peer, RegionEpoch
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus, OperatorView
-from flaredb.pd.schedule.steps import AddLearner, MergeRegion, RemovePeer, Step, TransferLeader, reading_ms
+from flaredb.pd.schedule.steps import (
+    AddLearner,
+    EnterJoint,
+    MergeRegion,
+    PromoteLearner,
+    RemovePeer,
+    Step,
+    TransferLeader,
+    reading_ms,
+)
+from flaredb.wire.pd_states import MoveRecord
+
+COPY_TIMEOUTS_MAX = 10
 
 
 class Kind(Flag):
@@ -70,6 +82,9 @@ class Operator:
     step_since_ms: int = 0
     """Core time at which the current step began."""
 
+    copying_at_ms: int | None = None
+    """Core time at which the stores last said that they copy a region for the current step."""
+
     created_at_ms: int = 0
     """Unix milliseconds, as are the next two."""
 
@@ -101,8 +116,28 @@ class Operator:
         return self.status == OperatorStatus.RUNNING
 
     def deadline_ms(self) -> int:
-        """Core time at which the current step times out."""
-        return self.step_since_ms + self.step.timeout_ms(self.size_mib)
+        """Core time at which the current step times out. A copy that goes on gets longer, but not without end: it may
+        be one that fails again and again."""
+        timeout_ms = self.step.timeout_ms(self.size_mib)
+        deadline_ms = self.step_since_ms + timeout_ms
+        if self.copying_at_ms is not None:
+            deadline_ms = max(deadline_ms, self.copying_at_ms + reading_ms(self.size_mib))
+        return min(deadline_ms, self.step_since_ms + COPY_TIMEOUTS_MAX * timeout_ms)
+
+    def move(self) -> MoveRecord | None:
+        """What the plan is to achieve, if it gives the region new voters."""
+        added: dict[int, int] = {}
+        for step in self.steps:
+            promotes = step.promotes if isinstance(step, EnterJoint) else ()
+            for at in (step.at,) if isinstance(step, PromoteLearner) else promotes:
+                added[at.store_id] = at.peer_id
+        if not added:
+            return None
+        removed: list[int] = [step.at.peer_id for step in self.steps if isinstance(step, RemovePeer)]
+        leaders = [step.at.store_id for step in self.steps if isinstance(step, TransferLeader)]
+        kinds = [str(kind.name) for kind in self.kind & ~(Kind.LEADER | Kind.MERGE)]
+        desc = self.desc if self.merges_into is None else "move-for-merge"  # the merge itself is not resumed
+        return MoveRecord(desc, kinds, int(self.priority), added, removed, leaders[-1] if leaders else 0)
 
     def stalled_s(self, now_ms: int) -> int:
         """For how long the current step has run, if that is far longer than copying the region takes; otherwise 0."""
@@ -116,7 +151,7 @@ class Operator:
         """Skip the steps that the report shows finished; True if none is left."""
         while self.current < len(self.steps) and self.step.is_finished(record):
             self.current += 1
-            self.step_since_ms = now_ms
+            self.step_since_ms, self.copying_at_ms = now_ms, None
         return self.current == len(self.steps)
 
     def problem(self, record: RegionRecord) -> str:

@@ -5,11 +5,13 @@ After a round without a new operator the pause doubles, so an idle cluster costs
 
 from __future__ import annotations
 
+from itertools import islice
+
 from flaredb.model.ids import RegionId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.checkers import check_region
 from flaredb.pd.schedule.operator import Kind
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
 BATCH = 128
 """Maximum number of regions to check in one step, from the suspects and from the round each."""
@@ -51,23 +53,25 @@ class Patrol:
 
     def run(self) -> None:
         """Check a bounded number of regions."""
-        for region_id in list(self._suspects)[:BATCH]:
+        until = self._view.examined + EXAMINED_MAX
+        for region_id in list(islice(self._suspects, BATCH)):
             del self._suspects[region_id]
             record = self._view.regions.by_id(region_id)
             if record is not None:
                 self._check(record)
+            if self._view.examined >= until:
+                break
         if self._next_ms <= self._view.now_ms:
-            self._go_on()
+            self._go_on(until)
 
-    def _go_on(self) -> None:
+    def _go_on(self, until: int) -> None:
         view = self._view
-        batch = view.regions.scan(self._next_key, b"", BATCH)
-        for record in batch:
+        for count, record in enumerate(view.regions.scan(self._next_key, b"", BATCH), 1):
             self._check(record)
-        if len(batch) == BATCH and batch[-1].region.end_key:
-            self._next_key = batch[-1].region.end_key
-            self._next_ms = view.now_ms + view.config.patrol_region_interval_ms
-            return
+            if (count == BATCH or view.examined >= until) and record.region.end_key:
+                self._next_key = record.region.end_key
+                self._next_ms = view.now_ms + view.config.patrol_region_interval_ms
+                return
         longest_ms = max(ROUND_PAUSE_MAX_MS, len(view.regions) // REGIONS_PER_PAUSE_MS)
         self._pause_ms = ROUND_PAUSE_MS if self._found_in_round else min(longest_ms, self._pause_ms * 2)
         self._found_in_round = False
@@ -78,6 +82,7 @@ class Patrol:
         view = self._view
         if view.is_busy(record.region.id) or view.controller.count(Kind.REPLICA) >= view.config.replica_schedule_limit:
             return
+        view.examined += len(record.region.peers) // 2  # these looks are brief
         finding = check_region(view, record)
         if finding is not None and finding.operator is not None:
             self._found_in_round |= not view.controller.add(finding.operator)

@@ -79,12 +79,13 @@ def better_place(view: View, record: RegionRecord) -> tuple[StoreId, StoreId] | 
     if locations.is_ideal(voter_stores(record)):
         return None
     voters = [peer for peer in record.region.peers if peer.role == PeerRole.VOTER]
-    free = [store.meta.id for store in view.stores if store.is_up and record.region.peer_on(store.meta.id) is None]
+    free = [store.meta.id for store in view.stores if not lasting_refusal(view, record, store)]
     while voters and free:
         worst = peer_to_remove(view, record, voters)
         voters.remove(worst)
         others = voter_stores(record, worst.store_id)
         present = locations.score(worst.store_id, others)
+        view.examined += len(free)
         if any(locations.score(store_id, others) > present for store_id in free):
             target, _ = store_to_add(view, record, worst.store_id)
             if target is not None and locations.score(target, others) > present:

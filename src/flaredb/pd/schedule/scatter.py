@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from dataclasses import field
+from itertools import islice
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
@@ -18,13 +19,14 @@ from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.space import region_weight
 from flaredb.pd.schedule.steps import PeerAt
-from flaredb.pd.schedule.view import View, roles
+from flaredb.pd.schedule.view import EXAMINED_MAX, View, roles
 
 DESC = "scatter-region"
 GROUPS_MAX = 128
 QUEUE_MAX = 10_000
 BATCH = 64
 INTERVAL_MS = 100
+RESUME_MS = 10
 WAIT_MS_MAX = 180_000
 
 
@@ -75,7 +77,11 @@ class Scatterer:
         if self._next_ms > view.now_ms:
             return
         self._next_ms = view.now_ms + INTERVAL_MS
-        for region_id in list(self._queue)[:BATCH]:
+        until = view.examined + EXAMINED_MAX
+        for region_id in list(islice(self._queue, BATCH)):
+            if view.examined >= until:
+                self._next_ms = view.now_ms + RESUME_MS
+                return
             waiting = self._queue.pop(region_id)
             record = view.regions.by_id(region_id)
             if record is None or view.now_ms >= waiting.until_ms:
@@ -85,17 +91,18 @@ class Scatterer:
 
     def operator_for(self, record: RegionRecord, group: str, priority: Priority) -> Operator | None:
         """The operator that scatters a region; None if it is well placed already. Errors: BuildError."""
-        return self._plan(self._view, record, group, priority)[0]
+        return _plan(self._view, record, *self._pick(record, group), priority)
 
     def _scatter(self, record: RegionRecord, waiting: _Waiting) -> bool:
         """Start a queued region's operator. True if the region can leave the queue."""
         controller, limits = self._view.controller, waiting.obey_limits
         try:
-            dry, stores, leader = self._plan(self._view.dry(), record, waiting.group, Priority.ADMIN)
+            stores, leader = self._pick(record, waiting.group)
+            dry = _plan(self._view.dry(), record, stores, leader, Priority.ADMIN)
             if dry is not None:
                 if controller.refusal(dry, obey_limits=limits):
                     return False  # a dry plan allocates no ids, and this is tried again and again
-                operator, stores, leader = self._plan(self._view, record, waiting.group, Priority.ADMIN)
+                operator = _plan(self._view, record, stores, leader, Priority.ADMIN)
                 if operator is not None and controller.add(operator, obey_limits=limits):
                     return False
         except BuildError:
@@ -103,18 +110,11 @@ class Scatterer:
         self._count(waiting.group, stores, leader)
         return True
 
-    def _plan(
-        self, view: View, record: RegionRecord, name: str, priority: Priority
-    ) -> tuple[Operator | None, list[StoreId], StoreId]:
+    def _pick(self, record: RegionRecord, name: str) -> tuple[list[StoreId], StoreId]:
         if any(peer.role != PeerRole.VOTER for peer in record.region.peers) or record.leader is None:
             raise BuildError("some of its replicas are not voters, or its leader is not known")
         stores = self._pick_stores(record, name)
-        leader = self._pick_leader(record, name, stores)
-        wanted = dict.fromkeys(stores, PeerRole.VOTER)
-        if wanted == roles(record) and leader == record.leader.store_id:
-            return None, stores, leader
-        operator = planned(view, record, DESC, wanted, priority, Kind.ADMIN, leader)
-        return operator, stores, leader
+        return stores, self._pick_leader(record, name, stores)
 
     def _pick_stores(self, record: RegionRecord, name: str) -> list[StoreId]:
         """Choose a store for each replica: well placed, then little used by the group, then already in use."""
@@ -165,3 +165,12 @@ class Scatterer:
         for store_id in stores:
             group.peers[store_id] = group.peers.get(store_id, 0) + 1
         group.leaders[leader] = group.leaders.get(leader, 0) + 1
+
+
+def _plan(
+    view: View, record: RegionRecord, stores: list[StoreId], leader: StoreId, priority: Priority
+) -> Operator | None:
+    wanted = dict.fromkeys(stores, PeerRole.VOTER)
+    if wanted == roles(record) and record.leader is not None and leader == record.leader.store_id:
+        return None
+    return planned(view, record, DESC, wanted, priority, Kind.ADMIN, leader)

@@ -1,6 +1,7 @@
 """Connects the parts of scheduling, passes changes of the cluster on to them, and runs those that are due.
 
-The work of one step is bounded: each part handles one batch of regions, or creates a few operators.
+The work of one step is bounded, because timestamps wait for it. Each part handles one batch of regions, or creates a
+few operators. Once a step has examined EXAMINED_MAX stores, the other parts stay due, and come first in the next one.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from flaredb.pd.schedule.splitter import Splitter
 from flaredb.pd.schedule.startup_wait import StartupWait
 from flaredb.pd.schedule.store_keeper import StoreKeeper
 from flaredb.pd.schedule.store_limits import StoreLimits
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.view import EXAMINED_MAX, View
 from flaredb.pd.schedule.why import Explainer
 
 STARTUP_WAIT_INTERVAL_MS = 500
@@ -46,7 +47,9 @@ class Scheduling:
         take_id: Callable[[], int],
     ) -> None:
         limits = StoreLimits(settings)
-        self.controller = OperatorController(regions, limits, lambda store_id: self.view.is_live(store_id))
+        self.controller = OperatorController(
+            regions, stores, settings.moves, limits, lambda store_id: self.view.is_live(store_id)
+        )
         self.view = View(stores, regions, settings, self.controller, limits, rng, take_id, self._evicted)
         self.schedulers = Schedulers(self.view)
         self.patrol = Patrol(self.view)
@@ -57,6 +60,14 @@ class Scheduling:
         self.splitter = Splitter(self.view, self._scatter_new)
         self.why = Explainer(self.view, self.startup_wait, self.keeper, self.schedulers, self.leader_placer)
         self._wall_ms = 0
+        self._parts = (
+            self._tend_stores,
+            self._run_requests,
+            self._run_patrol,
+            self._place_leaders,
+            self._run_schedulers,
+        )
+        self._first_part = 0
 
     def _evicted(self) -> frozenset[StoreId]:
         return self.schedulers.evicted
@@ -119,6 +130,18 @@ class Scheduling:
         if not len(view.regions):
             return
         self.controller.tick()
+        until, first, self._first_part = view.examined + EXAMINED_MAX, self._first_part, 0
+        for number in range(first, first + len(self._parts)):
+            if view.examined >= until:
+                self._first_part = number % len(self._parts)
+                return
+            self._parts[number % len(self._parts)]()
+
+    def _may_schedule(self) -> bool:
+        return self.startup_wait.is_over() and not self.view.config.halt_scheduling
+
+    def _tend_stores(self) -> None:
+        view = self.view
         if self.keeper.next_due_ms <= view.now_ms:
             self.leader_placer.check_stores()
             if self.startup_wait.is_over() and review_disks(view):
@@ -128,15 +151,23 @@ class Scheduling:
             self.patrol.wake()
             self.schedulers.wake()
         self._after_ends()
+
+    def _run_requests(self) -> None:
         self.scatterer.run()
         self.splitter.run()
-        if self.startup_wait.is_over() and not view.config.halt_scheduling:
-            if self.patrol.next_due_ms <= view.now_ms:
-                self.patrol.run()
+
+    def _run_patrol(self) -> None:
+        if self.patrol.next_due_ms <= self.view.now_ms and self._may_schedule():
+            self.patrol.run()
+
+    def _place_leaders(self) -> None:
+        if self._may_schedule():
             self.leader_placer.run()
-            due_ms = self.schedulers.next_due_ms
-            if due_ms is not None and due_ms <= view.now_ms:
-                self.schedulers.run(self._wall_ms)
+
+    def _run_schedulers(self) -> None:
+        due_ms = self.schedulers.next_due_ms
+        if due_ms is not None and due_ms <= self.view.now_ms and self._may_schedule():
+            self.schedulers.run(self._wall_ms)
 
     def take_effects(self) -> list[Answer | Note | SendOrder]:
         """Remove and return the effects since the last call, in order."""

@@ -21,6 +21,9 @@ EXEMPT_BYTES = 8 * 1024 * MIB
 LOWER_MARK = 0.75
 """The lower mark as a share of the upper one."""
 
+TEMPORARY_SHARE = 1
+"""Until a snapshot is installed, it takes up to this share of the region's uncompressed size besides the replica."""
+
 EQUAL_SIZES = 1.05
 """Disks count as equal if the largest is at most this many times the smallest."""
 
@@ -91,9 +94,16 @@ def _mark_bytes(view: View, stats: StoreStats, share: float = 1.0, exempt_region
 
 
 def has_room_to_receive(store: StoreRecord, size_bytes: int) -> bool:
-    """True if a snapshot of this size fits. Until it is installed, it is on the disk twice."""
+    """True if snapshots of this size fit, with their temporary space."""
     stats = _report(store)
-    return stats is None or (not stats.is_full and stats.available_bytes - 2 * size_bytes >= stats.reserve_bytes)
+    peak_bytes = (1 + TEMPORARY_SHARE) * size_bytes
+    return stats is None or (not stats.is_full and stats.available_bytes - peak_bytes >= stats.reserve_bytes)
+
+
+def _coming_bytes(view: View, store: StoreRecord, stats: StoreStats) -> int:
+    """The size of the replicas that were on their way to the store's disk at its last heartbeat, or have been since."""
+    since_ms = (store.heard_at_ms or 0) - REPORT_AGE_MS
+    return MIB * sum(view.controller.adding_mib(each.store_id, since_ms) for each in _on_same_disk(view, stats))
 
 
 def low_space(view: View, store: StoreRecord, size_bytes: int = 0) -> str:
@@ -116,9 +126,8 @@ def unreported_refusal(view: View, store: StoreRecord, size_bytes: int) -> str:
     stats = _report(store)
     if stats is None:
         return ""
-    since_ms = (store.heard_at_ms or 0) - REPORT_AGE_MS
-    coming_mib = sum(view.controller.adding_mib(each.store_id, since_ms) for each in _on_same_disk(view, stats))
-    if coming_mib and stats.available_bytes - coming_mib * MIB - size_bytes < _mark_bytes(view, stats):
+    coming_bytes = _coming_bytes(view, store, stats)
+    if coming_bytes and low_space(view, store, coming_bytes + size_bytes):
         return "the replicas that it is getting may take the room on its disk"
     return ""
 
@@ -143,8 +152,10 @@ def review_disks(view: View) -> bool:
             reliefs.pop(store_id, None)
             continue
         relief = reliefs.get(store_id)
+        # The temporary space of a move returns by itself, and must not send replicas away.
+        lasting_bytes = stats.available_bytes + TEMPORARY_SHARE * _coming_bytes(view, store, stats)
         # The exemption ends later here than for new replicas, so that the one that ends it is not sent away again.
-        if stats.is_full or stats.available_bytes < _mark_bytes(view, stats, LOWER_MARK, 2 * EXEMPT_REGIONS):
+        if stats.is_full or lasting_bytes < _mark_bytes(view, stats, LOWER_MARK, 2 * EXEMPT_REGIONS):
             if relief is None or view.now_ms >= relief.measured_ms + MEASURE_MS:
                 disk = _on_same_disk(view, stats)
                 held_mib = sum(view.tally(each.store_id).peer_mib for each in disk)

@@ -102,9 +102,10 @@ class AddLearner:
     resend_ms = RESEND_MS
 
     def is_finished(self, record: RegionRecord, /) -> bool:
-        """The replica exists and neither lags nor is down."""
+        """The replica exists and neither lags nor is down. The report of a split does not say which replicas lag."""
         return (
             self.at.role_in(record) is not None
+            and record.is_reported
             and not record.is_pending(self.at.peer_id)
             and not record.is_down(self.at.peer_id)
         )

@@ -28,6 +28,9 @@ from flaredb.pd.schedule.store_limits import StoreLimits
 
 NO_INFLUENCE = Influence()
 
+EXAMINED_MAX = 100
+"""A search goes on in a later step once it has examined so many stores, because timestamps wait for each step."""
+
 
 @dataclass(slots=True)
 class View:
@@ -52,8 +55,13 @@ class View:
     shared_disks: dict[StoreId, list[StoreStats]] | None = None
     """space.py works these two out once in a step."""
 
+    examined: int = 0
+    """How often a store has been examined as the place of a replica or a leader."""
+
     _split_sizes: tuple[int, int] | None = None
     _locations: Locations | None = None
+    _last_locations: tuple[object, Locations] | None = None
+    """With what they were made from. They remember the best placements, so they outlast a step."""
 
     def start_step(self, now_ms: int) -> None:
         """Set the time, and forget what was worked out about the stores."""
@@ -104,7 +112,10 @@ class View:
         """Where the stores are."""
         if self._locations is None:
             stores = [store.meta for store in self.stores if store.meta.state != StoreState.TOMBSTONE]
-            self._locations = Locations(stores, self.replication.location_labels, self.config.leader_zones)
+            given = stores, self.replication.location_labels, self.config.leader_zones
+            if self._last_locations is None or self._last_locations[0] != given:
+                self._last_locations = given, Locations(*given)
+            self._locations = self._last_locations[1]
         return self._locations
 
     def is_live(self, store_id: StoreId) -> bool:

@@ -23,7 +23,7 @@ from flaredb.pd.schedule.startup_wait import StartupWait
 from flaredb.pd.schedule.steps import AddLearner
 from flaredb.pd.schedule.store_keeper import StoreKeeper
 from flaredb.pd.schedule.view import View
-from flaredb.pd.schedule.why_load import load_sentences
+from flaredb.pd.schedule.why_load import load_sentences, unshared_load
 
 _SPACE = {
     SpaceState.MOVING: " Replicas are being moved to other stores.",
@@ -93,7 +93,7 @@ class Explainer:
             return f"{has}. It gets no further leaders: {reason}."
         if coming:
             return f"{has}; {coming} more {'is' if coming == 1 else 'are'} on the way to it."
-        return f"{has}. {self._balance()}"
+        return f"{has}. {self._balance()}{unshared_load(view, store_id)}"
 
     # ------------------------------------------------------------ regions
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
+from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.forecast import Forecast
 from flaredb.pd.schedule.loads import calm_time_ms
@@ -14,6 +17,19 @@ def load_sentences(view: View, record: RegionRecord, *, is_scheduled: bool) -> s
     return _past_split(view, record) + _present_load(view, record, is_scheduled=is_scheduled)
 
 
+def unshared_load(view: View, store_id: StoreId) -> str:
+    """Why a store with CPU time left takes none of the fullest store's load: a sentence after a space, or ""."""
+    forecast = Forecast(view)
+    saturated = [at for at, cpu in forecast.cpus.items() if cpu.is_saturated]
+    if not saturated or store_id in saturated:
+        return ""
+    source = max(saturated, key=forecast.usages.__getitem__)
+    for record, load in islice(loaded_regions(view, forecast, source), 1):
+        if isinstance(reason := best_relief(view, forecast, source, record, load), str):
+            return f" Store {source} has no CPU time left, but its region {record.region.id} is not split: {reason}."
+    return ""
+
+
 def _past_split(view: View, record: RegionRecord) -> str:
     bounds = (record.region.start_key, record.region.end_key)
     splits = [view.loads.splits[key] for key in bounds if key in view.loads.splits]
@@ -21,6 +37,8 @@ def _past_split(view: View, record: RegionRecord) -> str:
         return ""
     split, config = max(splits, key=lambda each: each.at_ms), view.config
     text = f" It was split by load {(view.now_ms - split.at_ms) // 1000} s ago: {split.reason}."
+    if split.undone_ms is not None:
+        return f"{text} That has lowered throughput, so the parts are to merge."
     if not config.max_merge_region_size or not config.merge_schedule_limit:
         return f"{text} It stays split, because merges are off."
     calm_s = calm_time_ms(config.split_merge_interval_ms, split.repeats) // 1000
@@ -39,7 +57,7 @@ def _present_load(view: View, record: RegionRecord, *, is_scheduled: bool) -> st
     text = f" Leading it takes {load.load:.0%} of a core."
     if not forecast.cpus[store_id].is_saturated:
         return f"{text} It is not split by load, because store {store_id} does not fill its core."
-    relief = best_relief(view, forecast, record, load)
+    relief = best_relief(view, forecast, store_id, record, load)
     if isinstance(relief, str):
         return f"{text} Store {store_id} has no CPU time left, but the region is not split: {relief}."
     what = "moved" if relief.cut is None else "split"

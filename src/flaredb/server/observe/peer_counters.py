@@ -38,7 +38,7 @@ class PeerCounters:
 
 @dataclass(slots=True)
 class SnapshotCounters:
-    """Snapshots between stores since the start. Numbers only grow; bytes are those of chunks."""
+    """Snapshots between stores since the start. Numbers only grow; bytes are those of chunks as they are sent."""
 
     sent: int = 0
     """Snapshots that the receiver confirmed."""

@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from flaredb.model.errors import ConfigError
+from flaredb.model.features import Feature, Features
 from flaredb.parent import PARENT_FD_VARIABLE
 from flaredb.pd.cluster.messages import EndBackup, ReportLog
 from flaredb.pd.cluster.settings import ScheduleConfig
@@ -23,6 +24,7 @@ from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
 from flaredb.server.observe.logs import log_event
 from flaredb.server.pd.loop import LeadershipLost, PdLoop
+from flaredb.server.rights.at_pd import KNOWS_LOGGED_RANGES
 from flaredb.server.store.loop import monotonic_ms
 from flaredb.wire.pd_states import LogReport
 
@@ -101,19 +103,25 @@ class BackupWorker:
             if wanted := self._wanted_log():
                 await self._run_follower(*wanted)
 
-    def _wanted_log(self) -> tuple[str, int] | None:
-        """The place and the window."""
+    def _wanted_log(self) -> tuple[str, int, bool] | None:
+        """The place, the window, and whether range deletes are stored as ranges."""
         if not self._loop.serves or self._loop.core.bootstrapped_at_ms is None:
             return None
         schedule = self._loop.core.backups
-        return (schedule.place, schedule.window_ms) if schedule.window_ms else None
+        return (schedule.place, schedule.window_ms, self._all_know_ranges()) if schedule.window_ms else None
 
-    async def _run_follower(self, place: str, window_ms: int) -> None:
+    def _all_know_ranges(self) -> bool:
+        """Any member may run the next follower, which reads the log to join its segments."""
+        features = Features(str(self._loop.core.stores.version))
+        members = self._loop.member.members()
+        return features.has(Feature.LOGGED_RANGES) and all(each.token > KNOWS_LOGGED_RANGES for each in members)
+
+    async def _run_follower(self, place: str, window_ms: int, with_ranges: bool) -> None:
         told = ""
 
         def is_wanted() -> bool:
             nonlocal told
-            if self._wanted_log() != (place, window_ms):
+            if self._wanted_log() != (place, window_ms, with_ranges):
                 return False
             error = self._loop.core.backups.log.error
             if error and not told:
@@ -122,7 +130,7 @@ class BackupWorker:
             return True
 
         self._loop.core.backups.log.running = ""
-        command = ["flaredb.cli.backup.follow", place, self._address, str(window_ms)]
+        command = ["flaredb.cli.backup.follow", place, self._address, str(window_ms), *["ranges"] * with_ranges]
         if ended := await self._run_process(command, is_wanted):
             error = _reason(ended[0], ended[2])
             log_event(log, logging.ERROR, "the continuous backup failed", error=error)

@@ -13,6 +13,7 @@ from flaredb.security.rights import Right
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines
 from flaredb.server.grpc.stream import Stream
+from flaredb.server.pd.gc_service import holder_of
 from flaredb.server.pd.kind_urls import as_seen_by
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.service import HURRIED_WAIT_SECONDS
@@ -107,7 +108,7 @@ class EtcdService:
             raise CallFailed(Status.INVALID_ARGUMENT, text)
         if not request.value.isdigit() or len(request.value) > TS_DIGITS_MAX:
             raise CallFailed(Status.INVALID_ARGUMENT, f"{request.value[:32]!r} is not a timestamp")
-        advanced = await self._change(m.AdvanceTxnSafePoint(int(request.value)))
+        advanced = await self._change(m.AdvanceTxnSafePoint(int(request.value), holder_of(call)))
         if advanced.description:
             raise CallFailed(Status.FAILED_PRECONDITION, advanced.description)
         return etcd.PutResponse(header=self._header())

@@ -9,8 +9,9 @@ from flaredb.pd.cluster import messages as m
 from flaredb.server.grpc.coroutines import UnaryCoroutine
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
-from flaredb.server.rights.at_pd import PdRights
+from flaredb.server.rights.at_pd import PdRights, caller_of
 from flaredb.wire.pb import pdpb_pb2
+from flaredb.wire.process_metadata import holder_in
 
 
 class GcCalls:
@@ -48,7 +49,7 @@ class GcCalls:
 
     async def _advance_txn(self, request: pdpb_pb2.AdvanceTxnSafePointRequest, stream: Stream) -> Any:
         self._rights.check_collector(stream)
-        advanced = await self._loop.call(m.AdvanceTxnSafePoint(request.target))
+        advanced = await self._loop.call(m.AdvanceTxnSafePoint(request.target, holder_of(stream)))
         return pdpb_pb2.AdvanceTxnSafePointResponse(
             old_txn_safe_point=advanced.old,
             new_txn_safe_point=advanced.new,
@@ -63,7 +64,7 @@ class GcCalls:
 
     async def _set_barrier(self, request: pdpb_pb2.SetGCBarrierRequest, stream: Stream) -> Any:
         name, own = self._rights.barrier_name(stream, request.barrier_id.encode()), self._rights.own_barriers(stream)
-        call = m.SetGcBarrier(name, request.barrier_ts, request.ttl_seconds)
+        call = m.SetGcBarrier(name, request.barrier_ts, request.ttl_seconds, holder_of(stream))
         barrier = await self._loop.call(call)
         return pdpb_pb2.SetGCBarrierResponse(new_barrier_info=_barrier_to_pb(barrier, own))
 
@@ -77,7 +78,7 @@ class GcCalls:
 
     async def _update_gc_safe_point(self, request: pdpb_pb2.UpdateGCSafePointRequest, stream: Stream) -> Any:
         self._rights.check_collector(stream)
-        value = await self._loop.call(m.UpdateGcSafePoint(request.safe_point))
+        value = await self._loop.call(m.UpdateGcSafePoint(request.safe_point, holder_of(stream)))
         await self._wake_worker()
         return pdpb_pb2.UpdateGCSafePointResponse(new_safe_point=value)
 
@@ -85,10 +86,19 @@ class GcCalls:
         self, request: pdpb_pb2.UpdateServiceGCSafePointRequest, stream: Stream
     ) -> Any:
         name = self._rights.barrier_name(stream, request.service_id)
-        lowest = await self._loop.call(m.UpdateServiceSafePoint(name, request.TTL, request.safe_point))
+        lowest = await self._loop.call(
+            m.UpdateServiceSafePoint(name, request.TTL, request.safe_point, holder_of(stream))
+        )
         return pdpb_pb2.UpdateServiceGCSafePointResponse(
             service_id=lowest.name, TTL=lowest.ttl_s, min_safe_point=lowest.ts
         )
+
+
+def holder_of(stream: Stream) -> str:
+    """Describe the caller to operators: what it says of itself, the name in its certificate, and its address."""
+    caller, said = caller_of(stream), holder_in(stream.head.metadata)
+    certificate = f" with the certificate {caller.name}" if caller.name else ""
+    return f"{said or 'a client'} at {caller.host or 'this machine'}{certificate}"
 
 
 def _barrier_to_pb(barrier: m.GcBarrier, own: bytes) -> pdpb_pb2.GCBarrierInfo:

@@ -14,20 +14,18 @@ from contextlib import suppress
 
 from flaredb.model.errors import FlareDBError
 from flaredb.pd.cluster import messages as m
+from flaredb.pd.cluster.gc import LIFE_MS_MIN
 from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
 from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.observe.logs import log_event
-from flaredb.server.pd.loop import PdLoop
+from flaredb.server.pd.loop import LeadershipLost, PdLoop
 
 LOOK_SECONDS = 10.0
 """How often to check whether a round is due."""
 
 CLIENT_WAIT_SECONDS = 0.5
 """How long a client waits for the round that it has requested. The official Rust and Python ones give PD 2 s."""
-
-LIFE_MS_MIN = 3_000
-"""Clients need this long to set a barrier for an open transaction (client/core/txn/keeping.py)."""
 
 FinishOldTxns = Callable[[int], Awaitable[int]]
 """Finishes transactions that began up to a timestamp; returns how many locks they held."""
@@ -42,6 +40,15 @@ async def finish_old_txns(address: str, tls: Tls, max_ts: int) -> int:
 
     async with Client(address, ca=tls.files.ca, cert=tls.files.cert, key=tls.files.key) as db:
         return await finish_old_locks(db, max_ts)
+
+
+async def end_txn(address: str, tls: Tls, start_ts: int) -> int | None:
+    """Finish one transaction in the same way. Returns its commit timestamp, or 0; None if it holds no locks."""
+    from flaredb.client.aio_client import Client
+    from flaredb.client.txn.upkeep import finish_locks_of
+
+    async with Client(address, ca=tls.files.ca, cert=tls.files.cert, key=tls.files.key) as db:
+        return await finish_locks_of(db, start_ts)
 
 
 class GcWorker:
@@ -90,6 +97,8 @@ class GcWorker:
             return  # the cluster has no regions yet
         except (FlareDBError, CallFailed) as error:
             log_event(log, logging.WARNING, "garbage collection is postponed", error=str(error))
+            with suppress(LeadershipLost):
+                await self._loop.call(m.FailGc(str(error)))
             return
         took_ms = int((time.monotonic() - started_s) * 1000)
         event = "old versions can be removed"

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
 from typing import cast
 
 from flaredb.model.limits import MIB
@@ -23,6 +24,20 @@ Frame = tuple[int, memoryview]
 
 class Refused(FrameError):
     """The other store does not take the connection."""
+
+
+class Broken(FrameError):
+    """The connection has ended or stalled, or could not be made."""
+
+
+@asynccontextmanager
+async def broken_after(timeout_ms: int) -> AsyncIterator[None]:
+    """Raise Broken if the block takes longer."""
+    try:
+        async with asyncio.timeout(timeout_ms / 1000):
+            yield
+    except TimeoutError:
+        raise Broken("it took too long") from None
 
 
 class FrameStream(asyncio.BufferedProtocol):
@@ -88,13 +103,14 @@ class FrameStream(asyncio.BufferedProtocol):
             self._transport.resume_reading()
         return frames
 
-    async def expect(self, wanted: FrameKind) -> None:
-        """Wait for this answer. Errors: FrameError for any other one; Refused with the reason of the other store."""
+    async def expect(self, wanted: FrameKind) -> bytes:
+        """Wait for this answer, and return its body. Errors: FrameError for any other one; Refused with the reason."""
         (kind, body), *more = await self.read()
         if kind == FrameKind.REFUSAL:
             raise Refused(f"refused: {bytes(body).decode(errors='replace')}")
         if kind != wanted or more:
             raise FrameError(f"a frame of kind {kind} where the answer {wanted.name} was expected")
+        return bytes(body)
 
     @property
     def transport(self) -> asyncio.Transport:
@@ -105,7 +121,7 @@ class FrameStream(asyncio.BufferedProtocol):
     async def write(self, parts: Iterable[bytes]) -> None:
         """Send, then wait while too much is unsent. Errors: FrameError if the connection is closed."""
         if self._transport is None or self._transport.is_closing():
-            raise self.end or FrameError("the connection is closed")
+            raise self.end or Broken("the connection is closed")
         self._transport.writelines(parts)
         await self._writable.wait()
 
@@ -189,7 +205,7 @@ class FrameStream(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
-        self._finish(FrameError(f"the connection broke: {exc}" if exc else "the other store closed the connection"))
+        self._finish(Broken(f"the connection broke: {exc}" if exc else "the other store closed the connection"))
         self._writable.set()
         self._closed.set()
         self._on_closed()

@@ -19,6 +19,7 @@ from flaredb.server.peers.known_processes import KnownProcesses
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError, decode_envelopes
 from flaredb.wire.peer_stream import FRAME_SIZE_BYTES_MAX, MAGIC, FrameKind, FrameReader, Hello, Identity, encode_frame
+from flaredb.wire.snapshot_stream import SNAPSHOT_WELCOME
 
 HELLO_TIMEOUT_MS = 5_000
 CONNECTIONS_MAX = 1_024
@@ -238,7 +239,7 @@ class _Inbound(asyncio.Protocol):
         self._transport.set_protocol(stream)
         self._transport.resume_reading()
         stream.connection_made(self._transport)
-        self._write(encode_frame(FrameKind.WELCOME))
+        self._write(encode_frame(FrameKind.WELCOME, SNAPSHOT_WELCOME))
         self._server.on_snapshot(from_store, stream)
 
     def _count_bytes(self, size_bytes: int) -> None:

@@ -1,10 +1,8 @@
 """Files of received snapshots.
 
 A file is written and synced under a temporary name (``.tmp``) and then renamed to its final one (``.snap``), so every
-``.snap`` file is complete. Temporary files left by a crash are deleted.
-
-Format: magic and version, then records of length:4, CRC-32:4, chunk. A length of 0 ends them, followed by the totals
-(wire/snapshot_stream.py). Checksums are verified when writing and when reading.
+``.snap`` file is complete. The temporary name has the id of the transfer, so only that transfer can continue the file
+after a broken connection or a restart. The format is in wire/snapshot_file.py.
 """
 
 from __future__ import annotations
@@ -12,35 +10,37 @@ from __future__ import annotations
 import logging
 import os
 import secrets
-import struct
 import time
-import zlib
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
+from math import inf
 from pathlib import Path
 from threading import Event, Thread
 from typing import IO
 
-from flaredb.model.ids import RegionId
 from flaredb.model.limits import MIB
 from flaredb.server.observe.logs import log_event
-from flaredb.wire.frames import FrameError
+from flaredb.server.peers.frame_stream import Frame
 from flaredb.wire.records import StateCorrupted
-from flaredb.wire.snapshot_stream import TOTALS_BYTES, SnapshotTotals
-from flaredb.wire.snapshots import CHUNK_BYTES_MAX
+from flaredb.wire.snapshot_file import ChunkCheck, IncomingChunks, read_chunks, read_size
+from flaredb.wire.snapshot_stream import TRANSFER_ID_BYTES, SnapshotHead, SnapshotTotals
 
-MAGIC = b"FlareDBsnap\x01"
 WHOLE, UNFINISHED = ".snap", ".tmp"
 UNUSED_SECONDS_MAX = 4 * 3600
 """A complete file that the store does not use is deleted after this time, as in TiKV."""
 
-SYNC_EVERY_BYTES = 8 * MIB
-"""Sync the file after this many bytes, so that the last sync is short and does not delay syncs of the WAL."""
+PARTIAL_SECONDS_MAX = 300
+"""A partial file is deleted this long after its last write. Its sender has given up by then."""
 
+PARTIAL_FILES_MAX = 8
+"""Partial files that may wait for their senders. The oldest are deleted first."""
+
+SYNC_EVERY_BYTES = 2 * MIB
+"""Sync the file after this many bytes. A sync of the WAL may have to wait for that much to be written."""
+
+FREE_STEP_BYTES = 8 * MIB
 FREE_PAUSE_SECONDS = 0.02
-"""A deleted file shrinks by SYNC_EVERY_BYTES at this interval. Syncs of the WAL wait while a disk discards blocks."""
-
-_RECORD = struct.Struct(">II")
+"""A deleted file shrinks by a step at this interval. Syncs of the WAL wait while a disk discards blocks."""
 
 log = logging.getLogger(__name__)
 
@@ -54,18 +54,31 @@ class DiskSnapshotFiles:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         directory.mkdir(parents=True, exist_ok=True)
-        self._unfinished: set[str] = set()
-        """Names of the files being written."""
+        self._writing: set[Path] = set()
 
-    def create(self, region_id: RegionId, index: int) -> SnapshotWriter:
-        """Begin a file with a unique name. Errors: OSError."""
-        name = f"{region_id}-{index}-{secrets.token_hex(4)}{WHOLE}"
-        self._unfinished.add(name)
+    def create(self, head: SnapshotHead) -> SnapshotWriter:
+        """Open the partial file of this transfer, or a new one. Other partial files of the region are deleted.
+
+        Pre: no other writer has this transfer. Errors: OSError.
+        """
+        path = self._partial_path(head)
+        for other in self.directory.glob(f"{head.envelope.region_id}-*{UNFINISHED}"):
+            if other != path:
+                _delete(other)
+        return SnapshotWriter(path, bool(head.transfer_id), self._writing)
+
+    def partial_bytes(self, head: SnapshotHead) -> int:
+        """The size of this transfer's partial file; 0 if it has none."""
         try:
-            return SnapshotWriter(self, name)
+            return self._partial_path(head).stat().st_size
         except OSError:
-            self.forget(name)
-            raise
+            return 0
+
+    def _partial_path(self, head: SnapshotHead) -> Path:
+        snapshot = head.envelope.message.snapshot
+        index = snapshot.metadata.index if snapshot else 0
+        transfer = head.transfer_id.hex() or secrets.token_hex(4)
+        return self.directory / f"{head.envelope.region_id}-{index}-{transfer}{UNFINISHED}"
 
     def open(self, name: str) -> SnapshotFile | None:
         """Open the snapshot of that name; None if it does not exist."""
@@ -84,80 +97,78 @@ class DiskSnapshotFiles:
             log_event(log, logging.WARNING, "a snapshot file cannot be deleted now", file=name, error=str(error))
 
     def sweep(self, keep: set[str], unused_seconds: float = 0.0) -> list[str]:
-        """Delete abandoned temporary files, and complete files not in ``keep`` that are older than ``unused_seconds``.
+        """Delete abandoned partial files, and complete files not in ``keep`` that are older than ``unused_seconds``.
 
         Returns the deleted names, sorted. Errors: OSError.
         """
-        deleted = []
+        deleted = self.trim_partial()
         newest_kept_s = time.time() - unused_seconds
-        for path in sorted(self.directory.iterdir()):
-            if path.suffix == UNFINISHED:
-                unneeded = path.with_suffix(WHOLE).name not in self._unfinished
-            else:
-                unneeded = path.suffix == WHOLE and path.name not in keep and path.stat().st_mtime <= newest_kept_s
-            if unneeded:
-                path.unlink(missing_ok=True)
+        for path in self.directory.glob(f"*{WHOLE}"):
+            if path.name not in keep and path.stat().st_mtime <= newest_kept_s:
+                _delete(path)
                 deleted.append(path.name)
-        return deleted
+        return sorted(deleted)
 
-    def forget(self, name: str) -> None:
-        """Called by the writer of this file when it is done."""
-        self._unfinished.discard(name)
+    def trim_partial(self, files_max: int = PARTIAL_FILES_MAX) -> list[str]:
+        """Delete the partial files that are not being written, except the newest ``files_max`` that have not expired.
+
+        Returns the deleted names. Errors: OSError.
+        """
+        now_s, writing = time.time(), self._writing.copy()  # first, because writers end in their threads
+        idle = set(self.directory.glob(f"*{UNFINISHED}")) - writing
+        ages = sorted((abs(now_s - path.stat().st_mtime) if _has_transfer_id(path) else inf, path) for path in idle)
+        unneeded = [path for rank, (age_s, path) in enumerate(ages) if rank >= files_max or age_s > PARTIAL_SECONDS_MAX]
+        for path in unneeded:
+            _delete(path)
+        return [path.name for path in unneeded]
 
 
 class SnapshotWriter:
-    """Writes one snapshot file. Its methods block; call them from one thread at a time."""
+    """Writes one snapshot file. Its methods block; call them from one thread at a time, ``begin`` first."""
 
-    def __init__(self, files: DiskSnapshotFiles, name: str) -> None:
-        self.name = name
-        self.totals = SnapshotTotals()
-        self._files = files
-        self._path = files.directory / name
-        self._unfinished_path = self._path.with_suffix(UNFINISHED)
-        self._file: IO[bytes] | None = open(self._unfinished_path, "xb", buffering=0)  # noqa: SIM115
-        self._unsynced_bytes = 0
-        _write_all(self._file, MAGIC)
+    def __init__(self, path: Path, is_packed: bool, writing: set[Path]) -> None:
+        """The path is in ``writing`` until ``close``."""
+        self._path = path
+        self._is_packed = is_packed
+        self._file = open(os.open(path, os.O_RDWR | os.O_CREAT, 0o666), "r+b")  # noqa: SIM115
+        self._synced_bytes = 0
+        self._writing = writing
+        writing.add(path)
 
-    def add(self, chunk: memoryview, crc: int) -> None:
-        """Check and append a chunk. Errors: FrameError if its checksum does not match; OSError."""
-        assert self._file is not None, "the file is closed"
-        found = zlib.crc32(chunk)
-        if found != crc:
-            raise FrameError(f"chunk {self.totals.chunks} of the snapshot was damaged on its way: its CRC differs")
-        self.totals.add(len(chunk), crc)
-        _write_all(self._file, _RECORD.pack(len(chunk), crc))
-        _write_all(self._file, chunk)
-        self._unsynced_bytes += len(chunk)
-        if self._unsynced_bytes >= SYNC_EVERY_BYTES:
-            self._unsynced_bytes = 0
-            os.fdatasync(self._file.fileno()) if hasattr(os, "fdatasync") else os.fsync(self._file.fileno())
+    def begin(self, check: ChunkCheck) -> SnapshotTotals:
+        """Verify what the file holds. Returns the totals, which follow later writes. Errors: as of ``write``."""
+        self._chunks = IncomingChunks(self._file, self._is_packed, check)
+        return self._chunks.totals
 
-    def finish(self, sent: SnapshotTotals) -> SnapshotFile:
-        """Make the file durable under its final name. Errors: FrameError if the totals do not match; OSError."""
-        assert self._file is not None, "the file is closed"
-        if sent != self.totals:
-            raise FrameError(
-                f"the snapshot is not whole: {self.totals.chunks} chunks of {self.totals.size_bytes} bytes arrived, "
-                f"{sent.chunks} of {sent.size_bytes} were sent"
-            )
-        _write_all(self._file, _RECORD.pack(0, 0) + self.totals.encode())
+    def write(self, frames: list[Frame]) -> SnapshotFile | None:
+        """Append frames. If they end the snapshot, returns its file, which is durable under a name of its own.
+
+        Errors: FrameError; StateCorrupted for rows that do not belong to the region; OSError.
+        """
+        for kind, body in frames:
+            self._chunks.take(kind, body)
+            if self._file.tell() >= self._synced_bytes + SYNC_EVERY_BYTES:
+                self._synced_bytes = self._file.tell()
+                self._file.flush()
+                getattr(os, "fdatasync", os.fsync)(self._file.fileno())
+        self._file.flush()
+        if not self._chunks.is_complete:
+            return None
         os.fsync(self._file.fileno())
-        self._close()
-        os.rename(self._unfinished_path, self._path)
-        _sync_directory(self._files.directory)
-        self._files.forget(self.name)
-        return SnapshotFile(self._path)
+        path = self._path.with_name(f"{self._path.name.rpartition('-')[0]}-{secrets.token_hex(4)}{WHOLE}")
+        os.rename(self._path, path)
+        _sync_directory(path.parent)
+        return SnapshotFile(path)
 
-    def give_up(self) -> None:
-        """Delete the temporary file. After ``finish`` this does nothing. Errors: OSError."""
-        self._close()
-        self._unfinished_path.unlink(missing_ok=True)
-        self._files.forget(self.name)
-
-    def _close(self) -> None:
-        if self._file is not None:
-            self._file.close()
-            self._file = None
+    def close(self, keep: bool = False) -> None:
+        """Close the file. If it is partial, it is deleted unless ``keep``. Errors: OSError."""
+        try:
+            with suppress(OSError):  # a full disk, which ``write`` has reported
+                self._file.close()
+            if not keep:
+                _delete(self._path)
+        finally:
+            self._writing.discard(self._path)
 
 
 class SnapshotFile:
@@ -173,55 +184,38 @@ class SnapshotFile:
 
     @property
     def size_bytes(self) -> int:
-        """Size of the file. Errors: StateCorrupted if it does not exist."""
-        try:
-            return self._path.stat().st_size
-        except OSError as error:
-            raise self._corrupted(f"it cannot be read: {error}") from error
+        """Size of the chunks when unpacked. Errors: StateCorrupted if the file cannot be read."""
+        with self._opened() as file:
+            return read_size(file)
 
     def chunks(self) -> Iterator[bytes]:
         """Read the chunks in order.
 
         Errors: StateCorrupted if a checksum or the totals do not match, or the file cannot be read.
         """
+        with self._opened() as file:
+            yield from read_chunks(file)
+
+    @contextmanager
+    def _opened(self) -> Iterator[IO[bytes]]:
         try:
-            yield from self._checked_chunks()
+            with open(self._path, "rb") as file:
+                yield file
         except OSError as error:
-            raise self._corrupted(f"it cannot be read: {error}") from error
+            raise StateCorrupted(f"snapshot file {self._path} is damaged: it cannot be read: {error}") from error
+        except StateCorrupted as error:
+            raise StateCorrupted(f"snapshot file {self._path} is damaged: {error}") from error
 
-    def _checked_chunks(self) -> Iterator[bytes]:
-        totals = SnapshotTotals()
-        with open(self._path, "rb") as file:
-            if file.read(len(MAGIC)) != MAGIC:
-                raise self._corrupted("it does not begin as one")
-            while True:
-                length, crc = _RECORD.unpack(self._read(file, _RECORD.size, totals))
-                if length == 0 and crc == 0:
-                    break
-                if not 1 <= length <= CHUNK_BYTES_MAX:
-                    raise self._corrupted(f"chunk {totals.chunks} claims {length} bytes")
-                chunk = self._read(file, length, totals)
-                if zlib.crc32(chunk) != crc:
-                    raise self._corrupted(f"chunk {totals.chunks} fails its check")
-                totals.add(length, crc)
-                yield chunk
-            if SnapshotTotals.decode(self._read(file, TOTALS_BYTES, totals)) != totals:
-                raise self._corrupted(f"its {totals.chunks} chunks are not those it was written with")
 
-    def _read(self, file: IO[bytes], size_bytes: int, totals: SnapshotTotals) -> bytes:
-        data = file.read(size_bytes)
-        if len(data) != size_bytes:
-            raise self._corrupted(f"it ends within or after chunk {totals.chunks}")
-        return data
-
-    def _corrupted(self, what: str) -> StateCorrupted:
-        return StateCorrupted(f"snapshot file {self._path} is damaged: {what}")
+def _has_transfer_id(path: Path) -> bool:
+    """False for the partial file of a sender of 0.4, which never resumes."""
+    return len(path.stem.rpartition("-")[2]) == 2 * TRANSFER_ID_BYTES
 
 
 def _delete(path: Path) -> None:
     """Remove the name at once. A large file stays open, and a thread frees its blocks."""
     with suppress(FileNotFoundError):
-        if path.stat().st_size < SYNC_EVERY_BYTES:
+        if path.stat().st_size < FREE_STEP_BYTES:
             path.unlink()
             return
         descriptor = os.open(path, os.O_WRONLY)
@@ -236,18 +230,11 @@ def _free(descriptor: int) -> None:
     try:
         with suppress(OSError):
             facts = os.fstat(descriptor)
-            for size_bytes in range(0 if facts.st_nlink else facts.st_size - SYNC_EVERY_BYTES, 0, -SYNC_EVERY_BYTES):
+            for size_bytes in range(0 if facts.st_nlink else facts.st_size - FREE_STEP_BYTES, 0, -FREE_STEP_BYTES):
                 os.ftruncate(descriptor, size_bytes)
                 Event().wait(FREE_PAUSE_SECONDS)
     finally:
         os.close(descriptor)
-
-
-def _write_all(file: IO[bytes], data: bytes | memoryview) -> None:
-    """Write all data. An unbuffered file may accept only a part at a time."""
-    view = memoryview(data)
-    while view:
-        view = view[file.write(view) :]
 
 
 def _sync_directory(directory: Path) -> None:

@@ -39,6 +39,20 @@ class SnapshotLimits:
     """Time for one step of either end: sending a batch, receiving a frame, the last response. So a peer that hangs does
     not occupy one of the few places for the whole time below."""
 
+    former_leader_timeout_ms: int = 5_000
+    """A transfer that stands still for this long is replaced by that of a later leader."""
+
+    resume_bytes_min: int = MIB
+    """A transfer that breaks before this many bytes of rows is not worth waiting for."""
+
+    resume_timeout_ms: int = 120_000
+    """How long a sender tries to resume a transfer that makes no progress."""
+
+    resume_pause_ms: int = 500
+    resend_bytes_max: int = 32 * MIB
+    """A sender keeps this much of what it has sent: what the buffers of both ends hold, and the receiver's unsynced
+    part."""
+
     seconds_min: float = 600.0
     bytes_per_second_min: int = MIB
     """A snapshot may take ``seconds_min``, or its size divided by this rate if that is longer."""

@@ -1,8 +1,8 @@
 """Receives snapshots into files, and passes each complete and durable one to the store core.
 
 Snapshots wait for their turn, in order, while others are received or installed. One that is of no use is refused as
-early as possible, with the reason. Checks, writes and syncs run in a thread, one per snapshot. A broken connection, a
-slow sender or a crash leaves at most a temporary file, which is deleted later.
+early as possible, with the reason. Checks, writes and syncs run in a thread, one per snapshot. After a broken
+connection or a restart, the partial file waits for its sender to resume the transfer.
 """
 
 from __future__ import annotations
@@ -13,25 +13,22 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event, once_per
 from flaredb.server.observe.peer_counters import SnapshotCounters
-from flaredb.server.peers.frame_stream import Frame, FrameStream
-from flaredb.server.peers.snapshot_files import DiskSnapshotFiles, SnapshotFile, SnapshotWriter
+from flaredb.server.peers.frame_stream import Broken, FrameStream, broken_after
+from flaredb.server.peers.snapshot_files import DiskSnapshotFiles
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.store.messages import Input, SnapshotReceived
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError
 from flaredb.wire.peer_stream import GREETING_SIZE_BYTES_MAX, FrameKind, encode_frame
 from flaredb.wire.records import StateCorrupted
-from flaredb.wire.snapshot_stream import (
-    SNAPSHOT_FRAME_BYTES_MAX,
-    SnapshotHead,
-    SnapshotTotals,
-    decode_chunk_frame,
-)
+from flaredb.wire.snapshot_file import ChunkCheck
+from flaredb.wire.snapshot_stream import SNAPSHOT_FRAME_BYTES_MAX, SnapshotHead
 from flaredb.wire.snapshots import RowsCheck
 from flaredb.wire.states import decode_region
 
@@ -42,7 +39,13 @@ REFUSAL_BYTES_MAX = GREETING_SIZE_BYTES_MAX - 1
 log = logging.getLogger(__name__)
 
 
-ChunkCheck = Callable[[memoryview], None]
+@dataclass(slots=True)
+class _Receiving:
+    head: SnapshotHead
+    stream: FrameStream
+    ended: asyncio.Event
+    waits_since_s: float | None = None
+    """Since when the receiver waits for the sender; None while it is busy itself."""
 
 
 class SnapshotRefused(FrameError):
@@ -85,8 +88,7 @@ class SnapshotReceiver:
         self._queue = asyncio.Lock()
         """Held by the first of the snapshots that wait."""
         self._background = Background(log)
-        self._receiving: dict[RegionId, tuple[int, FrameStream]] = {}
-        """Snapshots being received, by region: the leader's term and the connection."""
+        self._receiving: dict[RegionId, _Receiving] = {}
 
     @property
     def count(self) -> int:
@@ -99,31 +101,39 @@ class SnapshotReceiver:
         self._background.run("receiving a snapshot", self._serve(from_store, stream))
 
     async def stop(self) -> None:
-        """Abort all transfers and delete their files."""
+        """Abort all transfers. Those that can be resumed keep their files."""
         await self._background.stop()
 
     async def _serve(self, from_store: StoreId, stream: FrameStream) -> None:
         try:
             async with asyncio.timeout(self._limits.answer_timeout_ms / 1000):
                 head = await _read_head(stream)
-            if head.envelope.region_id not in self._receiving and (self._queue.locked() or self._is_full()):
+            region_id = head.envelope.region_id
+            running = self._receiving.get(region_id)
+            if running is not None and head.transfer_id and head.transfer_id == running.head.transfer_id:
+                # The sender has noticed first that its connection is broken.
+                running.stream.abort()
+                await running.ended.wait()
+            elif running is None and (self._queue.locked() or self._is_full()):
                 await self._wait_for_turn(head)
             reason = self._reason_to_refuse(head)
             if reason is not None:
                 raise SnapshotRefused(reason)
-            region_id, mine = head.envelope.region_id, (head.envelope.message.term, stream)
-            self._receiving[region_id] = mine
+            mine = self._receiving[region_id] = _Receiving(head, stream, asyncio.Event())
             self._coming_bytes += head.size_bytes
             try:
                 async with asyncio.timeout(self._limits.seconds_max(head.size_bytes)):
-                    await self._receive(from_store, head, stream)
+                    await self._receive(from_store, mine)
             finally:
                 self._coming_bytes -= head.size_bytes
                 if self._receiving.get(region_id) is mine:
                     del self._receiving[region_id]
+                mine.ended.set()
             await stream.close(CLOSE_FLUSH_MS)
         except (FrameError, StateCorrupted, OSError, TimeoutError) as error:
             reason = str(error) or "it took too long"
+            if isinstance(error, Broken):
+                stream.abort()  # a refusal would keep the sender from resuming
             await self._refuse(from_store, stream, reason, is_early=isinstance(error, SnapshotRefused))
         finally:
             stream.abort()
@@ -150,49 +160,82 @@ class SnapshotReceiver:
         region_id = head.envelope.region_id
         if head.envelope.to_store != self._store_id:
             return f"this is store {self._store_id}, the snapshot is for store {head.envelope.to_store}"
-        term, stream = self._receiving.get(region_id, (-1, None))
-        if head.envelope.message.term <= term:
+        running = self._receiving.get(region_id)
+        if running is not None and not self._gives_way(running, head):
             return f"store {self._store_id} is receiving a snapshot of region {region_id} already"
         try:
-            refusal = self._refusal(head.envelope) or self._make_room(region_id, head.size_bytes, self._coming_bytes)
+            refusal = self._refusal(head.envelope) or self._lack_of_room(head, head.size_bytes, self._coming_bytes)
         except StateCorrupted as error:
             return f"the snapshot does not say which region it is of: {error}"
-        if refusal is None and stream is not None:
-            # The running transfer is from a former leader, which may hang: the new leader's snapshot replaces it.
-            stream.abort()
+        if refusal is None and running is not None:
+            running.stream.abort()
         return refusal
 
-    async def _receive(self, from_store: StoreId, head: SnapshotHead, stream: FrameStream) -> None:
-        loop = asyncio.get_running_loop()
+    def _gives_way(self, running: _Receiving, head: SnapshotHead) -> bool:
+        """A former leader's snapshot is as good as the new one's, unless its sender hangs or its replica is gone."""
+        old, new = running.head.envelope, head.envelope
+        since_s = running.waits_since_s
+        waited_ms = 0 if since_s is None else (asyncio.get_running_loop().time() - since_s) * 1000
+        hangs = waited_ms >= self._limits.former_leader_timeout_ms
+        return new.to_peer > old.to_peer or (new.message.term > old.message.term and hangs)
+
+    def _lack_of_room(self, head: SnapshotHead, size_bytes: int, others_bytes: int) -> str | None:
+        """Why the disk has no room for the rest of a snapshot, or None. Partial files then make way for the next."""
+        # Room is made for two copies, the file and the rows. A part of the file may be there already.
+        wanted_bytes = max(size_bytes - self._files.partial_bytes(head) // 2, 0)
+        refusal = self._make_room(head.envelope.region_id, wanted_bytes, others_bytes)
+        if refusal is not None:
+            self._files.trim_partial(0)
+        return refusal
+
+    async def _receive(self, from_store: StoreId, mine: _Receiving) -> None:
+        head, stream, loop = mine.head, mine.stream, asyncio.get_running_loop()
         began_s = loop.time()
         index = head.envelope.message.snapshot.metadata.index if head.envelope.message.snapshot else 0
         check = self._rows_check(head.envelope)
         thread = ThreadPoolExecutor(1, "flaredb-snapshot-receive")
-        writer = self._files.create(head.envelope.region_id, index)
+        writer = self._files.create(head)
+        totals, is_interrupted = None, False
         try:
-            await stream.write([encode_frame(FrameKind.SNAPSHOT_GO_AHEAD)])
-            file, received_bytes, expected_bytes = None, 0, head.size_bytes
+            totals = await loop.run_in_executor(thread, writer.begin, check)
+            if totals.chunks:
+                log_event(
+                    log,
+                    logging.INFO,
+                    "a snapshot is resumed",
+                    region_id=head.envelope.region_id,
+                    size_bytes=totals.size_bytes,
+                )
+            await stream.write(
+                [encode_frame(FrameKind.SNAPSHOT_GO_AHEAD, totals.encode() if head.transfer_id else b"")]
+            )
+            file, expected_bytes = None, head.size_bytes
             while file is None:
-                async with asyncio.timeout(self._limits.stall_timeout_ms / 1000):
+                mine.waits_since_s = loop.time()
+                async with broken_after(self._limits.stall_timeout_ms):
                     frames = await stream.read()
+                mine.waits_since_s = None
                 size_bytes = sum(len(body) for _, body in frames)
                 self._counters.bytes_received += size_bytes
                 await self._pace.take(size_bytes)
-                received_bytes += size_bytes
+                received_bytes = totals.size_bytes + size_bytes
                 if received_bytes > expected_bytes:  # the size in the head is an estimate
                     expected_bytes = received_bytes + received_bytes // 8
-                    others_bytes = self._coming_bytes - head.size_bytes
-                    # Half of what has come is on the disk already, of the two copies that a snapshot takes.
-                    wanted_bytes = expected_bytes - received_bytes // 2
-                    if refusal := self._make_room(head.envelope.region_id, wanted_bytes, others_bytes):
+                    if refusal := self._lack_of_room(head, expected_bytes, self._coming_bytes - head.size_bytes):
                         raise FrameError(refusal)
-                file = await loop.run_in_executor(thread, _write, writer, check, frames)
+                file = await loop.run_in_executor(thread, writer.write, frames)
+        except (Broken, asyncio.CancelledError):
+            is_interrupted = bool(head.transfer_id)
+            raise
         finally:
-            # In the same thread, so that it runs after a write that is still running. Does nothing after ``finish``.
-            cleaned = loop.run_in_executor(thread, writer.give_up)
+            keep = is_interrupted and (totals is None or totals.size_bytes >= self._limits.resume_bytes_min)
+            # In the same thread, so that it runs after a write that is still running.
+            closed = loop.run_in_executor(thread, writer.close, keep)
             thread.shutdown(wait=False)
             with suppress(OSError):
-                await asyncio.shield(cleaned)
+                await asyncio.shield(closed)
+                if keep:
+                    self._files.trim_partial()
         self._counters.received += 1
         self._counters.receive_seconds.observe(loop.time() - began_s)
         log_event(
@@ -203,7 +246,7 @@ class SnapshotReceiver:
             store_id=from_store,
             peer_id=head.envelope.to_peer,
             index=index,
-            size_bytes=writer.totals.size_bytes,
+            size_bytes=totals.size_bytes,
             file=file.name,
         )
         self._submit(SnapshotReceived(head.envelope, file))
@@ -231,26 +274,6 @@ def check_rows(envelope: RaftEnvelope) -> ChunkCheck:
 
 async def _read_head(stream: FrameStream) -> SnapshotHead:
     (kind, body), *more = await stream.read()
-    if kind != FrameKind.SNAPSHOT_HEAD or more:
+    if kind not in (FrameKind.SNAPSHOT_HEAD, FrameKind.SNAPSHOT_TRANSFER_HEAD) or more:
         raise FrameError(f"a frame of kind {kind} where only the head of a snapshot may come")
-    return SnapshotHead.decode(body)
-
-
-def _write(writer: SnapshotWriter, check: ChunkCheck, frames: list[Frame]) -> SnapshotFile | None:
-    """Write these frames to disk. Returns the file if they include the end of the snapshot. Runs in a thread.
-
-    Errors: FrameError; StateCorrupted for rows that do not belong to the region; OSError.
-    """
-    file: SnapshotFile | None = None
-    for kind, body in frames:
-        if file is not None:
-            raise FrameError(f"a frame of kind {kind} after the end of a snapshot")
-        if kind == FrameKind.SNAPSHOT_CHUNK:
-            chunk, crc = decode_chunk_frame(body)
-            writer.add(chunk, crc)
-            check(chunk)
-        elif kind == FrameKind.SNAPSHOT_END:
-            file = writer.finish(SnapshotTotals.decode(body))
-        else:
-            raise FrameError(f"a frame of kind {kind} within a snapshot")
-    return file
+    return SnapshotHead.decode(body, kind)

@@ -1,15 +1,16 @@
 """Sends snapshots to other stores. Each uses its own connection, so that it does not delay Raft messages.
 
-Rows are read in a thread, at most two batches ahead of the network, so a snapshot of any size needs a few MiB of
-memory. In every case its source is closed and the store core gets SnapshotSent exactly once.
+Rows are read and compressed in a thread, at most two batches ahead of the network. If the connection breaks, the source
+stays open, and the sender connects again and continues after the chunks that the receiver has. In every case the source
+is closed in the end, and the store core gets SnapshotSent exactly once.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 import time
-import zlib
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import suppress
@@ -24,13 +25,20 @@ from flaredb.security.dialling import connect
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.observe.logs import log_event, once_per
 from flaredb.server.observe.peer_counters import SnapshotCounters
-from flaredb.server.peers.frame_stream import FrameStream
+from flaredb.server.peers.frame_stream import Broken, FrameStream, Refused, broken_after
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.server.settings.addresses import read_address
 from flaredb.store.messages import Input, ReadFailed, SendSnapshot, SnapshotSent
 from flaredb.wire.frames import FrameError
 from flaredb.wire.peer_stream import FrameKind, Hello
-from flaredb.wire.snapshot_stream import SnapshotHead, SnapshotTotals, encode_chunk_head, encode_end
+from flaredb.wire.snapshot_stream import (
+    TRANSFER_ID_BYTES,
+    ChunkFrame,
+    SentChunks,
+    SnapshotHead,
+    SnapshotTotals,
+    encode_end,
+)
 
 BATCH_BYTES = MIB
 """Size of one batch that the thread reads. The last chunk may exceed it."""
@@ -38,6 +46,54 @@ BATCH_BYTES = MIB
 CLOSE_FLUSH_MS = 200
 
 log = logging.getLogger(__name__)
+
+
+class _Transfer:
+    """What lasts from one connection of a snapshot to the next."""
+
+    def __init__(self, order: SendSnapshot, thread: Executor, can_resume: bool, resend_bytes_max: int) -> None:
+        transfer_id = secrets.token_bytes(TRANSFER_ID_BYTES) if can_resume else b""
+        self.head = SnapshotHead(order.envelope, order.source.size_bytes, transfer_id)
+        self.sent = SentChunks(resend_bytes_max if can_resume else 0)
+        self._source = order.source
+        self._thread = thread
+        self._chunks: Iterator[bytes] | None = None
+        self._ahead: asyncio.Future[list[ChunkFrame]] | None = None
+
+    async def next_batch(self) -> list[bytes]:
+        """The next frames, which then count as sent. Empty at the end."""
+        frames = await (self._ahead or self._read_ahead())
+        if frames:
+            self._read_ahead()
+        return [self.sent.add(frame) for frame in frames]
+
+    def close(self) -> None:
+        """Drop the batch that was read ahead."""
+        if self._ahead is not None:
+            self._ahead.cancel()
+
+    def _read_ahead(self) -> asyncio.Future[list[ChunkFrame]]:
+        self._ahead = asyncio.get_running_loop().run_in_executor(self._thread, self._read_batch)
+        return self._ahead
+
+    def _read_batch(self) -> list[ChunkFrame]:
+        """Runs in the thread. It leaves the GIL to the others at least half of the time: it pauses after each chunk,
+        unless compressing the chunk took as long as reading it."""
+        if self._chunks is None:
+            self._chunks = self._source.chunks()
+        frames: list[ChunkFrame] = []
+        left_bytes = BATCH_BYTES
+        pause = Event()
+        while left_bytes > 0:
+            began_s = time.thread_time()
+            chunk = next(self._chunks, None)
+            if chunk is None:
+                break
+            read_s = time.thread_time()
+            frames.append(ChunkFrame.of(chunk, bool(self.head.transfer_id)))
+            left_bytes -= len(chunk)
+            pause.wait((read_s - began_s) - (time.thread_time() - read_s))
+        return frames
 
 
 class SnapshotSender:
@@ -93,7 +149,7 @@ class SnapshotSender:
             async with self._places:
                 began_s = asyncio.get_running_loop().time()
                 async with asyncio.timeout(self._limits.seconds_max(order.source.size_bytes)):
-                    await self._connect_and_send(order, thread)
+                    await self._transfer(order, thread)
             failure = None
             self._counters.send_seconds.observe(asyncio.get_running_loop().time() - began_s)
         except TimeoutError as error:
@@ -131,82 +187,96 @@ class SnapshotSender:
             )
         self._submit(SnapshotSent(envelope.region_id, envelope.to_peer, failure is None))
 
-    async def _connect_and_send(self, order: SendSnapshot, thread: Executor) -> None:
+    async def _transfer(self, order: SendSnapshot, thread: Executor) -> None:
+        stream, can_resume = await self._dial(order.to_store)
+        transfer = _Transfer(order, thread, can_resume, self._limits.resend_bytes_max)
+        try:
+            await self._send_rest(transfer, stream)
+        except Broken as error:
+            if not can_resume or transfer.sent.totals.size_bytes < self._limits.resume_bytes_min:
+                raise
+            _log(order, "a snapshot was interrupted and will be resumed", error=str(error))
+            await self._resume(order.to_store, transfer)
+        finally:
+            transfer.close()
+        _log(order, "snapshot sent", size_bytes=transfer.sent.totals.size_bytes)
+
+    async def _resume(self, to_store: StoreId, transfer: _Transfer) -> None:
+        """Connect again until the snapshot is sent, is refused, or has made no progress for too long."""
+        now_s = asyncio.get_running_loop().time
+        progress_s = now_s()
+        while True:
+            await asyncio.sleep(self._limits.resume_pause_ms / 1000)
+            sent_chunks = transfer.sent.totals.chunks
+            try:
+                stream, can_resume = await self._dial(to_store)
+                if not can_resume:
+                    stream.abort()
+                    raise FrameError("it cannot be resumed: the receiver now runs an earlier release")
+                return await self._send_rest(transfer, stream)
+            except Broken:
+                if transfer.sent.totals.chunks > sent_chunks:
+                    progress_s = now_s()
+                elif now_s() - progress_s >= self._limits.resume_timeout_ms / 1000:
+                    raise
+
+    async def _dial(self, to_store: StoreId) -> tuple[FrameStream, bool]:
+        """Connect. Also returns whether the receiver knows version 2 of the stream."""
         stream = FrameStream()
         try:
-            await self._greet(order, stream)
-            totals = await self._send_chunks(order, stream, thread)
-            async with self._stall_timeout():
-                await stream.write([encode_end(totals)])
+            async with broken_after(self._limits.dial_timeout_ms):
+                try:
+                    where = read_address(await self._resolve(to_store), f"peer address of store {to_store}")
+                    await connect(lambda: stream, where, self._tls)
+                except Exception as error:
+                    raise Broken(str(error) or type(error).__name__) from error
+                await stream.write([Hello(self._cluster_id, self._store_id, to_store).encode(FrameKind.SNAPSHOT_HELLO)])
+                return stream, bool(await stream.expect(FrameKind.WELCOME))
+        except BaseException:
+            stream.abort()
+            raise
+
+    async def _send_rest(self, transfer: _Transfer, stream: FrameStream) -> None:
+        """Send what the receiver lacks, and close the connection."""
+        try:
+            async with broken_after(self._limits.queue_timeout_ms + self._limits.answer_timeout_ms):
+                await stream.write([transfer.head.encode()])
+                go_ahead = await stream.expect(FrameKind.SNAPSHOT_GO_AHEAD)
+            held = SnapshotTotals.decode(go_ahead) if transfer.head.transfer_id else SnapshotTotals()
+            for frame in transfer.sent.after(held):
+                await self._write(stream, [frame])
+            while frames := await transfer.next_batch():
+                await self._write(stream, frames)
+            async with broken_after(self._limits.stall_timeout_ms):
+                with suppress(Broken):  # the answer tells why
+                    await stream.write([encode_end(transfer.sent.totals)])
                 await stream.expect(FrameKind.SNAPSHOT_DONE)
-            log_event(
-                log,
-                logging.INFO,
-                "snapshot sent",
-                region_id=order.envelope.region_id,
-                store_id=order.to_store,
-                peer_id=order.envelope.to_peer,
-                size_bytes=totals.size_bytes,
-            )
             await stream.close(CLOSE_FLUSH_MS)
         finally:
             stream.abort()
 
-    def _stall_timeout(self) -> asyncio.Timeout:
-        return asyncio.timeout(self._limits.stall_timeout_ms / 1000)
-
-    async def _greet(self, order: SendSnapshot, stream: FrameStream) -> None:
-        """Connect, and return once the receiver has accepted the snapshot."""
-        async with asyncio.timeout(self._limits.dial_timeout_ms / 1000):
-            address = await self._resolve(order.to_store)
-            where = read_address(address, f"peer address of store {order.to_store}")
-            await connect(lambda: stream, where, self._tls)
-            hello = Hello(self._cluster_id, self._store_id, order.to_store)
-            await stream.write([hello.encode(FrameKind.SNAPSHOT_HELLO)])
-            await stream.expect(FrameKind.WELCOME)
-        async with asyncio.timeout((self._limits.queue_timeout_ms + self._limits.answer_timeout_ms) / 1000):
-            await stream.write([SnapshotHead(order.envelope, order.source.size_bytes).encode()])
-            await stream.expect(FrameKind.SNAPSHOT_GO_AHEAD)
-
-    async def _send_chunks(self, order: SendSnapshot, stream: FrameStream, thread: Executor) -> SnapshotTotals:
-        loop = asyncio.get_running_loop()
-        totals = SnapshotTotals()
-        chunks = await loop.run_in_executor(thread, order.source.chunks)
-        ahead = loop.run_in_executor(thread, _read_batch, chunks, totals)
-        try:
-            while parts := await ahead:
-                ahead = loop.run_in_executor(thread, _read_batch, chunks, totals)
-                size_bytes = sum(map(len, parts))
-                await self._pace.take(size_bytes)
-                async with self._stall_timeout():
-                    await stream.write(parts)
-                self._counters.bytes_sent += size_bytes
-        except FrameError as error:
-            raise await _refusal_before(stream, error) from error
-        finally:
-            ahead.cancel()
-        return totals
+    async def _write(self, stream: FrameStream, frames: list[bytes]) -> None:
+        size_bytes = sum(map(len, frames))
+        await self._pace.take(size_bytes)
+        async with broken_after(self._limits.stall_timeout_ms):
+            try:
+                await stream.write(frames)
+            except FrameError as error:
+                raise await _refusal_before(stream, error) from error
+        self._counters.bytes_sent += size_bytes
 
 
-def _read_batch(chunks: Iterator[bytes], totals: SnapshotTotals) -> list[bytes]:
-    """Read and encode the next chunks. Returns an empty list at the end.
-
-    Pauses after each chunk for as long as it worked, so that other threads can run at least half of the time.
-    """
-    parts: list[bytes] = []
-    left_bytes = BATCH_BYTES
-    pause = Event()
-    while left_bytes > 0:
-        began_s = time.thread_time()
-        chunk = next(chunks, None)
-        if chunk is None:
-            break
-        crc = zlib.crc32(chunk)
-        totals.add(len(chunk), crc)
-        parts += (encode_chunk_head(chunk, crc), chunk)
-        left_bytes -= len(chunk)
-        pause.wait(time.thread_time() - began_s)
-    return parts
+def _log(order: SendSnapshot, event: str, **fields: object) -> None:
+    envelope = order.envelope
+    log_event(
+        log,
+        logging.INFO,
+        event,
+        region_id=envelope.region_id,
+        store_id=order.to_store,
+        peer_id=envelope.to_peer,
+        **fields,
+    )
 
 
 async def _refusal_before(stream: FrameStream, broken: FrameError) -> FrameError:
@@ -214,7 +284,7 @@ async def _refusal_before(stream: FrameStream, broken: FrameError) -> FrameError
     try:
         for kind, body in await stream.read():
             if kind == FrameKind.REFUSAL:
-                return FrameError(f"refused: {bytes(body).decode(errors='replace')}")
+                return Refused(f"refused: {bytes(body).decode(errors='replace')}")
     except FrameError:
         pass
     return broken

@@ -248,7 +248,7 @@ def _as_answer(question: CheckTxnStatus | Cleanup, lock: LockInfo, status: TxnSt
 
 def _is_short(result: Any, limit: int) -> bool:
     if isinstance(result, PairsAnswer):
-        return result.error is None and len(result.pairs) < limit
+        return result.error is None and result.rest is None and len(result.pairs) < limit
     return isinstance(result, list) and len(result) < limit
 
 

@@ -42,8 +42,6 @@ class CpuMeter:
         self._now_s = now_s
         self._root = root
         self._machine = machine_id()
-        groups = cgroup_directories("cpu", root)
-        self._groups = [group for group in groups if (group / "cpu.stat").exists()]
         self._last = now_s(), self._worked_s(), self._pools()
         self._timer: asyncio.TimerHandle | None = None
 
@@ -52,7 +50,8 @@ class CpuMeter:
 
         def end_period() -> None:
             self.start(window, on_saturated)
-            if window.end_period(self.read()):
+            seconds = self._now_s() - self._last[0]
+            if window.end_period(self.read(), seconds):
                 on_saturated()
 
         self._timer = asyncio.get_running_loop().call_later(PERIOD_MS / 1000, end_period)
@@ -84,7 +83,7 @@ class CpuMeter:
         pools = {}
         with suppress(*_UNREADABLE):
             pools.update(self._allowed_cores())
-        for group in self._groups:
+        for group in cgroup_directories("cpu", self._root):  # a running process may be put into another
             with suppress(*_UNREADABLE):
                 pools.update(_quota(group))
         return pools
@@ -111,5 +110,7 @@ def _quota(group: Path) -> dict[str, _Pool]:
         quota = read_text(group / "cpu.cfs_quota_us") or "-1"
         if int(quota) < 0:
             return {}
-        period, used_s = read_text(group / "cpu.cfs_period_us"), int(read_text(group / "cpuacct.usage")) / 1e9
+        apart = Path(str(group).replace("fs/cgroup/cpu", "fs/cgroup/cpuacct", 1))  # if it is mounted by itself
+        usage = read_text(group / "cpuacct.usage") or read_text(apart / "cpuacct.usage")
+        period, used_s = read_text(group / "cpu.cfs_period_us"), int(usage) / 1e9
     return {f"group {group.stat().st_ino}": _Pool(int(quota) / int(period), used_s)}

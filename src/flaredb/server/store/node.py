@@ -96,6 +96,7 @@ from flaredb.store.pd_link.registration import claim_store_id
 from flaredb.store.placement.split_sizes import with_split_sizes
 from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replication.incoming import LOST_ENTRIES
+from flaredb.store.replication.leadership import awaits_new_leaders
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
 from flaredb.wire.records import load_record
@@ -104,6 +105,7 @@ EXIT_EXPELLED = 1
 """Exit status if PD refuses this process, for example because its data directory is a copy."""
 
 SHUTDOWN_GRACE_SECONDS = 2.0
+SNAPSHOT_STALL_SECONDS = 3.0
 HAND_OVER_LOOK_SECONDS = 0.05
 NEEDED_LOOK_SECONDS = 60.0
 
@@ -351,10 +353,12 @@ class StoreNode:
     async def hand_over(self) -> None:
         """Transfer leaders to other stores while serving, for up to ``server.graceful-shutdown-timeout``.
 
-        Returns at once if this store leads no region.
+        It also waits for the results of the writes that it has proposed: once ``stop`` has closed the links, no new
+        leader can tell them. And it finishes the snapshots that it is sending, which a new leader would begin anew.
+        Returns at once if there is nothing to wait for.
         """
-        timeout_ms = self.settings.server.graceful_shutdown_timeout_ms
-        if not timeout_ms or not self.loop.store.led_count:
+        store, timeout_ms = self.loop.store, self.settings.server.graceful_shutdown_timeout_ms
+        if not timeout_ms or not (store.led_count or awaits_new_leaders(store) or store.outgoing_snapshots.count):
             return
         self._is_stopping = True
         self.loop.submit(LeadersHandedOver())
@@ -362,11 +366,22 @@ class StoreNode:
         log_event(log, logging.INFO, "handing leaders to other stores", count=self.loop.store.led_count)
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_ms / 1000):
-                while self.loop.store.led_count:
+                while store.led_count or awaits_new_leaders(store):
                     await asyncio.sleep(HAND_OVER_LOOK_SECONDS)
+                await self._finish_snapshots()
         left = self.loop.store.led_count
         if left:
             log_event(log, logging.WARNING, "some leaders could not be handed over in time", count=left)
+
+    async def _finish_snapshots(self) -> None:
+        """Wait until no snapshot is being sent, or none makes progress."""
+        sent_bytes, until_s = -1, 0.0
+        while self.loop.store.outgoing_snapshots.count:
+            if sent_bytes != self.counters.snapshots.bytes_sent:
+                sent_bytes, until_s = self.counters.snapshots.bytes_sent, time.monotonic() + SNAPSHOT_STALL_SECONDS
+            elif time.monotonic() >= until_s:
+                return
+            await asyncio.sleep(HAND_OVER_LOOK_SECONDS)
 
     async def stop(self) -> None:
         """Refuse new requests, then close everything that ``start`` opened."""
@@ -527,9 +542,11 @@ class StoreNode:
     def ready(self) -> dict[str, bool]:
         """status_port.Sources: the conditions for serving."""
         store = self.loop.store
+        behind = store.readiness.behind()
         return {
             "has its first regions": store.is_started,
-            "every region has a leader": all(peer.leader_id for peer in store.peers.values()),
+            "every region has a leader": all(peer.leader_id for peer in behind),
+            "every replica has caught up": not behind,
         }
 
 

@@ -27,7 +27,7 @@ from flaredb.store.writes.full_disks import refusal_of_snapshot
 SNAPSHOT_DIRECTORY = "snap"
 """Name of the directory in the data directory."""
 
-SWEEP_SECONDS = 600.0
+SWEEP_SECONDS = 60.0
 
 log = logging.getLogger(__name__)
 

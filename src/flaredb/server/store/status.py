@@ -26,6 +26,7 @@ ENGINE_TYPE = "raft-kv"
 _LACKS = {
     "has its first regions": "it waits for the first regions of the cluster",
     "every region has a leader": "some region here has no leader",
+    "every replica has caught up": "some replica here has not caught up with its leader",
 }
 """What is missing, by the name of the condition in ``Sources.ready``."""
 

@@ -1,113 +1,126 @@
 """Deletes expired rows from the disk, through the log of their region. Reads have not shown them since they expired.
 
-At intervals of StoreConfig.sweep_interval_ms a store looks for replicas with rows that may expire. Of the regions that
-it leads it reads the family ``expiry`` in slices, and proposes the deletion of what has expired. A write that
-meanwhile gives such a key a new value comes earlier in the log, so the deletion does nothing (writes/rows.py). After a
-region was read, the store leaves it alone for about a hundred times as long as it took to read the rows that stay.
+At intervals of StoreConfig.sweep_interval_ms a store takes the expiries that are due from its index (ADR 81), and
+proposes the deletion of those rows in the regions that it leads. A write that meanwhile gives such a key a new value
+comes earlier in the log, so the deletion does nothing (writes/rows.py). Every replica puts a key back into the index
+for as long as its expired row exists, so none is forgotten if a proposal fails or the leader changes.
 
-A watch hears of an expiry by its deletion. So the store looks ten times as often for watched regions in which a row has
-expired (RegionStats.next_expiry_ms), and reads them first. All of them together get about a tenth of its time.
+A watch hears of an expiry by its deletion. So a store that leads a watched region looks ten times as often.
 """
 
 from __future__ import annotations
 
-from flaredb.engine.base import CF_EXPIRY, Engine
+from contextlib import suppress
+
+from flaredb.engine.base import CF_EXPIRY, Engine, TooManyDeleted
 from flaredb.model.commands import DROP_EXPIRED, EXPIRY, Request, Write
 from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
-from flaredb.store.expiry.rows import decode_expiry, encode_expiry
-from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.replicas.peer import Peer
-from flaredb.store.scan_queue import Scan
-from flaredb.store.scans import RegionJob, Work
+from flaredb.store.expiry.rows import encode_expiry
+from flaredb.store.index.change_index import raw_key_of
+from flaredb.store.reads.moment import DELETED_MAX
+from flaredb.store.scans import Job, Work, has_rows, is_congested
 from flaredb.store.state import StoreState
 
 SLICE_ROWS = 256
-ROWS_PER_PAUSE_MS = 10
-"""A region rests for one millisecond per so many rows that stay, of which each takes about a microsecond to read."""
+SLICE_REGIONS = 8
+
+RETRY_MS = 10_000
+"""When a replica looks at an expired row again. That is sooner while its region has no leader, or is watched."""
 
 WATCHED_HASTE = 10
-"""So many times shorter are the interval and the pauses for watched regions."""
+"""So many times shorter is the interval for watched regions."""
 
 
-class _Sweep(Scan):
-    rows = 0
-    expired = 0
-
-
-class Sweeps(RegionJob[_Sweep]):
+class Sweeps(Job):
     """The job that deletes expired rows."""
 
     grows_with = EXPIRY
 
     def __init__(self, engine: Engine, next_look_ms: int) -> None:
-        super().__init__(engine, next_look_ms)
-        self._next_watched_look_ms = 0
-        self._rests_until_ms: dict[RegionId, int] = {}
+        self._engine = engine
+        self._next_look_ms, self._next_watched_look_ms = next_look_ms, 0
+        self._until_ms = 0
+        """Up to which time the sweep under way reads the index; 0: there is none."""
+        self._kept_until = b""
+        """On a full disk, the sweep leaves the index as it is, and goes on from this row."""
+        self._is_watched = False
+        self._proposed: list[RegionId] = []
+        """The regions in which the last slice has found expired rows."""
+        self._emptied: set[RegionId] = set()
+        """The regions in which this sweep has found that a row is gone. They may have no other that expires."""
 
     def poll(self, store: StoreState) -> bool:
         """See Job."""
-        if store.now_ms >= self._next_watched_look_ms:
-            self._look_for_watched(store)
-        return RegionJob.poll(self, store)
+        if not self._until_ms and store.now_ms >= self._next_watched_look_ms:
+            interval_ms = store.config.sweep_interval_ms
+            self._next_watched_look_ms = store.now_ms + interval_ms // WATCHED_HASTE
+            self._is_watched = any(
+                peer.history is not None and peer.stats.has_expiring and peer.is_leader for peer in store.peers.values()
+            )
+            if (self._is_watched or store.now_ms >= self._next_look_ms) and store.time.is_known:
+                self._next_look_ms = store.now_ms + interval_ms
+                self._until_ms = store.wall_ms if store.index.due_expiries(store.wall_ms, 1) else 0
+        return self._until_ms > 0
 
     def is_blocked(self, store: StoreState) -> bool:
         """See Job."""
-        return super().is_blocked(store) or self._is_congested(store)
+        return is_congested(store, self._proposed)
 
-    def _look(self, store: StoreState) -> None:
-        self._rests_until_ms = {at: until for at, until in self._rests_until_ms.items() if until > store.now_ms}
-        for at, peer in store.peers.items():
-            if peer.stats.has_expiring and at not in self._rests_until_ms:
-                self.queue.setdefault(at, _Sweep())
+    def urgent_slices(self, _store: StoreState, /) -> int:
+        """See Job."""
+        return int(self._is_watched)
 
-    def _look_for_watched(self, store: StoreState) -> None:
-        self._next_watched_look_ms = store.now_ms + store.config.sweep_interval_ms // WATCHED_HASTE
-        due = [
-            at
-            for at, peer in store.peers.items()
-            if peer.history is not None
-            and peer.is_leader
-            and peer.stats.has_expiring
-            and peer.stats.next_expiry_ms <= store.wall_ms
-        ]
-        if due and store.time.is_known:
-            for at in due:
-                self.queue.setdefault(at, _Sweep())
-            self.queue.prioritize(due)
+    def run_slice(self, store: StoreState) -> Work:
+        """See Job."""
+        index = store.index
+        due = index.due_expiries(self._until_ms, SLICE_ROWS, self._kept_until)
+        keys = [raw_key_of(row_key) for row_key in due]
+        batch, now = self._engine.batch(), encode_expiry(self._until_ms)
+        expired: dict[RegionId, list[bytes]] = {}
+        count = 0
+        for key, expiry in zip(keys, self._engine.multi_get(CF_EXPIRY, keys), strict=True):
+            if (region := store.region_map.find(key)) is not None:
+                if expiry is None:
+                    self._emptied.add(region.id)
+                elif expiry <= now:
+                    if region.id not in expired and len(expired) == SLICE_REGIONS:
+                        break
+                    expired.setdefault(region.id, []).append(key)
+            count += 1
+        if count and (self._kept_until or store.space.is_full):
+            self._kept_until = due[count - 1] + b"\x00"
+        elif count:
+            index.drop_expiries(due[count - 1] + b"\x00", batch)
+            for region_id, some in expired.items():
+                peer = store.peers[region_id]
+                retry_ms = RETRY_MS if peer.leader_id and peer.history is None else RETRY_MS // WATCHED_HASTE
+                for key in some:
+                    index.note_expiry(key, max(store.wall_ms, self._until_ms) + retry_ms, batch)
+            self._engine.write(batch)
+        if count == len(due) < SLICE_ROWS:
+            for region_id in sorted(self._emptied)[:SLICE_REGIONS]:
+                self._emptied.remove(region_id)
+                self._note_if_none_expires(store, region_id)
+            if not self._emptied:
+                self._until_ms, self._kept_until = 0, b""
+        self._proposed = [region_id for region_id in expired if store.peers[region_id].is_leader]
+        for region_id in self._proposed:
+            _drop(store, region_id, expired[region_id])
+        has_followers = any(len(store.peers[region_id].region.peers) > 1 for region_id in self._proposed)
+        return Work(count, sum(map(len, keys)), sum(len(expired[at]) for at in self._proposed), has_followers, count)
 
-    def _finish(self, store: StoreState, region_id: RegionId, scan: _Sweep) -> None:
-        pause_ms = (scan.rows - scan.expired) // ROWS_PER_PAUSE_MS
-        self._rests_until_ms[region_id] = store.now_ms + pause_ms
-        if (peer := store.peers.get(region_id)) is None:
+    def _note_if_none_expires(self, store: StoreState, region_id: RegionId) -> None:
+        peer = store.peers.get(region_id)
+        if peer is None or not has_rows(peer) or not peer.stats.has_expiring:
             return
-        if scan.ranges or not peer.is_leader:
-            peer.stats.note_expiry(0)  # some rows were not read
-        elif peer.history is not None:
-            self._next_watched_look_ms = max(self._next_watched_look_ms, store.now_ms) + pause_ms // WATCHED_HASTE
-
-    def _read(self, store: StoreState, peer: Peer | Hibernated, scan: _Sweep, start: bytes, end: bytes) -> Work:
-        """Propose to delete the expired rows. A follower only finds out whether any row expires."""
-        rows = list(self._view.scan(CF_EXPIRY, start, end or None, limit=SLICE_ROWS if peer.is_leader else 1))
-        scan.advance(rows[-1][0] + b"\0" if len(rows) == SLICE_ROWS else None)
-        if not scan.rows:
-            peer.stats.sweep_begun()
-            scan.is_urgent |= peer.history is not None  # until its end, the region does not know when it is due
-        if not rows:
-            if not scan.rows:
+        start, end = peer.region.start_key, peer.region.end_key or None
+        with suppress(TooManyDeleted):
+            if not list(self._engine.scan(CF_EXPIRY, start, end, limit=1, deleted_max=DELETED_MAX)):
                 peer.stats.nothing_expires()
-            return Work()
-        peer.stats.note_expiry(decode_expiry(min([expiry for _, expiry in rows])))
-        now = encode_expiry(store.wall_ms)
-        keys = [key for key, expiry in rows if expiry <= now] if peer.is_leader and store.time.is_known else []
-        scan.rows += len(rows)
-        scan.expired += len(keys)
-        _drop(store, peer, keys)
-        return Work(len(rows), sum([len(key) for key, _ in rows]), len(keys))
 
 
-def _drop(store: StoreState, peer: Peer | Hibernated, keys: list[bytes]) -> None:
-    if keys:
-        command = Write([(DROP_EXPIRED, 0, key) for key in keys], sum(map(len, keys)))
-        region = peer.region
-        take_request(store, Request(None, command, region.id, region.epoch.version, peer.meta.id, store.store_id))
+def _drop(store: StoreState, region_id: RegionId, keys: list[bytes]) -> None:
+    peer = store.peers[region_id]
+    command = Write([(DROP_EXPIRED, 0, key) for key in keys], sum(map(len, keys)))
+    take_request(store, Request(None, command, region_id, peer.region.epoch.version, peer.meta.id, store.store_id))

@@ -17,7 +17,7 @@ from flaredb.store.replicas.peer import Peer
 PERIODS = 4
 PERIOD_MS = WINDOW_MS // PERIODS
 REPORTED_LOAD_MIN = 0.05
-"""A region with less is not reported, and a store with less takes no samples."""
+"""A region with less of the store's core is not reported, and a store with less takes no samples."""
 
 CUT_SHARE_MIN = 0.25
 """Cuts are sought in regions with this share of the store's load. Smaller ones can move as they are."""
@@ -31,6 +31,7 @@ WORK_SECONDS_MAX = 0.0005
 
 class _Period(NamedTuple):
     cpu: CpuLoad
+    seconds: float
     samples: list[Sample]
     stride: int
     read_bytes: dict[RegionId, int]
@@ -52,14 +53,15 @@ class LoadWindow:
         """Leaders' counts of bytes read and followers' of rows written, when the period began."""
         self._was_saturated = False
 
-    def end_period(self, cpu: CpuLoad) -> bool:
-        """Take what was measured in the last PERIOD_MS. True if the store has just become saturated."""
-        is_on = cpu.load >= REPORTED_LOAD_MIN
+    def end_period(self, cpu: CpuLoad, seconds: float = PERIOD_MS / 1000) -> bool:
+        """Take what was measured in a period, which a busy loop ends late. True if it has just become saturated."""
+        is_on = cpu.load >= REPORTED_LOAD_MIN * cpu.core
         peers = self._awake.items() if is_on else ()
         read = {at: peer.stats.traffic.bytes_read for at, peer in peers if peer.is_leader}
         written = {at: peer.stats.traffic.keys_written for at, peer in peers if not peer.is_leader}
         followed_rows = sum(_growth(self._written, written).values())
-        self._periods.append(_Period(cpu, *self.sampler.begin(is_on=is_on), _growth(self._read, read), followed_rows))
+        samples, stride = self.sampler.begin(is_on=is_on)
+        self._periods.append(_Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows))
         self._read, self._written = read, written
         was_saturated, self._was_saturated = self._was_saturated, self._mean().is_saturated
         return self._was_saturated and not was_saturated
@@ -72,21 +74,25 @@ class LoadWindow:
         samples: dict[RegionId, list[Sample]] = defaultdict(list)
         work: dict[RegionId, float] = defaultdict(float)
         writes: dict[RegionId, float] = defaultdict(float)
+        keys: dict[RegionId, int] = defaultdict(int)
         for period in self._periods:
             for region_id, size_bytes in period.read_bytes.items():
                 work[region_id] += size_bytes / BYTES_PER_WORK
             for sample in period.samples:
                 samples[sample.region_id].append(sample)
                 work[sample.region_id] += sample.work * period.stride
+                keys[sample.region_id] += sample.keys * period.stride
                 writes[sample.region_id] += sample.is_write * sample.work * period.stride
         total = sum(work.values()) + ROW_WRITE_WORK * sum(period.followed_rows for period in self._periods)
-        explained = min(cpu.load, total * WORK_SECONDS_MAX * 1000 / (PERIOD_MS * len(self._periods)))
+        seconds = sum(period.seconds for period in self._periods)
+        explained = min(cpu.load, total * WORK_SECONDS_MAX / seconds)
         regions = []
         for region_id in sorted(work, key=work.__getitem__, reverse=True):
             peer, load = self._awake.get(region_id), explained * work[region_id] / total
-            if load >= REPORTED_LOAD_MIN and peer is not None and peer.is_leader:
+            if load >= REPORTED_LOAD_MIN * cpu.core and peer is not None and peer.is_leader:
                 is_cut = cpu.is_saturated and load >= CUT_SHARE_MIN * cpu.load
                 found = RegionLoad(region_id, peer.region.epoch.version, load, writes[region_id] / work[region_id])
+                found = replace(found, keys_per_s=keys[region_id] / seconds)
                 if explained < cpu.load:
                     regions.append(replace(found, obstacle=Obstacle.UPKEEP))
                 else:
@@ -95,10 +101,11 @@ class LoadWindow:
 
     def _mean(self) -> CpuLoad:
         measured = [period.cpu for period in self._periods]
+        pooled = [cpu for cpu in measured if cpu.cores_id == measured[-1].cores_id]
         return CpuLoad(
             sum(cpu.load for cpu in measured) / len(measured),
-            sum(cpu.idle_cores for cpu in measured) / len(measured),
-            sum(cpu.used_cores for cpu in measured) / len(measured),
+            sum(cpu.idle_cores for cpu in pooled) / len(pooled),
+            sum(cpu.used_cores for cpu in pooled) / len(pooled),
             measured[-1].cores_id,
         )
 

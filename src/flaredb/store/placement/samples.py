@@ -59,6 +59,10 @@ class Sample(NamedTuple):
     is_alone: bool
     """No other request came with it or waited."""
 
+    keys: int = 1
+    """The keys that it reads or writes for its client. Of a transaction's writes only the prewrite counts, because
+    the number of the others depends on the regions' bounds."""
+
 
 class Sampler:
     """Takes one of ``stride`` requests, on average. It takes none before the first call of ``begin``."""
@@ -106,7 +110,8 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
     is_txn = isinstance(command, TxnRead | TxnWrite)
     # Reads may name keys of any length, which must neither be kept nor become a region's bound.
     low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(keys), rng.choice(keys), max(keys)))
-    return Sample(request.region_id, low, key, high, work, spanning_work, is_write, is_txn, is_alone)
+    counted = 0 if isinstance(command, TxnWrite) and not isinstance(command.command, Prewrite) else rows
+    return Sample(request.region_id, low, key, high, work, spanning_work, is_write, is_txn, is_alone, counted)
 
 
 def _keys_and_rows(command: Command) -> tuple[Sequence[bytes], int]:

@@ -34,10 +34,12 @@ from flaredb.store.checks import check, check_split_keys
 from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import AskSplit, ReportSplit, SplitIdsGranted, SplitRequested
+from flaredb.store.ranges.piece_sizes import take_shares
 from flaredb.store.ranges.split_check import CheckDone
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.lifecycle import Creation, is_known
 from flaredb.store.replicas.peer import Peer, SplitUnderWay
+from flaredb.store.replicas.recounts import save_sizes
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.replication.raft_storage import write_initial_state
 from flaredb.store.rows import wipe_range
@@ -78,21 +80,11 @@ def split_request(store: StoreState, asked: SplitRequested) -> Request:
 
 
 def wanted_by_check(peer: Peer | Hibernated, done: CheckDone) -> SplitRequested | None:
-    """Store the sizes that a split check has counted, plus the growth since. Returns the split that it proposes."""
-    if done.is_whole:
-        size_bytes, keys = done.estimated
-        grown_bytes, grown_keys = max(peer.stats.size_bytes - size_bytes, 0), max(peer.stats.keys - keys, 0)
-        peer.stats.counted(done.size_bytes + grown_bytes, done.key_count + grown_keys)
+    """The split that a split check proposes."""
     if not done.keys or not peer.is_leader:
         return None
     epoch = peer.region.epoch
     return SplitRequested(None, peer.region.id, epoch.version, epoch.conf_ver, done.keys, done.reason)
-
-
-def note_pieces(peer: Peer, done: CheckDone) -> None:
-    """Keep the sizes that a check has counted for the split that it began."""
-    if peer.split is not None and not peer.split.is_proposed:
-        peer.split.pieces = done.pieces
 
 
 def ask_split(config: StoreConfig, peer: Peer, request: Request, now_ms: int) -> AskSplit:
@@ -251,6 +243,7 @@ def apply_split(
     not_created = {region_id: how for region_id, how in creations.items() if how is not Creation.BY_SPLIT}
     write_region(results[-1], batch)
     peer.set_region(results[-1])
+    peer.stats.count_unknown()  # until finish_split, which a crash may prevent
     return SplitApplied(peer, before, results, not_created, request)
 
 
@@ -263,7 +256,13 @@ def finish_split(store: StoreState, applied: SplitApplied) -> None:
     Pre: the batch that apply_split staged is written.
     """
     parent, results = applied.parent, applied.results
-    shares = parent.stats.shares(len(results), parent.split.pieces if parent.split is not None else ())
+    # If the batch has changed the range again, the parent's size is not that of these results.
+    is_last = parent.region.epoch.version == results[-1].epoch.version and not parent.is_destroyed
+    is_last = is_last and parent.received_snapshot is None
+    if is_last:
+        parent.stats.count_unknown(-1)
+    shares = take_shares(store.engine, parent, applied.before, results)
+    store.split_checks.cancel(parent.region.id)
     store.replicas.change_region(applied.before, results[-1])
     parent.split = None
     for region, share in zip(results, shares, strict=True):
@@ -271,8 +270,10 @@ def finish_split(store: StoreState, applied: SplitApplied) -> None:
             continue
         is_parent = region.id == parent.region.id
         peer = parent if is_parent else store.add_peer(region, first_start=True, eager=parent.is_leader)
-        peer.stats.split_from(parent.stats, share)
+        peer.stats.split_from(parent.stats, share if is_last else share._replace(unknowns=share.unknowns + 1))
         peer.stats.allow_check(store.split_checks.limits.region_split_size_bytes)
+    if is_last:
+        save_sizes(store, (store.awake[region.id] for region in results if region.id not in applied.not_created))
     # The ranges of the parent's replicas differ until all have applied the split.
     parent.node.void_lease()
     # Let the followers apply the split now, not after the next write or heartbeat: the new regions need their votes.

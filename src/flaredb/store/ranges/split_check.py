@@ -1,9 +1,9 @@
 """Split checks: find the regions that are too large, and the keys at which to split them.
 
 The size of a region is counted while writes are applied; how much overwrites and deletes remove is estimated from
-samples (writes/rows.py). Once the count exceeds the maximum, or a range was deleted, the region's rows are read from a
-snapshot, in slices. This gives the exact size and the split keys. To limit the work, a region is read again only
-after it has grown by a sixteenth of the split size, or after a pause if another range was deleted.
+samples (writes/rows.py). Once the count exceeds the maximum, the region's rows are read from a snapshot, in slices.
+This gives the exact size and the split keys. To limit the work, a region is read again only after it has grown by a
+sixteenth of the split size. A replica whose size is in doubt is read in the same way (replicas/recounts.py).
 
 A split key is always the first key of a piece other than the region's first, so it is never empty or the region's
 start. All rows of a transactional key stay in one piece.
@@ -25,6 +25,7 @@ from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.replicas.stats import Count
 from flaredb.store.scan_queue import Scan, ScanQueue
 from flaredb.store.settings import CoprocessorConfig
 
@@ -40,6 +41,9 @@ READ_AHEAD = 4
 PACING_MAX = 64
 """So many of the queued regions set that pace, by the one that grows most."""
 
+_NEVER = 1 << 60
+_NO_LIMITS = CoprocessorConfig(region_split_size_bytes=_NEVER, region_split_keys=_NEVER)
+
 Rows = list[tuple[bytes, bytes]]
 
 
@@ -47,11 +51,9 @@ def outgrown(limits: CoprocessorConfig, peer: Peer) -> bool:
     """True if the region should be checked for a split."""
     if not limits.region_split_size_bytes or not peer.is_leader or peer.split is not None:
         return False
-    if peer.stats.is_miscounted and peer.parts.clock.now >= peer.stats.next_count_ms:
-        return True
     if peer.stats.grown_bytes < limits.region_split_size_bytes // GROWTH_SHARE:
         return False
-    return peer.stats.size_bytes >= limits.max_size_bytes or peer.stats.keys >= limits.max_keys
+    return limits.is_reached(peer.stats.size_bytes, peer.stats.keys)
 
 
 @dataclass(slots=True)
@@ -66,13 +68,16 @@ class CheckDone:
     """False if the check ended early with enough split keys. The sizes are those of the part that was read."""
 
     reason: str = "size"
-    """Why the region was checked: size, order."""
+    """Why the region was checked: size, order, count."""
 
     pieces: tuple[tuple[int, int], ...] = ()
     """(bytes, keys) of each resulting region; empty if unknown."""
 
-    estimated: tuple[int, int] = (0, 0)
-    """(bytes, keys) that the replica had estimated when the check began."""
+    estimated: Count = Count(0, 0)
+    """What the replica had estimated when the check began."""
+
+    renewed: Count | None = None
+    """The same when it took its last snapshot. Many new rows in its way, like deleted ones, make it take another."""
 
 
 class Cutter:
@@ -205,17 +210,19 @@ class SplitCheck(Scan):
         self.cf = ""
         """The column family that is being read."""
         self._snapshot: Snapshot | None = None
-        self._estimated: tuple[int, int] | None = None
+        self._estimated: Count | None = None
+        self._renewed: Count | None = None
         self._cursors = dict.fromkeys(DATA_CFS, region.start_key)
         """Where to go on in each column family that may have more rows."""
         self._unread: dict[str, Rows] = {}
         """Rows that wait until the other families have been read as far."""
         self._rows = FIRST_SLICE_ROWS
 
-    def read_slice(self, engine: Engine, estimated: tuple[int, int]) -> CheckDone | None:
+    def read_slice(self, engine: Engine, estimated: Count) -> CheckDone | None:
         """Returns the result after the last slice. ``estimated``: see CheckDone. Errors: TooManyDeleted."""
         if self._snapshot is None:
             self._snapshot = engine.snapshot(DELETED_MAX, fills_cache=False)
+            self._renewed = estimated
         self._estimated = self._estimated or estimated  # a later snapshot does not show the writes behind the cursor
         try:
             state = self._read(self._snapshot)
@@ -227,9 +234,8 @@ class SplitCheck(Scan):
         cutter = self.cutter
         keys = cutter.finish() if state else tuple(cutter.cuts)
         pieces = cutter.pieces(len(keys)) if state else ()
-        return CheckDone(
-            self.region, keys, cutter.size_bytes, cutter.key_count, state, self.reason, pieces, self._estimated
-        )
+        found = (keys, cutter.size_bytes, cutter.key_count, state)
+        return CheckDone(self.region, *found, self.reason, pieces, self._estimated, self._renewed)
 
     def release(self) -> None:
         """Close the snapshot. The next slice takes another."""
@@ -275,11 +281,12 @@ class SplitCheck(Scan):
 class SplitChecks:
     """The regions to be checked. They are read one at a time (upkeep.py), so that at most one snapshot is held."""
 
-    __slots__ = ("_config", "_features", "checks", "limits")
+    __slots__ = ("_config", "_counted_id", "_features", "checks", "limits")
 
     def __init__(self, config: StoreConfig, features: Features) -> None:
         self._config = config
         self._features = features
+        self._counted_id = RegionId(0)
         self.checks: ScanQueue[SplitCheck] = ScanQueue()
         self.limits = config.coprocessor
         """The sizes at which regions split now."""
@@ -296,6 +303,8 @@ class SplitChecks:
 
     def start(self, region: Region, *, halve: bool = False) -> bool:
         """Queue a region for a check. False if it is queued already. ``halve``: split it in half, whatever its size."""
+        if region.id == self._counted_id:
+            self.cancel(region.id)  # this check counts too
         is_new = region.id not in self.checks
         if is_new:
             behind_encoded = self._features.has(Feature.RAW_BOUNDS)
@@ -304,6 +313,22 @@ class SplitChecks:
         if halve:
             self.checks.prioritize([region.id])
         return is_new
+
+    def start_count(self, region: Region) -> None:
+        """Queue a region to be counted, but not split. Pre: it is not queued, and no other count is."""
+        self.checks[region.id] = SplitCheck(region, Cutter(_NO_LIMITS), "count")
+        self._counted_id = region.id
+
+    def is_counting(self) -> bool:
+        """True while a count is queued."""
+        return self._counted_id in self.checks
+
+    def cancel(self, region_id: RegionId) -> None:
+        """Give up the check of a region, if there is one."""
+        if region_id in self.checks:
+            self.checks.pop(region_id).release()
+        if region_id == self._counted_id:
+            self._counted_id = RegionId(0)
 
     def release(self) -> None:
         """Close the snapshot, which keeps the rows that were deleted since it was taken."""

@@ -397,7 +397,8 @@ class ReadExecutor:
 
     def purged(self, region_id: RegionId, cf: str) -> None:
         """Run the scans again that waited for the purge of the region's deleted rows."""
-        self._late += self._purged.pop((region_id, DATA_CFS.index(cf)), [])
+        if cf in DATA_CFS:
+            self._late += self._purged.pop((region_id, DATA_CFS.index(cf)), [])
 
 
 def _take_late(requests: deque[Request] | list[Request], now_ms: int) -> list[Request]:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
 from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, TooManyDeleted
 from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseFamily, SparseRange, SparseRanges
 from flaredb.txn.rows import PUT, gone_since
+from flaredb.txn.span_view import deleted_at
+from flaredb.txn.spans import Spans
 
 Rows = list[tuple[bytes, bytes]]
 
@@ -16,7 +18,8 @@ TRACES_MAX = 64
 """Removed rows in a row that make a range worth remembering. The engine skips so many in about the time of a seek."""
 
 GONE_MIN = 12
-"""The same for deleted or expired keys among those that a scan reads at once, if they are three quarters of them."""
+"""The same for deleted or expired keys among those that a scan reads at once, if they are three quarters of them;
+or three fifths under a range tombstone, where each costs more."""
 
 _LATEST, _LOCKS = "txn-latest", "txn-lock"
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
@@ -28,9 +31,13 @@ class SkippingView:
     The store's ranges tell of the engine's present. A read that goes on in a snapshot calls ``keep`` first.
     """
 
-    __slots__ = ("_engine", "_is_kept", "_known", "_moment", "_sparse", "_ts")
+    __slots__ = ("_engine", "_is_kept", "_known", "_moment", "_spans", "_sparse", "_ts")
 
-    def __init__(self, engine: Engine, moment: Moment, sparse: SparseRanges, ts: int) -> None:
+    def __init__(
+        self, engine: Engine, moment: Moment, sparse: SparseRanges, ts: int, spans: Callable[[], Spans | None]
+    ) -> None:
+        """``spans`` tells those of the region at present. A row that a tombstone hides counts as deleted."""
+        self._spans = spans
         self._engine = engine
         self._moment = moment
         self._sparse = sparse
@@ -82,7 +89,7 @@ class SkippingView:
                 rows += self._explore(cf, family, low, high, reverse, left)
             else:
                 found = list(self._moment.scan(cf, low, high, reverse=reverse, limit=left))
-                if known is None and cf == _LATEST and self._is_sparse(found):
+                if known is None and cf == _LATEST and self._is_sparse(found, self._shown(found)):
                     self._explore_again(*_passed(found, low, high, reverse, left), reverse, left)
                 rows += found
             if len(rows) >= limit:
@@ -98,27 +105,40 @@ class SkippingView:
         while at < len(keys) and len(rows) < limit:
             some = keys[at : at + limit - len(rows)]
             at += len(some)
-            for key, row in zip(some, self._moment.multi_get(cf, some), strict=True):
-                if row is not None:
-                    rows.append((key, row))
-                if not self._is_kept and (row is None or (cf == _LATEST and row[0] != PUT)):
-                    since_ts = gone_since(row, self._ts)  # it has expired, or was in a range that was deleted
-                    if since_ts is not None and since_ts <= self._ts:
-                        known.remove(key, since_ts)
+            values = self._moment.multi_get(cf, some)
+            found = [(key, row) for key, row in zip(some, values, strict=True) if row is not None]
+            rows += found
+            if self._is_kept:
+                continue
+            for key in [key for key, row in zip(some, values, strict=True) if row is None] if None in values else ():
+                known.remove(key, 0)  # it was in a range that was deleted
+            for key, row in [each for each in self._shown(found) if each[1][0] != PUT] if cf == _LATEST else ():
+                since_ts = gone_since(row, self._ts)  # it has expired, or a tombstone hides it
+                if since_ts is not None and since_ts <= self._ts:
+                    known.remove(key, since_ts)
         return rows
 
     def _explore(self, cf: str, family: SparseFamily, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows:
         """Read a piece of the engine's present that is in no range, and remember it if that is worth it."""
         rows, has_traces = self._read(cf, low, high, reverse, limit)
         is_link = len(rows) < min(limit, GONE_MIN) and family.adjoins(low, high)
-        if has_traces or is_link or (cf == _LATEST and self._is_sparse(rows)):
+        shown = self._shown(rows) if cf == _LATEST else rows
+        if has_traces or is_link or (cf == _LATEST and self._is_sparse(rows, shown)):
             start, end = _passed(rows, low, high, reverse, limit)
-            ascending = rows[::-1] if reverse else rows
             if cf == _LATEST:
-                family.insert(SparseRange.of(start, end, ascending, self._ts))
+                # Hidden rows may be millions, so they are not kept for older readers.
+                hidden = [row for (_, row), (_, real) in zip(shown, rows, strict=True) if row is not real]
+                others = [each for each, (_, real) in zip(shown, rows, strict=True) if each[1] is real]
+                new = SparseRange.of(start, end, others[::-1] if reverse else others, self._ts)
+                new.floor_ts, new.hidden = max((gone_since(row, 0) or 0 for row in set(hidden)), default=0), len(hidden)
+                family.insert(new)
             else:
-                family.insert(SparseRange(start, end, live=[key for key, _ in ascending]))
+                family.insert(SparseRange(start, end, live=sorted(key for key, _ in rows)))
         return rows
+
+    def _shown(self, rows: Rows) -> Rows:
+        spans = self._spans()
+        return rows if spans is None else deleted_at(spans, rows, self._ts)
 
     def _explore_again(self, start: bytes, end: bytes, reverse: bool, limit: int) -> None:
         """Remember a piece that is sparse in the snapshot, as it is now."""
@@ -128,9 +148,9 @@ class SkippingView:
                 with suppress(TooManyDeleted):
                     self._explore(_LATEST, family, low, high, reverse, limit)
 
-    def _is_sparse(self, rows: Rows) -> bool:
-        others = [row for _, row in rows if row[0] != PUT]
-        least = max(GONE_MIN, len(rows) * 3 // 4)
+    def _is_sparse(self, rows: Rows, shown: Rows) -> bool:
+        others = [row for _, row in shown if row[0] != PUT]
+        least = max(GONE_MIN, len(rows) * 3 // (4 if shown is rows else 5))
         return len(others) >= least and sum(gone_since(row, self._ts) is not None for row in others) >= least
 
     def _read(self, cf: str, low: bytes, high: bytes, reverse: bool, limit: int) -> tuple[Rows, bool]:

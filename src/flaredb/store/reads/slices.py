@@ -153,7 +153,7 @@ class ReadJob:
         view = None
         if isinstance(asked, KvScan | ScanLock):
             ts = judged_at(asked) if isinstance(asked, KvScan) else 0
-            view = SkippingView(self._engine, self.moment, self._empty_ranges.sparse, ts)
+            view = SkippingView(self._engine, self.moment, self._empty_ranges.sparse, ts, lambda: self.peer.spans)
         slices = read_slices(asked, for_readers(view or self.moment, self.peer.spans, asked), bounds)
         while True:
             try:

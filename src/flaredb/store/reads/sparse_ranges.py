@@ -1,8 +1,8 @@
 """Remembers the few keys that matter in ranges of ``txn-latest`` and ``txn-lock`` that are mostly deleted (ADR 56).
 
-A deleted or expired key keeps its row until garbage collection, and the engine keeps a trace of every removed row and
-lock for longer. Scans that meet many of them note the range here (skipping.py), and so do mass deletes (survey.py).
-Later scans look up its keys.
+A key that was deleted, by name or by a range tombstone, or that has expired keeps its row until garbage collection, and
+the engine keeps a trace of every removed row and lock for longer. Scans that meet many of them note the range here
+(skipping.py), and so do mass deletes (survey.py). Later scans look up its keys.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from flaredb.model.commands import TXN_LATEST, TXN_LOCK
 from flaredb.txn.rows import gone_since
 
 LIVE_MAX = 512
-"""Keys with a value or lock in one range. If there are more, only its two ends are kept."""
+"""Keys with a value or lock in one range. If there are more, only its two ends are kept; or its two halves, if
+tombstones hide even more rows there."""
 
 LOCKS_FACTOR = 16
 """A range takes so many times more locks, because they soon go again."""
@@ -49,6 +50,8 @@ class SparseRange:
     """Timestamp from which on a key has no value, and the key; in order."""
     used: int = 0
     """Number of the last scan that has read it; 0: none since it was cut from a larger one."""
+    hidden: int = 0
+    """About so many of its rows are under range tombstones."""
 
     @classmethod
     def of(cls, start: bytes, end: bytes, rows: Iterable[tuple[bytes, bytes]], ts: int) -> SparseRange:
@@ -162,6 +165,11 @@ class SparseFamily:
         if len(known.live) > LIVE_MAX * self._live_factor:
             live = known.live
             ends = [known.part(known.start, live[END_KEYS]), known.part(live[-END_KEYS], known.end)]
+            if known.hidden > len(live):
+                middle = live[len(live) // 2]
+                ends = [known.part(known.start, middle), known.part(middle, known.end)]
+                for half in ends:
+                    half.used, half.hidden = known.used, known.hidden // 2
             self._replace(at, at + 1, ends if known.used else [])
         elif self._added_bytes > SIZE_BYTES_MAX // 4:
             self._forget_some()
@@ -196,6 +204,7 @@ def _join(lower: SparseRange, upper: SparseRange) -> bool:
         return False
     lower.end, lower.floor_ts = upper.end, max(lower.floor_ts, upper.floor_ts)
     lower.live += upper.live
+    lower.hidden += upper.hidden
     if upper.gone:
         is_in_order = not lower.gone or lower.gone[-1] <= upper.gone[0]
         lower.gone += upper.gone

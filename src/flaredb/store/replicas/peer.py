@@ -21,6 +21,7 @@ from flaredb.raft import Config, HardState, LeaseClock, Message, RawNode, ReadOn
 from flaredb.raft.steady import Ack
 from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.idleness import Idleness
+from flaredb.store.index.change_index import ChangeIndex
 from flaredb.store.messages import ReceivedSnapshot
 from flaredb.store.placement.reports import Reports
 from flaredb.store.reads.queue import ReadCounts, ReadQueue, RoundNames
@@ -40,6 +41,7 @@ from flaredb.store.writes.first_uses import FirstUses
 from flaredb.store.writes.long_write import BegunWrite
 from flaredb.store.writes.queue import WriteQueue
 from flaredb.txn.spans import Spans
+from flaredb.wire.states import CountedPieces
 
 _LEADER: Final = StateRole.Leader
 
@@ -52,9 +54,6 @@ class SplitUnderWay:
     asked_ms: int
     is_proposed: bool = False
     """True once it is in the log. From then on ``Peer.proposals`` contains the request and answers it."""
-
-    pieces: tuple[tuple[int, int], ...] = ()
-    """(bytes, keys) of each resulting region, if a split check has counted them. Not replicated."""
 
 
 @dataclass(slots=True)
@@ -93,6 +92,7 @@ class PeerParts:
     clock: LeaseClock
     counts: ReadCounts
     first_uses: FirstUses
+    index: ChangeIndex
     check_txns: Callable[[list[Pending]], None] | None = None
     """Called for the commands of transactions in an entry that this store decided, just before they are applied. The
     simulator decides them again."""
@@ -198,8 +198,10 @@ class Peer(Replica):
     """
 
     __slots__ = (
+        "backlog_mark",
         "blocked_until",
         "contacts",
+        "counted_pieces",
         "eager",
         "expiring_proposal",
         "idle",
@@ -216,6 +218,7 @@ class Peer(Replica):
         "removal",
         "replaced",
         "small_writes_until",
+        "snapshot_backlog",
         "split",
         "storage",
         "transfer_was_running",
@@ -258,11 +261,15 @@ class Peer(Replica):
         self.parked: list[Request] = []
         """Requests that wait for a leader to be known."""
         self.unsynced: list[Unsynced] = []
+        self.snapshot_backlog = (0, 0)
+        """Entries and bytes by which the log may exceed its limits, because a snapshot took long (compact_log.py)."""
         self.small_writes_until = 0
         """The entries after the commit index and up to this one are small writes (replication/steady.py)."""
         self.eager = eager
         """True for the intended first leader of a new region: it campaigns at once."""
         self.split: SplitUnderWay | None = None
+        self.counted_pieces: CountedPieces | None = None
+        """The sizes of the pieces of the next split, if a split check has counted them (ranges/piece_sizes.py)."""
         self.record_proposal = (0, 0, 0)
         """(index, term, what to record) of this leader's last proposal to record changes (watches/record.py)."""
         self.expiring_proposal = (0, 0)
@@ -278,6 +285,8 @@ class Peer(Replica):
         self.blocked_until = 0
         """Entries up to this index are committed but wait for a later step, or for a snapshot to be installed. 0: none.
         """
+        self.backlog_mark = (0, 0)
+        """An earlier value of ``blocked_until``, and the node's tick at that time (replication/backlog.py)."""
         self.long_write: BegunWrite | None = None
         """The write after ``applied_index``, if a part of it is applied."""
         self.is_destroyed = False

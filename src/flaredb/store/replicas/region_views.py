@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from flaredb.engine.base import CF_RAFT, Engine, RangeReader
+from flaredb.engine.base import Engine, RangeReader
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import spans_key
 from flaredb.model.region import Region
+from flaredb.store.txn.spans import stored_spans
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,7 +17,7 @@ class RegionView:
     index: int
     reader: RangeReader
     spans: bytes = b""
-    """The record of its range locks and range tombstones, if it has any."""
+    """Its range locks and range tombstones as they are stored, if it has any."""
 
 
 class RegionViews:
@@ -36,7 +36,7 @@ class RegionViews:
         self.forget(region.id)
         while len(self._waiting) >= self.KEPT_MAX:
             self.forget(next(iter(self._waiting)))
-        spans = self._engine.get(CF_RAFT, spans_key(region.id)) or b""
+        spans = stored_spans(self._engine, region.id)
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
         self._waiting[region.id] = RegionView(region, index, reader, spans)
 

@@ -1,25 +1,46 @@
 """What a replica knows of its rows without reading them: their size, their traffic, and whether some expire.
 
-None of it is stored. It follows the rows through writes, splits, merges and snapshots, and is estimated anew at a
-start.
+The size follows the rows through writes, splits, merges and snapshots, and is stored with the apply state. So are the
+doubts about it. If they are too large, the rows are counted again (recounts.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import field, replace
+from typing import NamedTuple
 
-from flaredb.engine.base import CF_EXPIRY, Engine
+from flaredb.engine.base import CF_EXPIRY, Engine, EngineCorrupted, TooManyDeleted
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS
+from flaredb.model.limits import KIB
 from flaredb.model.region import Region
 from flaredb.store.expiry.rows import has_expiring_rows
+from flaredb.store.reads.moment import DELETED_MAX
+from flaredb.wire.states import StoredSize
 
 SAMPLED_ROWS = 16
-_NEVER_MS = 1 << 64
+FEW_BYTES = 256 * KIB
 KEYS_PER_PAUSE_MS = 20
 BYTES_PER_PAUSE_MS = 20_000
-"""After a count, deletions cause no other for some thirty times as long as it took."""
+"""After a count, doubts cause no other for some thirty times as long as it took."""
+
+RETRY_COUNT_MS = 60_000
+
+ERROR_SHARE = 12
+"""A size is in doubt if its standard error exceeds one part in so many. Three such errors are a quarter."""
+
+ERROR_BYTES_MIN = 256 * KIB
+"""A smaller error is not worth a count: PD reckons in MiB."""
+
+
+class Count(NamedTuple):
+    """A size and the doubts about it, as in RegionStats."""
+
+    size_bytes: int
+    keys: int
+    variance: float = 0.0
+    deleted: int = 0
+    unknowns: int = 0
 
 
 @dataclass(slots=True)
@@ -56,73 +77,73 @@ class RegionStats:
     grown_bytes: int = 0
     """Bytes written since the last split check."""
 
-    is_miscounted: bool = False
-    """True once a range was deleted. The size is unknown until the rows are counted again."""
+    variance: float = 0.0
+    """Of ``size_bytes``. Samples add to it, and a count takes it away."""
 
     deleted: int = 0
-    """Single rows deleted since the last count, except locks. Samples leave an error, which shows when few are left."""
+    """Single rows deleted since the last count, except locks."""
+
+    unknowns: int = 0
+    """Changes of unknown size since the last count, such as deleted ranges."""
 
     next_count_ms: int = 0
-    """Before this time, deletions do not cause the rows to be counted again."""
-
-    is_left_to_leader: bool = False
-    """This follower has found that many rows are left, and none was deleted since."""
+    """Before this time, doubts do not cause the rows to be counted again."""
 
     has_expiring: bool = False
     """Whether rows may expire. If False, the family ``expiry`` has no row in the region's range."""
-
-    next_expiry_ms: int = 0
-    """No row expires before this Unix time; 0: not known. It only lets sweeps come earlier (expiry/sweeps.py)."""
 
     is_damaged: bool = False
     """Some rows could not be read in the background."""
 
     unsampled: int = 0
-    unsampled_bytes: int = 0
-    """Puts and deletes, and their bytes, since writes/rows.py last looked up how much one of them replaces."""
+    """How far the puts and deletes have come towards the next one that writes/rows.py looks up."""
 
     traffic: Traffic = field(default_factory=Traffic)
 
     # ------------------------------------------------ whole ranges
 
-    def load(self, engine: Engine, region: Region) -> None:
-        """Start from the rows that are on disk."""
-        self.reset(*estimate_size(engine, region), has_expiring_rows(engine, region))
+    def load(self, engine: Engine, region: Region, stored: StoredSize | None) -> None:
+        """Start from what is on disk."""
+        self.reset(*(stored[:2] if stored else estimate_size(engine, region)), has_expiring_rows(engine, region))
+        if stored:
+            self.variance, self.unsampled = stored[2:]
+        else:
+            self.count_unknown()
+
+    def stored(self) -> StoredSize | None:
+        """What to keep on disk."""
+        return None if self.unknowns else (self.size_bytes, self.keys, self.variance, self.unsampled)
+
+    def mark(self) -> Count:
+        """The size as it is now."""
+        return Count(self.size_bytes, self.keys, self.variance, self.deleted, self.unknowns)
+
+    def _take(self, count: Count) -> None:
+        self.size_bytes, self.keys, self.variance, self.deleted, self.unknowns = count
 
     def reset(self, size_bytes: int, keys: int, has_expiring: bool) -> None:
         """Start from rows that no split check has seen, such as those of a snapshot."""
-        self.size_bytes = self.grown_bytes = size_bytes
-        self.keys = keys
-        self.has_expiring, self.next_expiry_ms = has_expiring, 0
+        self._take(Count(size_bytes, keys))
+        self.grown_bytes = size_bytes
+        self.has_expiring = has_expiring
         self.is_damaged = False
-        self.deletions_counted()
 
-    def shares(self, count: int, counted: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
-        """(bytes, keys) of each result of a split: as a split check has ``counted``, plus an equal share of what was
-        written since. Without a check each gets an equal share of the whole.
-        """
-        if len(counted) == count:
-            grown_bytes = max(self.size_bytes - sum(size_bytes for size_bytes, _ in counted), 0)
-            grown_keys = max(self.keys - sum(keys for _, keys in counted), 0)
-            return [(size_bytes + grown_bytes // count, keys + grown_keys // count) for size_bytes, keys in counted]
-        return [(self.size_bytes // count, self.keys // count)] * count
-
-    def split_from(self, parent: RegionStats, share: tuple[int, int]) -> None:
-        """Take one of the parent's ``shares``. The parent takes one itself."""
-        self.size_bytes, self.keys = share
+    def split_from(self, parent: RegionStats, share: Count) -> None:
+        """Take a share of the parent's rows. The parent takes one itself."""
+        self._take(share)
+        self.next_count_ms = 0
         self.has_expiring = parent.has_expiring
         self.is_damaged = parent.is_damaged
-        self.is_miscounted, self.deleted = parent.is_miscounted, parent.deleted
 
     def merge(self, source: RegionStats) -> None:
         """Add the rows of a region that is merged into this one."""
         self.size_bytes += source.size_bytes
         self.grown_bytes += source.size_bytes
         self.keys += source.keys
-        self.is_miscounted |= source.is_miscounted
+        self.variance += source.variance
         self.deleted += source.deleted
+        self.unknowns += source.unknowns
         self.has_expiring |= source.has_expiring
-        self.note_expiry(source.next_expiry_ms)
         self.is_damaged |= source.is_damaged
 
     # ------------------------------------------------ writes
@@ -141,24 +162,23 @@ class RegionStats:
         self.size_bytes = max(self.size_bytes - size_bytes, 0)
         self.keys = max(self.keys - keys, 0)
 
+    def count_sampled(self, size_bytes: int, weight: float) -> None:
+        """Count a row that was deleted or replaced, and stands for ``weight`` such rows."""
+        self.count_removed(round(weight), round(size_bytes * weight))
+        self.variance += size_bytes * size_bytes * weight * max(weight - 1, 0)
+
     def count_expiry(self, size_bytes: int) -> None:
         """Count a new row of the family ``expiry``."""
         self.has_expiring = True
         self.size_bytes += size_bytes
 
-    def note_expiry(self, expiry_ms: int) -> None:
-        """Note when a row expires; 0: there are rows whose time is not known."""
-        self.next_expiry_ms = min(self.next_expiry_ms, expiry_ms)
-
-    def range_deleted(self) -> None:
-        """Note that an unknown number of rows is gone."""
-        self.is_miscounted = True
-        self.is_left_to_leader = False
+    def count_unknown(self, changes: int = 1) -> None:
+        """Note a change of unknown size. With -1: it is known now."""
+        self.unknowns += changes
 
     def count_deletion(self) -> None:
         """Note that a row was deleted."""
         self.deleted += 1
-        self.is_left_to_leader = False
 
     # ------------------------------------------------ checks and sweeps
 
@@ -169,47 +189,69 @@ class RegionStats:
     def check_begun(self) -> None:
         """Note that a split check will see all that was written so far."""
         self.grown_bytes = 0
-        self.deletions_counted()
 
-    def count_lost(self) -> None:
-        """Note that the region changed during a check, so that its result is of no use."""
-        self.is_miscounted = True
+    def wants_count(self) -> bool:
+        """True if the size may be wrong by a quarter. In a small region the samples are too few to tell, so a third of
+        its rows must be deleted."""
+        if self.unknowns or self.variance > max(self.size_bytes // ERROR_SHARE, ERROR_BYTES_MIN) ** 2:
+            return True
+        return 2 * self.deleted > self.keys and self.size_bytes < ERROR_SHARE * ERROR_BYTES_MIN
 
-    def deletions_counted(self) -> None:
-        """Note that a count will see all deletions so far."""
-        self.is_miscounted, self.deleted = False, 0
+    def counted(self, size_bytes: int, keys: int, begun: Count, renewed: Count | None = None) -> None:
+        """Take a count of the rows as they were at the mark ``begun``. What has changed since then remains.
 
-    def wants_count(self, is_leader: bool) -> bool:
-        """True after a range or a third of the rows was deleted. So counts read at most two rows for a deletion."""
-        return (self.is_miscounted or 2 * self.deleted > self.keys) and (is_leader or not self.is_left_to_leader)
-
-    def leave_count_to_leader(self) -> None:
-        """Note that a follower has too many rows to count them."""
-        self.is_left_to_leader = True
-
-    def counted(self, size_bytes: int, keys: int) -> None:
-        """Take the sizes from a split check or a new estimate."""
-        self.size_bytes, self.keys = size_bytes, keys
+        ``renewed``: the mark of its last snapshot. It has seen an unknown part of the changes between the two marks, so
+        it gives only bounds for the size.
+        """
+        marks, before_bytes = (begun, renewed or begun), self.size_bytes
+        self.size_bytes = _within(before_bytes, [size_bytes + before_bytes - mark.size_bytes for mark in marks])
+        self.keys = _within(self.keys, [keys + self.keys - mark.keys for mark in marks])
+        self.grown_bytes += max(self.size_bytes - before_bytes, 0)
+        left = ((marks[1].size_bytes - begun.size_bytes) / 2) ** 2
+        self.variance += (left if begun.unknowns else min(left, begun.variance)) - begun.variance
+        self.deleted -= begun.deleted
+        self.unknowns -= begun.unknowns
 
     def pause_counts(self, now_ms: int, size_bytes: int, keys: int) -> None:
         """Note that a split check has read so much."""
         self.next_count_ms = now_ms + keys // KEYS_PER_PAUSE_MS + size_bytes // BYTES_PER_PAUSE_MS
 
+    def count_failed(self, now_ms: int) -> None:
+        """Note that the rows could not be read."""
+        self.next_count_ms = now_ms + RETRY_COUNT_MS
+
     def rows_checked(self, is_damaged: bool) -> None:
         """Note whether all rows can be read."""
         self.is_damaged = is_damaged
-
-    def sweep_begun(self) -> None:
-        """Note that a sweep will see all rows that expire, and report their times by ``note_expiry``."""
-        self.next_expiry_ms = _NEVER_MS
 
     def nothing_expires(self) -> None:
         """Note that the family ``expiry`` was found empty. Pre: the step's batch is written."""
         self.has_expiring = False
 
 
+def _within(number: int, bounds: list[int]) -> int:
+    return max(min(number, max(bounds)), min(bounds), 0)
+
+
+def count_few(engine: Engine, region: Region, rows_max: int) -> tuple[int, int] | None:
+    """The bytes and keys of a region. None if it has more than ``rows_max`` rows or FEW_BYTES, or is hard to read."""
+    rows = keys = size_bytes = 0
+    start, end = region.start_key, region.end_key or None
+    try:
+        for cf in DATA_CFS:
+            for key, value in engine.scan(cf, start, end, limit=rows_max - rows + 1, deleted_max=DELETED_MAX):
+                rows += 1
+                keys += cf != CF_EXPIRY
+                size_bytes += len(key) + len(value)
+                if rows > rows_max or size_bytes > FEW_BYTES:
+                    return None
+    except (TooManyDeleted, EngineCorrupted):
+        return None
+    return size_bytes, keys
+
+
 def estimate_size(engine: Engine, region: Region) -> tuple[int, int]:
-    """Estimate the bytes and keys of a region that was loaded from disk."""
+    """Estimate the bytes and keys of a region whose size was not stored."""
     end = region.end_key or None
     size_bytes = keys = 0
     for cf in DATA_CFS:

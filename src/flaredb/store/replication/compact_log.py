@@ -3,6 +3,7 @@
 Normally that is up to the slowest replica, because the log is the cheapest way to bring it up to date. Once the log
 exceeds its limits, more is dropped, and replicas that lack those entries get a snapshot. The limits are higher for a
 replica that is catching up: much is written while a large snapshot travels, and a second one would fare no better.
+What was written during the transfer does not count against them, as long as the log does not grow further.
 
 Three kinds of entries are always kept: those that are not durably applied on the leader, those that are not durably
 applied on the replica that drops its log (see applier.py), and those after a snapshot that is being sent, because its
@@ -37,7 +38,7 @@ def compactable_index(config: StoreConfig, peer: Peer) -> int:
     applied = peer.synced_applied_index
     if _is_too_long(config, peer):
         waited_for = [pr.pending_snapshot for pr in progress.values() if pr.state is ProgressState.Snapshot]
-        if not _is_too_long(config, peer, CATCH_UP_FACTOR):
+        if not _is_too_long(config, peer, CATCH_UP_FACTOR, peer.snapshot_backlog):
             waited_for += _catching_up(config, peer)
         return min([applied, *waited_for])
     return min(applied, *(member.matched for member in progress.values()))
@@ -60,21 +61,36 @@ def is_compactable(config: StoreConfig, peer: Peer) -> bool:
     )
 
 
-def _is_too_long(config: StoreConfig, peer: Peer, factor: int = 1) -> bool:
-    storage = peer.storage
-    count_max, bytes_max = config.raftstore.log_limits(peer.stats.size_bytes, factor)
-    return storage.last - storage.apply_state.truncated_index > count_max or storage.log_size_bytes > bytes_max
+def _log_size(peer: Peer) -> tuple[int, int]:
+    """Entries and bytes."""
+    return peer.storage.last - peer.storage.apply_state.truncated_index, peer.storage.log_size_bytes
+
+
+def _is_too_long(config: StoreConfig, peer: Peer, factor: int = 1, extra: tuple[int, int] = (0, 0)) -> bool:
+    limits = config.raftstore.log_limits(peer.stats.size_bytes, factor)
+    return any(size > limit + more for size, limit, more in zip(_log_size(peer), limits, extra, strict=True))
+
+
+def note_snapshot_sent(peer: Peer, to: int) -> None:
+    """Allow the log what was written while a snapshot travelled. Pre: Raft has not been told of its end yet."""
+    progress = peer.node.progress.get(to)
+    if progress is not None and progress.state is ProgressState.Snapshot:
+        count, size_bytes = _log_size(peer)
+        since = min(peer.storage.last - max(progress.pending_snapshot, progress.matched), count)
+        peer.snapshot_backlog = max(peer.snapshot_backlog, (since, size_bytes * since // max(count, 1)))
 
 
 def _catching_up(config: StoreConfig, peer: Peer) -> list[int]:
-    """The last entries of the replicas that follow from the log. One that has just got a snapshot has matched none."""
+    """The last entries of the replicas that follow from the log. One that has matched none in this term may have just
+    got a snapshot, or be getting that of the former leader."""
     raftstore, truncated = config.raftstore, peer.storage.apply_state.truncated_index
     election_ms = raftstore.election_timeout_ticks_min * raftstore.raft_base_tick_interval_ms
     since_ms = peer.parts.clock.now - HEARD_ELECTIONS * election_ms
     return [
         max(progress.matched, truncated)
         for peer_id, progress in peer.node.progress.items()
-        if progress.next_idx > truncated and peer.contacts.last_heard_ms.get(peer_id, since_ms) > since_ms
+        if (progress.next_idx > truncated or not progress.matched)
+        and peer.contacts.last_heard_ms.get(peer_id, since_ms) > since_ms
     ]
 
 
@@ -122,6 +138,8 @@ def propose_compact_log(config: StoreConfig, peer: Peer) -> bool:
 def compact_logs(store: StoreState) -> None:
     """Propose the compactions that are due, and trim the log caches."""
     for peer in store.awake.values():
+        if peer.snapshot_backlog[0]:
+            peer.snapshot_backlog = min(peer.snapshot_backlog, _log_size(peer))
         if propose_compact_log(store.config, peer):
             store.touched.add(peer.region.id)
         elif index := index_for_space(store, peer):

@@ -13,6 +13,7 @@ from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_accepted, respond, wake
 from flaredb.store.hibernation.store_liveness import NO_REGION
 from flaredb.store.messages import SnapshotReceived, SnapshotSent
+from flaredb.store.ranges.piece_sizes import hear_pieces
 from flaredb.store.reads.lease_trust import update_lease_trust
 from flaredb.store.replicas.lifecycle import empty_region, empty_replica, merged_into, read_tombstone
 from flaredb.store.replicas.peer import Peer
@@ -25,6 +26,8 @@ from flaredb.store.replicas.removal import (
     send_merge_notice,
     send_tombstone_notice,
 )
+from flaredb.store.replication.backlog import is_fit_to_lead
+from flaredb.store.replication.compact_log import note_snapshot_sent
 from flaredb.store.replication.sanity import contradiction, lost_entries, malformed, malformed_snapshot
 from flaredb.store.replication.steady import take_steady_message
 from flaredb.store.snapshots.filling import NOTICE, on_notice
@@ -152,10 +155,15 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
     if _brings_entries(message) and drops_append(store, peer, message):
         store.dropped.count_append()
         return
-    if message.msg_type is _TIMEOUT_NOW and (peer.install is not None or steps_aside(store, peer.region)):
-        return  # it could not serve as leader, so the transfer fails
+    if message.msg_type is _TIMEOUT_NOW and (not is_fit_to_lead(peer) or steps_aside(store, peer.region)):
+        return  # it could not serve as leader, so the transfer waits or fails
     if message.msg_type is NOTICE and not message.entries:
-        on_notice(store, peer, envelope)
+        if message.context:
+            hear_pieces(peer, message)
+        else:
+            on_notice(store, peer, envelope)
+        return
+    if message.msg_type is MessageType.MsgReadIndexResp and store.readiness.hear(peer.region.id, message):
         return
     if sender not in peer.contacts.store_of:
         peer.contacts.learn(sender, envelope.from_store)
@@ -284,5 +292,7 @@ def on_snapshot_sent(store: StoreState, sent: SnapshotSent) -> None:
     replica = store.peers.get(sent.region_id)
     if replica is not None:
         peer = wake(store, replica)
+        if sent.succeeded:
+            note_snapshot_sent(peer, sent.to_peer)
         peer.node.report_snapshot(sent.to_peer, SnapshotStatus.Finish if sent.succeeded else SnapshotStatus.Failure)
         store.touched.add(sent.region_id)

@@ -17,6 +17,11 @@ def led_awake(store: StoreState) -> list[Peer]:
     return [peer for peer in store.awake.values() if peer.is_leader]
 
 
+def awaits_new_leaders(store: StoreState) -> bool:
+    """True if clients wait for writes that former leaders here proposed. Only their successors know the results."""
+    return any(not peer.is_leader and peer.proposals.has_requests() for peer in store.awake.values())
+
+
 def on_unreached(store: StoreState, store_id: StoreId) -> None:
     """Tell the leaders here that messages to a store were lost. Hibernating ones sent nothing; they wake if the
     store stays silent.

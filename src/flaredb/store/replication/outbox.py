@@ -124,8 +124,9 @@ class Outbox:
                 )
             else:
                 envelope = RaftEnvelope(region_id, peer_id, own_store_id, to_peer, store_id, conf_ver, version, message)
-                if kind in _VOTES or kind is _HEARTBEAT:
-                    # The receiver may not exist yet; with the range this message can create it.
+                if kind in _VOTES or (kind is _HEARTBEAT and not self._outgoing_snapshots.brings(region, store_id)):
+                    # The receiver may not exist yet; with the range this message can create it. An empty replica would
+                    # need a snapshot of its own, so it is left to the split if its rows are on their way already.
                     envelope.sender_range = (region.start_key, region.end_key)
             by_store[store_id].append(envelope)
 

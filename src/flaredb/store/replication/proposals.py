@@ -52,6 +52,10 @@ class Proposals:
     def __len__(self) -> int:
         return len(self.by_index)
 
+    def has_requests(self) -> bool:
+        """True if a request waits for one of the entries."""
+        return any(proposal.requests for proposals in self.by_index.values() for proposal in proposals)
+
     def add(self, proposal: Proposal) -> None:
         """Add a proposal that Raft has taken."""
         self.by_index.setdefault(proposal.index, []).append(proposal)

@@ -18,6 +18,7 @@ from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
 from flaredb.wire.states import (
     ApplyState,
+    StoredSize,
     decode_hard_state,
     decode_log_entry,
     encode_hard_state,
@@ -190,6 +191,11 @@ class RaftStorage:
             return found if max_size is None or self._cache_bytes <= max_size else limit_size(found, max_size)
         return self._read(low, high, max_size)
 
+    def exceeds(self, after: int, last: int, size_bytes: int) -> bool:
+        """True if there are several stored entries in (after, last], and they are larger than that together."""
+        last = min(last, self.last)
+        return after + 1 < last and self.entries(after + 1, last + 1, size_bytes)[-1].index < last
+
     def _read(self, low: int, high: int, max_size: int | None) -> list[Entry]:
         found: list[Entry] = []
         size = 0
@@ -258,6 +264,15 @@ class RaftStorage:
         """Stage the current apply state."""
         batch.put(CF_RAFT, self._apply_state_key, dump_record(self.apply_state))
 
+    def set_size(self, size: StoredSize | None) -> None:
+        """Take the region's size into the apply state, which the caller stages."""
+        self.apply_state.size = size
+
+    def set_indexed(self, batch: WriteBatch) -> None:
+        """Stage that the index of changes knows of all that was applied."""
+        self.apply_state.is_indexed = True
+        self.set_apply_state(batch)
+
     def install(self, index: int, term: int, batch: WriteBatch) -> None:
         """Replace the log by an empty one that starts after a snapshot at (index, term), which counts as applied."""
         start, end = raft_range(self.region.id)
@@ -266,7 +281,7 @@ class RaftStorage:
         self._cache_bytes = self.log_size_bytes = 0
         self._cache_first = index + 1
         self.last = index
-        self.apply_state = ApplyState(index, index, term)
+        self.apply_state = ApplyState(index, index, term, is_indexed=True)
         self.set_apply_state(batch)
         hard = self.hard_state
         self.hard_state = HardState(hard.term, hard.vote, max(hard.commit, index))
@@ -314,6 +329,6 @@ def _load_states(engine: Engine, region: Region) -> tuple[ApplyState, HardState]
 def write_initial_state(region: Region, batch: WriteBatch) -> None:
     """Stage the first Raft and apply state of a region that starts from nothing (index 5, term 5)."""
     hard_state = HardState(INITIAL_TERM, 0, INITIAL_INDEX)
-    apply_state = ApplyState(INITIAL_INDEX, INITIAL_INDEX, INITIAL_TERM)
+    apply_state = ApplyState(INITIAL_INDEX, INITIAL_INDEX, INITIAL_TERM, is_indexed=True)
     batch.put(CF_RAFT, hard_state_key(region.id), encode_hard_state(hard_state))
     batch.put(CF_RAFT, apply_state_key(region.id), dump_record(apply_state))

@@ -10,8 +10,10 @@ from flaredb.store.admission import admit_held
 from flaredb.store.hibernation.sleep import count_idle
 from flaredb.store.placement.heartbeat import pending_peers
 from flaredb.store.replicas.removal import miss_leader
+from flaredb.store.replication.backlog import watch_backlog
 from flaredb.store.replication.incoming import collect
 from flaredb.store.replication.leadership import on_transfer_changed
+from flaredb.store.replication.transfer_leader import cancel_if_behind
 from flaredb.store.snapshots.install import ask_again
 from flaredb.store.state import StoreState
 
@@ -44,9 +46,15 @@ def tick_replicas(store: StoreState) -> None:
                 store.report(peer)
             if config.hibernate_regions:
                 count_idle(store, peer, idle_ticks)
+            if peer.transfer_was_running and raft.lead_transferee is not None:
+                cancel_if_behind(peer, raft.lead_transferee)
         elif peer.parked and peer.hears_leader():
             admit_held(store, peer)
         elif raft.ticks_since_leader >= missing_ticks:
             miss_leader(store, peer)
+        if peer.blocked_until and raft.state is not _LEADER:
+            watch_backlog(store, peer)
         if peer.transfer_was_running is (raft.lead_transferee is None):
             on_transfer_changed(store, peer)
+    for peer in store.readiness.tick(store.awake):
+        collect(store, peer)

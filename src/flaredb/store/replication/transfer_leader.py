@@ -1,20 +1,23 @@
 """Transfer of leadership: not through the log, but by telling a follower that is up to date to campaign at once.
 
 A transfer is refused, with the reason, where it could leave the region without a leader: the transferee must be a voter
-that is alive, neither needs nor installs a snapshot, is close to the end of the log, and has the membership change that
-is under way. Source: dissertation section 3.10.
+that is alive, neither needs nor installs a snapshot, is close to the end of the log, also in applying it (backlog.py),
+and has the membership change that is under way. Source: dissertation section 3.10.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from flaredb.model.ids import PeerId
+from flaredb.model.limits import MIB
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole
 from flaredb.raft import Progress, ProgressState
 from flaredb.store.replicas.peer import Peer
 
 LAG_ENTRIES_MAX = 1_024
+LAG_BYTES_MAX = 8 * MIB
 """A transferee further behind would keep the region without proposals for too long."""
 
 
@@ -32,12 +35,17 @@ def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
     if progress.state is ProgressState.Snapshot or progress.pending_request_snapshot:
         return f"peer {transferee.id} waits for a snapshot"
     if peer.reports.is_filling(transferee.id, peer.parts.clock.now):
-        return f"peer {transferee.id} is installing a snapshot"
+        return f"peer {transferee.id} is installing a snapshot, or has much of its log to apply"
     if progress.matched < node.pending_conf_index:
         return f"peer {transferee.id} does not have the membership change under way"
     lag = node.last_index - progress.matched
     if lag > LAG_ENTRIES_MAX:
         return f"peer {transferee.id} is {lag} entries behind, more than {LAG_ENTRIES_MAX}"
+    if progress.next_idx <= peer.storage.apply_state.truncated_index:
+        return f"peer {transferee.id} needs a snapshot"
+    stored = max(progress.matched, peer.storage.apply_state.truncated_index)
+    if peer.storage.exceeds(stored, node.committed, LAG_BYTES_MAX):
+        return f"peer {transferee.id} lacks more than {LAG_BYTES_MAX // MIB} MiB of the log"
     return None
 
 
@@ -58,6 +66,12 @@ def transfer_leader(peer: Peer, transferees: Iterable[PeerMeta]) -> str | None:
         return "; ".join(reasons) or f"region {peer.region.id} has no other voter"
     peer.node.transfer_leader(best.id)
     return None
+
+
+def cancel_if_behind(peer: Peer, transferee: int) -> None:
+    """Take writes again if the transferee has said meanwhile that it cannot serve."""
+    if peer.reports.is_filling(PeerId(transferee), peer.parts.clock.now):
+        peer.node.transfer_leader(peer.meta.id)
 
 
 def transfer_to_anyone(peer: Peer) -> str | None:

@@ -3,6 +3,7 @@
 A replica acknowledges a snapshot, and the entries after it, before it has written the rows: so the leader need not
 keep its log for that long. Until it has the rows, and has applied what was committed meanwhile, it could not serve.
 It says so at every heartbeat interval, and once more at the end. The leader reports it to PD as lagging.
+A follower that is far behind in applying its log does the same (replication/backlog.py).
 
 A notice is a MsgReadIndexResp without entries, which the leaders of FlareDB 0.2 ignore; ``reject``: not filled yet.
 Notices affect no safety. If the last one is lost, the one before it expires.

@@ -114,6 +114,7 @@ def begin_install(peer: Peer, snapshot: Snapshot, engine: Engine, batch: WriteBa
         wipe_range(after.start_key, after.end_key, batch)
     write_region(after, batch)
     batch.put(CF_META, install_key(after.id), encode_install(file.name))
+    peer.parts.index.add_missing([(after.start_key, after.end_key)], batch)
     peer.set_region(after)
     peer.jump_to(snapshot.metadata.index)
     return InstallBegun(peer, before, after, replaced)

@@ -13,7 +13,7 @@ from itertools import chain
 
 from flaredb.engine.base import CF_META, CF_RAFT, Engine, RangeReader, Reader
 from flaredb.model.commands import DATA_CFS
-from flaredb.model.ids import RegionId
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import (
     apply_state_key,
     gaps_key,
@@ -28,8 +28,9 @@ from flaredb.model.region import Region
 from flaredb.raft import ConfState, Snapshot, SnapshotMetadata
 from flaredb.store.config import StoreConfig
 from flaredb.store.replication.roles import conf_state_of
+from flaredb.store.txn.spans import FRAGMENTED
 from flaredb.wire.records import load_record
-from flaredb.wire.snapshots import CHUNK_ROWS_BYTES, HISTORY_ROWS, SPANS_ROWS, encode_chunk
+from flaredb.wire.snapshots import CHUNK_ROWS_BYTES, FRAGMENT_ROWS, HISTORY_ROWS, SPANS_ROWS, encode_chunk
 from flaredb.wire.states import ApplyState, decode_log_entry, decode_region, encode_region
 
 PAGE_ROWS_MAX = 128
@@ -44,13 +45,14 @@ _Key = tuple[RegionId, int]
 class RegionSnapshot:
     """Implements messages.SnapshotSource."""
 
-    __slots__ = ("_has_spans", "_history", "_reader", "size_bytes")
+    __slots__ = ("_history", "_reader", "_records_cf", "size_bytes")
 
     def __init__(
-        self, reader: RangeReader, history: RangeReader | None, size_bytes: int, has_spans: bool = False
+        self, reader: RangeReader, history: RangeReader | None, size_bytes: int, spans: bytes | None = None
     ) -> None:
-        """``history``: reads what is recorded for watches and the spans, if the region has either."""
-        self._has_spans = has_spans
+        """``history``: reads what is recorded for watches and the spans, if the region has either. ``spans``: their
+        record."""
+        self._records_cf = HISTORY_ROWS if spans is None else FRAGMENT_ROWS if spans == FRAGMENTED else SPANS_ROWS
         self._reader = reader
         self._history = history
         self.size_bytes = size_bytes
@@ -60,7 +62,7 @@ class RegionSnapshot:
         for cf, name in enumerate(DATA_CFS):
             yield from _chunks_of(self._reader, name, cf)
         if self._history is not None:
-            yield from _chunks_of(self._history, CF_RAFT, SPANS_ROWS if self._has_spans else HISTORY_ROWS)
+            yield from _chunks_of(self._history, CF_RAFT, self._records_cf)
 
     def close(self) -> None:
         """Release the engine's snapshot."""
@@ -116,8 +118,9 @@ class OutgoingSnapshots:
     def __init__(self, config: StoreConfig, engine: Engine) -> None:
         self._config = config
         self._engine = engine
-        self._prepared: dict[_Key, RegionSnapshot] = {}
-        self._sending: set[_Key] = set()
+        self._prepared: dict[_Key, tuple[RegionSnapshot, Region]] = {}
+        self._sending: dict[_Key, Region] = {}
+        """With the region as its snapshot has it."""
         self._retry_at_ms: dict[_Key, int] = {}
         self.now_ms = 0
         self.sizes: dict[RegionId, int] = {}
@@ -142,20 +145,30 @@ class OutgoingSnapshots:
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
         records = self._engine.multi_get(CF_RAFT, [key(region_id) for key in (history_state_key, gaps_key, spans_key)])
         history = self._engine.range_reader(*history_range(region_id)) if any(records) else None
-        self._prepared[key] = RegionSnapshot(reader, history, self.sizes.get(region_id, 0), records[-1] is not None)
+        self._prepared[key] = RegionSnapshot(reader, history, self.sizes.get(region_id, 0), records[-1]), region
         return Snapshot(encode_region(region), metadata)
 
     def start_sending(self, region_id: RegionId, to: int) -> RegionSnapshot | None:
         """The rows for a MsgSnapshot that is about to be sent, or None if they are gone. ``finished`` must follow."""
-        source = self._prepared.pop((region_id, to), None)
-        if source is not None:
-            self._sending.add((region_id, to))
+        key = (region_id, to)
+        if key not in self._prepared:
+            return None
+        source, self._sending[key] = self._prepared.pop(key)
         return source
+
+    def brings(self, region: Region, store_id: StoreId) -> bool:
+        """True if a snapshot from before the split that made this region is on its way to that store."""
+        return any(
+            sent.id != region.id
+            and sent.overlaps(region)
+            and any(peer.id == to and peer.store_id == store_id for peer in sent.peers)
+            for (_, to), sent in self._sending.items()
+        )
 
     def finished(self, region_id: RegionId, to: int, succeeded: bool) -> None:
         """Note that a snapshot was sent, or that sending it failed. After a failure the next one has to wait."""
         key = (region_id, to)
-        self._sending.discard(key)
+        self._sending.pop(key, None)
         if succeeded:
             self._retry_at_ms.pop(key, None)
         else:
@@ -164,14 +177,14 @@ class OutgoingSnapshots:
     def forget(self, region_id: RegionId) -> None:
         """Release the prepared snapshots of a region that is no longer on this store."""
         for key in [key for key in self._prepared if key[0] == region_id]:
-            self._prepared.pop(key).close()
+            self._prepared.pop(key)[0].close()
         for key in [key for key in self._retry_at_ms if key[0] == region_id]:
             del self._retry_at_ms[key]
         self.sizes.pop(region_id, None)
 
     def close(self) -> None:
         """Release the snapshots that are not being sent."""
-        for source in self._prepared.values():
+        for source, _ in self._prepared.values():
             source.close()
         self._prepared.clear()
 

@@ -19,6 +19,7 @@ from flaredb.model.commands import (
     TxnWrite,
 )
 from flaredb.model.errors import RaftEntryTooLarge, RegionError, ServerIsBusy, StaleCommand
+from flaredb.model.features import Feature
 from flaredb.model.limits import ENTRY_ROOM_BYTES
 from flaredb.store.admission import hold
 from flaredb.store.checks import LeaderUnknown
@@ -50,6 +51,7 @@ from flaredb.txn.issued import refuse_ahead
 from flaredb.txn.parts import InParts
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.rows import encode_key
+from flaredb.txn.span_changes import fragmenting
 from flaredb.txn.span_view import SpanView, with_spans
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 
@@ -257,7 +259,9 @@ def _entry_size_bytes(operations: list[Operation]) -> int:
 
 
 def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pending], size_bytes: int) -> None:
-    operations: list[Operation] = []
+    # A deletion of rows must begin its entry, or it would be no gap for watches.
+    may_fragment = store.features.has(Feature.FRAGMENTS) and not isinstance(batch[0].command, TxnDelete)
+    operations = fragmenting(peer.spans) if may_fragment else []
     for pending in batch:
         operations += pending.operations
     version = peer.region.epoch.version

@@ -1,26 +1,32 @@
 """Removes old versions of transactional data, through the log of their region, once PD's GC safe point has risen.
 
-A store reads the history of each region that it leads in slices. It deletes what no read at the safe point or
-above needs. The deletions are ordinary commands, so they take turns with transactions on the same keys, and replicas
-stay equal. A region without old versions is not read again until it is written to, because its long values are rows of
-the history, too.
+A store takes the keys that have changed up to the safe point from its index (ADR 81). In the regions that it leads,
+it deletes what no read at the safe point or above needs. The deletions are ordinary commands, so they take turns with
+transactions on the same keys, and replicas stay equal.
+
+Followers drop their index rows without knowing what their leader has collected. So a store reads the whole history of
+a region once when it begins to lead it, and after a split, a merge or a failed deletion.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
-from flaredb.engine.base import Engine
-from flaredb.model.commands import TXN_HISTORY, Request, TxnWrite
+from flaredb.engine.base import CF_META, Engine, TooManyDeleted
+from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, Request, TxnWrite
 from flaredb.model.ids import RegionId
+from flaredb.model.keys import CHANGES_PREFIX, EXPIRIES_PREFIX
 from flaredb.store.admission import take_request
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.scan_queue import Scan
-from flaredb.store.scans import RegionJob, Work
+from flaredb.store.scans import RegionJob, Work, is_congested
 from flaredb.store.state import StoreState
-from flaredb.txn.commands import CollectGarbage
+from flaredb.txn.answers import GarbageAnswer
+from flaredb.txn.change_index import last_ts_of, next_period, parse_row_key, period_key
+from flaredb.txn.commands import CollectGarbage, CollectRange, CollectScattered
 from flaredb.txn.ranges import next_slice
+from flaredb.txn.rows import decode_keys
 from flaredb.txn.span_view import with_spans
 from flaredb.txn.times import physical_ms
 
@@ -30,105 +36,169 @@ WAIT_MS_MAX = 10_000
 UNDECIDED_MAX = 16
 """Deletions that may wait for their decision. With only one, they could not keep up with many writers."""
 
+INDEX_ROWS = 512
+"""Rows in a slice of the index."""
+
+COMMAND_KEYS = 64
+"""Keys from the index in one deletion. Each needs a seek."""
+
+KEY_LOOKUPS = 5
+"""How many lookups that seek and the get of the newest version count for."""
+
+BATCH_KEYS = 4_096
+BATCH_BYTES_MAX = 8 * 1024 * 1024
+"""Keys that are gathered before their deletions begin; more if the store leads so many regions that each gets few."""
+
+ALL_REGIONS = (1 << 63) - 1
+
 _State = tuple[RegionId, int, int]
-"""A region, its version and its applied index."""
+"""A region, its version and its term."""
 
 
 def _state_of(peer: Peer | Hibernated) -> _State:
-    return peer.region.id, peer.region.epoch.version, peer.applied_index if isinstance(peer, Peer) else peer.last_index
+    return peer.region.id, peer.region.epoch.version, peer.term
+
+
+def _leader_in(store: StoreState, state: _State) -> Peer | Hibernated | None:
+    peer = store.peers.get(state[0])
+    return peer if peer is not None and peer.is_leader and _state_of(peer) == state else None
 
 
 class Progress(NamedTuple):
-    """How far the regions were read for a safe point. They are read in the order of their ids."""
+    """How far a pass has come. It reads regions in the order of their ids, and then the index."""
 
     safe_point: int = 0
     region_id: int = 0
-    """The region that is being read; 0: all were."""
+    """The region that is being read; ALL_REGIONS: the index; 0: the pass has ended."""
 
     cursor: bytes | None = None
 
 
 class _Collection(Scan):
-    def __init__(self, start: bytes = b"", unchanged: _State | None = None) -> None:
+    def __init__(self, state: _State, is_whole: bool, start: bytes = b"") -> None:
         super().__init__([(start, b"")])
-        self.unchanged = unchanged
-        """The region before the first slice; None once a slice was not clean."""
-        self.commands: list[tuple[TxnWrite, int]] = []
-        """The deletions that may not be decided yet, and when each is given up."""
+        self.state = state
+        self.is_whole = is_whole
+        """False: it ends with the region's range tombstones."""
         self.reads_again = False
         """The next slice begins where the last one did, so it finds the same until that deletion is applied."""
+
+
+class _Deletion(NamedTuple):
+    state: _State
+    part: CollectGarbage
+    command: TxnWrite
+    until_ms: int
+    """When it is given up."""
 
 
 class GarbageCollection(RegionJob[_Collection]):
     """The job that removes old versions."""
 
-    grows_with = TXN_HISTORY
-
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine, 0)
         self._safe_point = 0
-        self._queued: set[tuple[RegionId, int]] = set()
-        """Regions, with their versions, that were read for this safe point or are about to be."""
-        self._clean: set[_State] = set()
-        """Regions in which nothing can become garbage as long as they stay as they were."""
+        self._queued: set[_State] = set()
+        """Regions that were read for this safe point or are about to be."""
+        self._tracked: set[_State] = set()
+        """Regions in which the index leads to all garbage that is not about to be collected."""
+        self._deletions: list[_Deletion] = []
+        """Those that may not be decided yet."""
+        self._kept_from = CHANGES_PREFIX
+        self._cursor: bytes | None = None
+        """Where the index begins, and how far this pass has read it; None: the pass has ended."""
+        self._keys: dict[_State, set[bytes]] = {}
+        """The encoded keys between these two that are yet to be collected."""
+        self._due: list[tuple[_State, list[bytes]]] = []
+        """The same, once they are divided into deletions. The last one comes next."""
+        self._gathered_bytes = 0
+        self._is_resumed = self._has_skipped = False
+        """A process that resumes passes cannot tell the next which regions it has lost track of. So once its pass has
+        skipped a key, it keeps the rest of the index for the next pass."""
         self._expiry_ts = 0
-        """When the next of the values that were read expires; 0: none does."""
+        """When the next value may have expired; 0: none will."""
 
     @property
     def progress(self) -> Progress:
         """The place from which ``resume`` would go on."""
         if not self.queue:
-            return Progress(self._safe_point)
+            return Progress(self._safe_point, ALL_REGIONS if self._cursor is not None or self._due else 0)
         region_id, scan = self.queue.first()
         return Progress(self._safe_point, region_id, scan.ranges[-1][0] or None)
 
     def resume(self, store: StoreState, progress: Progress) -> None:
         """Go on with the pass of an earlier process. Pre: its safe point is not above PD's; this store leads all."""
-        states = {_state_of(peer) for peer in store.peers.values()}
-        self._safe_point, self._queued = progress.safe_point, {state[:2] for state in states}
+        states = {_state_of(peer) for peer in store.peers.values()} if progress.safe_point else set()
+        self._safe_point, self._queued, self._tracked = progress.safe_point, states, set()
+        for state in states:  # short runs may end before every backfill
+            region = store.peers[state[0]].region
+            if not store.index.missing_in(region.start_key, region.end_key):
+                self._tracked.add(state)
+        self._is_resumed = True
+        store.index.raise_floor(progress.safe_point)
+        self._cursor = self._kept_from if progress.region_id else None
         self.queue.clear()
         for state in sorted(states):
-            if state[0] == progress.region_id and progress.cursor:
-                self.queue[state[0]] = _Collection(progress.cursor)
-            elif 0 < progress.region_id <= state[0]:
-                self.queue[state[0]] = _Collection(unchanged=state)
+            if 0 < progress.region_id <= state[0]:
+                cursor = progress.cursor if state[0] == progress.region_id else None
+                self.queue[state[0]] = _Collection(state, True, cursor or b"")
 
     def poll(self, store: StoreState) -> bool:
         """See Job."""
         if store.read_times.safe_point > self._safe_point:
             self._next_look_ms = 0
-        return bool(self.queue) or RegionJob.poll(self, store)
+        if not self._is_running():
+            RegionJob.poll(self, store)
+        self.grows_with = TXN_HISTORY if self.queue else TXN_LATEST
+        return self._is_running()
+
+    def _is_running(self) -> bool:
+        return bool(self.queue or self._due or self._deletions) or self._cursor is not None
 
     def is_blocked(self, store: StoreState) -> bool:
         """See Job."""
-        region_id, scan = self.queue.first()
-        peer = store.peers.get(region_id)
-        if peer is not None and peer.is_leader:
-            # A decided command is parked if Raft has dropped its entry, as during a transfer of the leadership.
-            parked = {id(request.command) for request in peer.parked} if isinstance(peer, Peer) else set()
-            scan.commands = [
-                (command, until_ms)
-                for command, until_ms in scan.commands
-                if store.now_ms < until_ms and (command.answer is None or id(command) in parked)
-            ]
-            if len(scan.commands) >= (1 if scan.reads_again else UNDECIDED_MAX):
-                return True
-        return super().is_blocked(store) or self._is_congested(store)
+        self._deletions = [each for each in self._deletions if self._is_undecided(store, each)]
+        if self.queue:
+            region_id, scan = self.queue.first()
+            room = 1 if scan.reads_again else UNDECIDED_MAX
+        elif self._due:
+            region_id, room = self._due[-1][0][0], UNDECIDED_MAX
+        else:
+            return bool(self._deletions)
+        return len(self._deletions) >= room or super().is_blocked(store) or is_congested(store, [region_id])
+
+    def _is_undecided(self, store: StoreState, deletion: _Deletion) -> bool:
+        """Also notes what a deletion has left."""
+        state, part, command, until_ms = deletion
+        peer = _leader_in(store, state)
+        if peer is None or store.now_ms >= until_ms:
+            self._tracked.discard(state)
+            self._has_skipped = True
+            return False
+        # A decided command is parked if Raft has dropped its entry, as during a transfer of the leadership.
+        if command.answer is None or (isinstance(peer, Peer) and any(each.command is command for each in peer.parked)):
+            return True
+        if isinstance(command.answer, GarbageAnswer) and command.answer.has_more:
+            self._add_due(state, part.keys)
+        return False
 
     def _look(self, store: StoreState) -> None:
-        """Queue the regions led here: all for a new safe point, else those that an election, split or merge brought.
+        """Begin a pass for a new safe point, and queue the regions that an election, split or merge has brought.
 
         A pass is never begun again before its end, or the last regions of a large store would not get their turn.
         """
         if store.read_times.safe_point > self._safe_point:
-            self._safe_point, self._queued = store.read_times.safe_point, set()
+            self._safe_point, self._queued, self._cursor = store.read_times.safe_point, set(), self._kept_from
+            self._has_skipped = False
+            store.index.raise_floor(self._safe_point)
         if self._safe_point:
             states = {_state_of(peer) for peer in store.peers.values() if peer.is_leader}
-            self._clean &= states
-            due = sorted(state for state in states - self._clean if state[:2] not in self._queued)
-            self.queue.update((state[0], _Collection(unchanged=state)) for state in due)
-            self._queued = {state[:2] for state in states}
-        if self._expiry_ts:
+            for state in sorted(states - self._queued):
+                if state not in self._tracked or store.peers[state[0]].spans is not None:
+                    self.queue[state[0]] = _Collection(state, state not in self._tracked)
+            self._tracked = (self._tracked & states) | (states - self._queued)
+            self._queued = states
+        if self._expiry_ts and self._queued:
             self._announce_expiry(store)
 
     def _announce_expiry(self, store: StoreState) -> None:
@@ -138,21 +208,92 @@ class GarbageCollection(RegionJob[_Collection]):
         elif max(store.wall_ms, store.read_times.estimate_ms(store.now_ms)) > physical_ms(self._expiry_ts):
             store.pd_time.request()
 
+    def run_slice(self, store: StoreState) -> Work:
+        """See Job."""
+        if self.queue:
+            return super().run_slice(store)
+        if self._due:
+            return self._collect_keys(store, *self._due.pop())
+        return Work() if self._cursor is None else self._read_index(store, self._cursor)
+
+    def _propose(self, store: StoreState, peer: Peer | Hibernated, part: CollectGarbage) -> None:
+        command, region = TxnWrite(part, sum(map(len, part.keys))), peer.region
+        self._deletions.append(_Deletion(_state_of(peer), part, command, store.now_ms + WAIT_MS_MAX))
+        take_request(store, Request(None, command, region.id, region.epoch.version, peer.meta.id, store.store_id))
+
+    # ------------------------------------------------ regions
+
     def _read(self, store: StoreState, peer: Peer | Hibernated, scan: _Collection, start: bytes, end: bytes) -> Work:
-        if not peer.is_leader:
+        if _leader_in(store, scan.state) is None:
             scan.ranges.clear()
             return Work()
         part = next_slice(CollectGarbage(self._safe_point), with_spans(self._view, peer.spans), start, end)
-        if part.command is not None:
-            command, region = TxnWrite(part.command, sum(map(len, part.command.keys))), peer.region
-            scan.commands.append((command, store.now_ms + WAIT_MS_MAX))
-            take_request(store, Request(None, command, region.id, region.epoch.version, peer.meta.id, store.store_id))
-        if part.expiry_ts:
-            self._expiry_ts = min(self._expiry_ts or part.expiry_ts, part.expiry_ts)
-        if not part.is_clean:
-            scan.unchanged = None
+        if isinstance(part.command, CollectGarbage):
+            self._propose(store, peer, part.command)
         scan.reads_again = part.next_start == start
-        scan.advance(part.next_start)
-        if not scan.ranges and scan.unchanged is not None:
-            self._clean.add(scan.unchanged)
+        scan.advance(part.next_start if scan.is_whole or isinstance(part.command, CollectRange) else None)
         return Work(part.rows, part.size_bytes, part.old_rows)
+
+    def _finish(self, _store: StoreState, _region_id: RegionId, scan: _Collection) -> None:
+        if scan.ranges:
+            self._tracked.discard(scan.state)
+
+    # ------------------------------------------------ the index
+
+    def _read_index(self, store: StoreState, cursor: bytes) -> Work:
+        """Gather keys. Pre: those of the last batch are collected."""
+        end = period_key(self._safe_point, later=1)
+        if not self._keys and not (self._is_resumed and self._has_skipped):
+            self._drop_index(store, cursor)
+        rows = list(store.engine.scan(CF_META, cursor, end, limit=INDEX_ROWS)) if self._tracked else []
+        self._has_skipped |= not self._tracked
+        region = keys = None
+        before = sum(map(len, self._keys.values()))
+        for encoded, ts, _ in [parse_row_key(row_key) for row_key, has_garbage in rows if has_garbage]:
+            if region is None or not region.contains(encoded):
+                region = store.region_map.find(encoded)
+                state = None if region is None else _state_of(store.peers[region.id])
+                keys = self._keys.setdefault(state, set()) if state is not None and state in self._tracked else None
+            if keys is None:
+                self._has_skipped = True
+            elif ts <= self._safe_point:
+                keys.add(encoded)
+                self._gathered_bytes += len(encoded)
+        self._cursor = rows[-1][0] + b"\x00" if len(rows) == INDEX_ROWS else end
+        count = sum(map(len, self._keys.values()))
+        is_full = count >= max(BATCH_KEYS, COMMAND_KEYS * len(self._keys))
+        if is_full or self._gathered_bytes >= BATCH_BYTES_MAX or self._cursor == end:
+            for state, found in self._keys.items():
+                self._add_due(state, decode_keys(sorted(found)))
+            self._keys, self._gathered_bytes = {}, 0
+        if cursor == end:
+            self._end_pass()
+        # The rows of new keys count when these are collected, or a job that is behind would propose many at once.
+        return Work(len(rows) - (count - before))
+
+    def _add_due(self, state: _State, keys: list[bytes]) -> None:
+        self._due += [(state, keys[at : at + COMMAND_KEYS]) for at in reversed(range(0, len(keys), COMMAND_KEYS))]
+
+    def _collect_keys(self, store: StoreState, state: _State, keys: list[bytes]) -> Work:
+        if (peer := _leader_in(store, state)) is None:
+            self._has_skipped = True
+            return Work()
+        self._propose(store, peer, CollectScattered(self._safe_point, keys))
+        return Work(len(keys), 0, len(keys), len(peer.region.peers) > 1, KEY_LOOKUPS * len(keys))
+
+    def _drop_index(self, store: StoreState, end: bytes) -> None:
+        """The period of the safe point stays: watches may need it, and new rows of older changes go there."""
+        end = min(end, period_key(self._safe_point))
+        if end > self._kept_from and next_period(store.engine, self._kept_from, end):
+            batch = store.engine.batch()
+            batch.delete_range(CF_META, self._kept_from, end)
+            store.engine.write(batch)
+        self._kept_from = max(self._kept_from, end)
+
+    def _end_pass(self) -> None:
+        self._cursor = None
+        try:
+            period = next_period(self._view, period_key(self._safe_point), EXPIRIES_PREFIX)
+        except TooManyDeleted:
+            period = period_key(self._safe_point)
+        self._expiry_ts = last_ts_of(period) if period else 0

@@ -13,21 +13,24 @@ from flaredb.store.watches.gaps import UNKNOWN_TS, gap_in, stage_gap, stage_gaps
 from flaredb.store.watches.history import Changed
 from flaredb.store.watches.inheriting import copy_history
 from flaredb.store.watches.record import record_merged
-from flaredb.txn.span_changes import after_operations, without_deletes
+from flaredb.txn.span_changes import after_operations, merged, without_deletes
 from flaredb.txn.spans import Spans, rounded
 
 
-def note_write(peer: Peer, operations: Sequence[Operation], batch: WriteBatch) -> None:
-    """Take operations that are being applied."""
+def note_write(peer: Peer, operations: Sequence[Operation], batch: WriteBatch) -> bool:
+    """Take operations that are being applied. True if they may uncover rows that a tombstone has hidden."""
     if not operations:
-        return
+        return False
     gap = gap_in(operations)
+    peer.parts.index.note_write(operations, gap is not None, batch)
+    may_uncover = gap is not None and peer.spans is not None and any(peer.spans.tombstones.find(*rounded(*gap)))
     if peer.spans is not None or operations[0][0] == CHANGE_SPANS:
         _change_spans(peer, operations, gap, batch)
     if gap is not None:
         peer.gaps = stage_gap(peer.region, peer.gaps, *gap, batch)
     elif peer.feeds is not None:
         peer.feeds.note(operations)
+    return may_uncover
 
 
 def _change_spans(
@@ -35,7 +38,7 @@ def _change_spans(
 ) -> None:
     before, after = peer.spans, spans_after(peer.spans, operations, gap)
     if after is not before:
-        peer.spans = stage_spans(peer.region.id, after, batch)
+        peer.spans = stage_spans(peer.region.id, before, after, batch)
         if peer.feeds is not None:
             peer.feeds.note_spans(before, after)
 
@@ -56,8 +59,8 @@ def note_split(parent: Peer, created: Sequence[Region], unwritten: Changed, batc
             stage_gaps(region, parent.gaps.gaps, batch)
     if parent.spans is not None:
         for region in created:
-            stage_part(region, parent.spans, batch)
-        parent.spans = stage_part(parent.region, parent.spans, batch)
+            stage_part(region, None, parent.spans, batch)
+        parent.spans = stage_part(parent.region, parent.spans, parent.spans, batch)
 
 
 def note_merge(target: Peer, before: Region, source: Peer, unwritten: Changed, batch: WriteBatch) -> None:
@@ -65,8 +68,7 @@ def note_merge(target: Peer, before: Region, source: Peer, unwritten: Changed, b
     if source.gaps is not None:
         target.gaps = stage_gaps(target.region, source.gaps.gaps + (target.gaps.gaps if target.gaps else []), batch)
     if source.spans is not None:
-        both = Spans(source.spans.all() + (target.spans.all() if target.spans else []))
-        target.spans = stage_spans(target.region.id, both, batch)
+        target.spans = stage_spans(target.region.id, target.spans, merged(target.spans, source.spans), batch)
     if target.history is not None or source.history is not None:
         record_merged(target, before, source, unwritten, batch)
 

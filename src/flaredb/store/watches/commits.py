@@ -1,7 +1,7 @@
 """Serves watches on transactional data from the feeds of a leader (ADR 57).
 
 Feeds are in memory only, and end with the leadership or the region's range. That loses nothing: the next request
-begins another from the versions on disk.
+begins another from the index on disk.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from flaredb.model.commands import Request
 from flaredb.model.errors import KeyNotInRegion, ServerIsBusy
 from flaredb.model.features import Feature
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import plain_key_from
+from flaredb.model.keys import CHANGES_PREFIX, EXPIRIES_PREFIX, plain_key_from
 from flaredb.model.region import Region
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.feature_checks import version_unknown
@@ -26,6 +26,8 @@ from flaredb.txn.answers import Abort, ScanLockAnswer
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits, behind, needed_from
 from flaredb.txn.rows import encode_key
 from flaredb.txn.span_view import with_spans
+from flaredb.txn.spans import interval_of
+from flaredb.txn.view import INDEX_CF
 
 TICK_MS = 50
 TIDY_MS = 500
@@ -70,12 +72,16 @@ def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | Scan
         return Commits(reached=behind(gap_ts), lost=GAP)
     if needed_from(command.after) < store.read_times.safe_point:
         return Commits(reached=behind(store.read_times.safe_point), lost=TOO_OLD)
+    if _lacks_room(store, command.start_key, command.end_key):
+        return ServerIsBusy(f"the disk is too full to index the changes of region {region.id}", BUSY_BACKOFF_MS)
     purging = ServerIsBusy(f"deleted rows of region {region.id} are being purged", BUSY_BACKOFF_MS)
     tend_feeds(store, region.id)
     if store.now_ms < followed.purged_until_ms.get(region.id, 0) and not (peer.feeds and peer.feeds.find(command)):
         return purging
     if peer.feeds is None:
-        peer.feeds = followed.regions[region.id] = RegionFeeds(region.epoch.version, followed.stamps)
+        peer.feeds = followed.regions[region.id] = RegionFeeds(
+            region.epoch.version, followed.stamps, store.index.backfill
+        )
     try:
         answer = peer.feeds.read(command, with_spans(followed.view, peer.spans), store.now_ms)
     except TooManyDeleted as error:
@@ -84,6 +90,10 @@ def _read(store: StoreState, peer: Peer, command: ReadCommits) -> Commits | Scan
     if peer.feeds.scanning:
         followed.scanning[region.id] = None
     return answer
+
+
+def _lacks_room(store: StoreState, start: bytes, end: bytes) -> bool:
+    return store.space.is_full and bool(store.index.missing_in(*interval_of(start, end)))
 
 
 def _gap_ts(peer: Peer, start: bytes, end: bytes) -> int:
@@ -102,9 +112,9 @@ def meet_gaps(store: StoreState, peer: Peer) -> None:
 
 def _purge(store: StoreState, region: Region, error: TooManyDeleted) -> None:
     store.followed.purged_until_ms[region.id] = store.now_ms + PURGE_MS
-    store.emit(
-        PurgeRange(region.id, store.followed.view.scanned_cf, region.start_key, region.end_key or None, error.place)
-    )
+    cf = store.followed.view.scanned_cf
+    bounds = (CHANGES_PREFIX, EXPIRIES_PREFIX) if cf == INDEX_CF else (region.start_key, region.end_key or None)
+    store.emit(PurgeRange(region.id, cf, *bounds, error.place))
 
 
 def _await(store: StoreState, peer: Peer, request: Request, command: AwaitCommits) -> None:
@@ -168,7 +178,7 @@ def keep_feeds(store: StoreState) -> None:
 
 
 class FeedScans(Job):
-    """The job that fills new feeds."""
+    """The job that fills feeds."""
 
     def poll(self, store: StoreState) -> bool:
         """See Job."""
@@ -191,8 +201,12 @@ def _scan(store: StoreState, region_id: RegionId) -> None:
     feeds = followed.regions.get(region_id)
     if feeds is None or not feeds.scanning:
         return
+    first = feeds.scanning[0]
     try:
-        feeds.scan_slice()
+        if _lacks_room(store, first.feed.start, first.feed.end):
+            feeds.drop(first)
+        else:
+            feeds.scan_slice()
     except TooManyDeleted as error:
         _purge(store, store.peers[region_id].region, error)
     _answer_woken(store, feeds)
@@ -214,7 +228,7 @@ def _tidy(store: StoreState) -> None:
 
 
 def _limit_memory(store: StoreState) -> None:
-    """Shorten the largest feeds. What they no longer have is found by another scan."""
+    """Shorten the largest feeds. What they no longer have is found in the index again."""
     feeds = [kept.feed for region in store.followed.regions.values() for kept in region.all()]
     excess = sum(len(feed.entries) for feed in feeds) - ENTRIES_MAX
     for feed in sorted(feeds, key=lambda each: -len(each.entries)) if excess > 0 else ():

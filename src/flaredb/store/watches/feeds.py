@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator
+from itertools import accumulate
 
 from flaredb.model.commands import DELETE, PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation, Request
 from flaredb.store.watches.range_index import RangeIndex
 from flaredb.txn.commits import Commits, ReadCommits
-from flaredb.txn.feed import Feed
+from flaredb.txn.feed import Backfill, Feed
 from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock
 from flaredb.txn.spans import NO_SPANS, Spans, interval_of
 from flaredb.txn.view import View
@@ -19,6 +20,9 @@ UNUSED_MS = 30_000
 KEPT_MS = 30_000
 """Changes that one watch has read stay at least this long, for others of the same range."""
 
+SLICE_ROWS = 500
+"""Rows after which a slice of filling ends."""
+
 FEEDS_PER_RANGE_MAX = 8
 """Watches of one range need several only while they are far apart."""
 
@@ -28,10 +32,10 @@ class KeptFeed:
 
     __slots__ = ("asked_ms", "feed", "mark", "marked_ms", "scan", "stamp", "waiting")
 
-    def __init__(self, feed: Feed, scan: Iterator[None], stamp: int, now_ms: int) -> None:
+    def __init__(self, feed: Feed, stamp: int, now_ms: int) -> None:
         self.feed = feed
-        self.scan: Iterator[None] | None = scan
-        """None once the feed is complete."""
+        self.scan: Iterator[int] | None = None
+        """What is filling the feed, which cannot be read meanwhile."""
         self.stamp = stamp
         """Changes whenever a read may find more."""
         self.waiting: list[tuple[Request, int]] = []
@@ -48,12 +52,12 @@ class KeptFeed:
 class RegionFeeds:
     """The feeds of a region, for as long as its range and its leader stay the same."""
 
-    __slots__ = ("_index", "_locked", "_stamps", "scanning", "version", "woken")
+    __slots__ = ("_backfill", "_index", "_locked", "_stamps", "scanning", "version", "woken")
 
-    def __init__(self, version: int, stamps: Iterator[int]) -> None:
+    def __init__(self, version: int, stamps: Iterator[int], backfill: Backfill = lambda *_: iter(())) -> None:
         """``stamps``: numbers that no other feed has, here or elsewhere."""
         self.version = version
-        self._stamps = stamps
+        self._stamps, self._backfill = stamps, backfill
         self._index: RangeIndex[list[KeptFeed]] = RangeIndex()
         self._locked: dict[KeptFeed, None] = {}
         """The feeds that may have locks."""
@@ -66,34 +70,37 @@ class RegionFeeds:
         return [kept for feeds in self._index.ranges.values() for kept in feeds]
 
     def find(self, command: ReadCommits) -> KeptFeed | None:
-        """The feed for a read; None if a scan has to begin for it."""
+        """The feed for a read; None if it needs a new one."""
         feeds = self._index.ranges.get((command.start_key, command.end_key), ())
-        covering = (kept for kept in feeds if kept.feed.covers(command.after))
+        covering = (
+            kept for kept in feeds if kept.feed.covers(command.after) and kept.feed.with_ranges == command.with_ranges
+        )
         return min(covering, key=lambda kept: kept.scan is not None, default=None)
 
     def read(self, command: ReadCommits, view: View, now_ms: int) -> Commits:
-        """Answer a read; with nothing if its range is still being scanned. Errors: those of the view."""
-        kept = self.find(command) or self._begin(command, view, now_ms)
+        """Answer a read; with nothing while its feed is being filled. Errors: those of the view."""
+        kept = self.find(command) or self._begin(command, now_ms)
         kept.asked_ms = now_ms
+        if kept.scan is None and kept.feed.needs_filling(command):
+            kept.scan = kept.feed.fill(command, view, self._backfill)
+            self.scanning.appendleft(kept)
+            self.scan_slice()
         answer = kept.feed.read(command, view, now_ms) if kept.scan is None else Commits(reached=command.after)
         answer.stamp = kept.stamp
         if kept.feed.has_locks:
             self._locked[kept] = None
         return answer
 
-    def _begin(self, command: ReadCommits, view: View, now_ms: int) -> KeptFeed:
+    def _begin(self, command: ReadCommits, now_ms: int) -> KeptFeed:
         start, end = command.start_key, command.end_key
         others = self._index.ranges.get((start, end), [])
         complete = [kept for kept in others if kept.scan is None]
         if complete and len(others) >= FEEDS_PER_RANGE_MAX:
             self.drop(min(complete, key=lambda each: each.asked_ms))
-        feed = Feed(start, end, command.after)
-        kept = KeptFeed(feed, feed.scan(view), next(self._stamps), now_ms)
+        kept = KeptFeed(Feed(start, end, command.after, command.with_ranges), next(self._stamps), now_ms)
         if (start, end) not in self._index.ranges:
             self._index.add(start, end, [])
         self._index.ranges[start, end].append(kept)
-        self.scanning.appendleft(kept)
-        self.scan_slice()
         return kept
 
     def scan_slice(self) -> None:
@@ -101,7 +108,7 @@ class RegionFeeds:
         kept = self.scanning[0]
         assert kept.scan is not None
         try:
-            is_over = next(kept.scan, True)
+            is_over = all(rows < SLICE_ROWS for rows in accumulate(kept.scan))
         except Exception:
             self.drop(kept)
             raise
@@ -137,14 +144,13 @@ class RegionFeeds:
                             self.wake(kept)
 
     def note_spans(self, before: Spans | None, after: Spans | None) -> None:
-        """Take a change of the region's spans. The keys of a range delete that has ended are found by a new scan."""
+        """Take a change of the region's spans."""
         old, new = (before or NO_SPANS).deleting, (after or NO_SPANS).deleting
         for kept in self.all() if old or new else ():
             bounds = interval_of(kept.feed.start, kept.feed.end)
             had, has = ({span.start_ts for span in each.overlapping(*bounds)} for each in (old, new))
-            if had - has:
-                self.drop(kept)
-            elif has - had:
+            if had != has:
+                kept.feed.note_ended(had - has)
                 self.wake(kept)
 
     def wake(self, kept: KeptFeed) -> None:

@@ -8,8 +8,9 @@ from flaredb.model.commands import PUT, TXN_CFS, TXN_LOCK, Operation
 from flaredb.model.features import Feature
 from flaredb.raft import Entry, EntryType
 from flaredb.txn.rows import PUT_EXPIRING, is_expiring_row
+from flaredb.txn.span_changes import FRAGMENT
 from flaredb.wire.long_writes import begins_with_spans
-from flaredb.wire.snapshots import SPANS_ROWS
+from flaredb.wire.snapshots import FRAGMENT_ROWS, SPANS_ROWS
 
 _EXPIRING = bytes([PUT_EXPIRING])
 """A version begins with its kind, and none below this one expires."""
@@ -18,7 +19,7 @@ _EXPIRING = bytes([PUT_EXPIRING])
 class FirstUses:
     """What is written is looked at only while somebody waits for the first use of a feature."""
 
-    __slots__ = ("_announce", "_awaits_expiry", "_awaits_spans")
+    __slots__ = ("_announce", "_awaited_spans", "_awaits_expiry")
 
     def __init__(self) -> None:
         self.announce_to(lambda _feature: None, frozenset())
@@ -27,14 +28,14 @@ class FirstUses:
         """Call ``listener`` once for each feature, before its first use is staged. It may raise EngineError."""
         self._announce = listener
         self._awaits_expiry = Feature.EXPIRING_VERSIONS in features
-        self._awaits_spans = Feature.RANGE_LOCKS in features
+        self._awaited_spans = features & {Feature.RANGE_LOCKS, Feature.FRAGMENTS}
 
     def check_entries(self, entries: Iterable[Entry]) -> None:
         """Take entries that are about to be appended to a log: an older store could not even decode one with spans."""
-        if self._awaits_spans:
+        if self._awaited_spans:
             for entry in entries:
                 if begins_with_spans(entry.data) and entry.entry_type is EntryType.EntryNormal:
-                    self._note_spans()
+                    self._note_spans(begins_with_spans(entry.data, FRAGMENT))
 
     def check_operations(self, operations: Iterable[Operation]) -> None:
         """Take the operations of a log entry that is about to be applied."""
@@ -46,8 +47,8 @@ class FirstUses:
 
     def check_rows(self, cf: int, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Take a chunk of a snapshot that is being installed."""
-        if cf == SPANS_ROWS:
-            self._note_spans()
+        if cf in (SPANS_ROWS, FRAGMENT_ROWS):
+            self._note_spans(cf == FRAGMENT_ROWS)
         elif self._awaits_expiry and cf in TXN_CFS:
             for key, value in rows:
                 self._check_row(cf, key, value)
@@ -57,7 +58,8 @@ class FirstUses:
             self._announce(Feature.EXPIRING_VERSIONS)
             self._awaits_expiry = False
 
-    def _note_spans(self) -> None:
-        if self._awaits_spans:
-            self._announce(Feature.RANGE_LOCKS)
-            self._awaits_spans = False
+    def _note_spans(self, are_fragmented: bool) -> None:
+        for feature in (Feature.RANGE_LOCKS, Feature.FRAGMENTS)[: 1 + are_fragmented]:
+            if feature in self._awaited_spans:
+                self._announce(feature)
+                self._awaited_spans -= {feature}

@@ -8,6 +8,7 @@ result everywhere.
 from __future__ import annotations
 
 from typing import Protocol
+from zlib import crc32
 
 from flaredb.engine.base import CF_EXPIRY, Engine, WriteBatch
 from flaredb.model.commands import (
@@ -31,16 +32,20 @@ from flaredb.model.commands import (
 from flaredb.model.modify import Action, Modified, modify
 from flaredb.model.region import Region
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
+from flaredb.store.index.change_index import ChangeIndex
 from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.watches.history import Recorder
 from flaredb.store.writes.pending import PendingWrites, Written
 from flaredb.txn import rows as versions
 
-SAMPLE_OPERATIONS = 61
-"""One of this many puts and deletes looks up what it replaces. A prime, to avoid resonance with patterns of writes."""
-
 SAMPLE_BYTES = 64 * 1024
-"""Likewise after this many bytes, so that each large value is looked up."""
+"""On average after this many bytes, a put or delete looks up what it replaces."""
+
+OPERATION_BYTES = 1024
+"""Each operation counts as so much more, so that one of about 60 small ones is looked up."""
+
+LARGE_BYTES = SAMPLE_BYTES // 2
+"""Every operation of this size is looked up."""
 
 _VANISHING = bytes([versions.DELETE])
 """A version begins with its kind, and those that expire come after this one."""
@@ -59,10 +64,11 @@ class Target(Protocol):
 class RowWriter:
     """Stages operations of any number of regions in one batch. Each sees what the earlier ones did."""
 
-    __slots__ = ("_batch", "_pending", "_wall_ms", "vanishing")
+    __slots__ = ("_batch", "_index", "_pending", "_wall_ms", "vanishing")
 
-    def __init__(self, engine: Engine, batch: WriteBatch) -> None:
+    def __init__(self, engine: Engine, batch: WriteBatch, index: ChangeIndex | None = None) -> None:
         self._batch = batch
+        self._index = index
         self._pending = PendingWrites(engine)
         self._wall_ms = 0
         self.vanishing: list[tuple[bytes, bytes]] = []
@@ -98,32 +104,32 @@ class RowWriter:
         put, noted, stats = self._batch.put, self._pending.keys, target.stats
         outcomes: list[Result] = [None] * len(operations)
         puts = size_bytes = 0
-        unsampled, unsampled_bytes = stats.unsampled, stats.unsampled_bytes
+        unsampled = stats.unsampled
         has_expiring = stats.has_expiring and not keeps_expiry
         for at, operation in enumerate(operations):
             if operation[0] != PUT:
-                stats.unsampled, stats.unsampled_bytes = unsampled, unsampled_bytes
+                stats.unsampled = unsampled
                 outcomes[at] = self._apply_other(target, operation)
                 noted = self._pending.keys
-                unsampled, unsampled_bytes = stats.unsampled, stats.unsampled_bytes
+                unsampled = stats.unsampled
                 has_expiring = stats.has_expiring
                 continue
             _, cf, key, value = operation
             taken_bytes = len(key) + len(value)
-            unsampled += 1
-            unsampled_bytes += taken_bytes
-            if unsampled >= SAMPLE_OPERATIONS or unsampled_bytes >= SAMPLE_BYTES:
+            unsampled += taken_bytes + OPERATION_BYTES
+            if unsampled >= SAMPLE_BYTES or taken_bytes >= LARGE_BYTES:
                 stats.count_puts(puts, size_bytes)
                 puts = size_bytes = 0
                 stats.unsampled = unsampled
-                self._sample(stats, cf, key)
-                unsampled = unsampled_bytes = 0
+                self._sample(stats, cf, key, taken_bytes)
+                unsampled = stats.unsampled
             put(DATA_CFS[cf], key, value)
             noted[cf, key] = value
             if cf:
                 if cf == EXPIRY:  # a backup is being restored
                     stats.count_expiry(0)
-                    stats.note_expiry(decode_expiry(value))
+                    if self._index is not None:
+                        self._index.note_expiry(key, decode_expiry(value), self._batch)
                     has_expiring = True
                 elif cf == TXN_LATEST and value >= _VANISHING:
                     self.vanishing.append((key, value))
@@ -131,7 +137,7 @@ class RowWriter:
                 self._set_expiry(target, key, 0)
             puts += 1
             size_bytes += taken_bytes
-        stats.unsampled, stats.unsampled_bytes = unsampled, unsampled_bytes
+        stats.unsampled = unsampled
         stats.count_puts(puts, size_bytes)
         return outcomes
 
@@ -180,11 +186,15 @@ class RowWriter:
     def _set_expiry(self, target: Target, key: bytes, expiry_ms: int) -> None:
         """Set when a key of the first family expires; 0: never."""
         known = self._pending.get(EXPIRY, key) if target.stats.has_expiring else None
+        if self._index is not None:
+            if known is not None:
+                self._index.cancel_expiry(key, decode_expiry(known), self._wall_ms, self._batch)
+            if expiry_ms:
+                self._index.note_expiry(key, expiry_ms, self._batch)
         if expiry_ms:
             value = encode_expiry(expiry_ms)
             self._batch.put(CF_EXPIRY, key, value)
             self._pending.keys[EXPIRY, key] = value
-            target.stats.note_expiry(expiry_ms)
             if known is None:
                 target.stats.count_expiry(len(key) + EXPIRY_BYTES)
         elif known is not None:
@@ -202,31 +212,35 @@ class RowWriter:
         stats = target.stats
         if cf != TXN_LOCK:
             stats.count_deletion()
-        stats.unsampled += 1
-        stats.unsampled_bytes += len(key)
-        if stats.unsampled >= SAMPLE_OPERATIONS or stats.unsampled_bytes >= SAMPLE_BYTES:
-            self._sample(stats, cf, key)
+        likely_bytes = stats.size_bytes // (stats.keys or 1)
+        stats.unsampled += likely_bytes + OPERATION_BYTES
+        if stats.unsampled >= SAMPLE_BYTES or likely_bytes >= LARGE_BYTES:
+            self._sample(stats, cf, key, likely_bytes)
         self._batch.delete(DATA_CFS[cf], key)
         self._pending.keys[cf, key] = None
         if target.stats.has_expiring and not cf:
             self._set_expiry(target, key, 0)
 
-    def _sample(self, stats: RegionStats, cf: int, key: bytes) -> None:
-        """Look up what this put or delete replaces, as an estimate for all since the last sample.
+    def _sample(self, stats: RegionStats, cf: int, key: bytes, size_bytes: int) -> None:
+        """Look up what this put or delete replaces. The less likely it was to be chosen, the more it stands for.
 
         This only affects the approximate sizes, never the data.
         """
+        own_bytes = covered_bytes = size_bytes + OPERATION_BYTES
+        if size_bytes < LARGE_BYTES:
+            # The distance varies, or the samples could fall in step with a pattern of the writes.
+            covered_bytes = SAMPLE_BYTES // 2 + crc32(key, stats.unsampled + stats.size_bytes) % SAMPLE_BYTES
+        stats.unsampled -= covered_bytes
         value = self._pending.get(cf, key)
         if value is not None:
-            stats.count_removed(stats.unsampled, (len(key) + len(value)) * stats.unsampled)
-        stats.unsampled = stats.unsampled_bytes = 0
+            stats.count_sampled(len(key) + len(value), covered_bytes / own_bytes)
 
     def _delete_range(self, target: Target, cf: int, start: bytes, end: bytes) -> None:
         bound = end or target.region.end_key or None
         for family in (cf, EXPIRY) if target.stats.has_expiring and not cf else (cf,):
             self._batch.delete_range(DATA_CFS[family], start, bound)
             self._pending.delete_range(family, start, bound)
-        target.stats.range_deleted()
+        target.stats.count_unknown()
 
     def _compare_and_swap(
         self, target: Target, cf: int, key: bytes, expected: bytes | None, value: bytes | None, ttl_ms: int = 0

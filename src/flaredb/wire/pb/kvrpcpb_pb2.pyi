@@ -800,7 +800,7 @@ class GetResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "signed_ts")
+    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "may_stop", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -811,6 +811,7 @@ class ScanRequest(_message.Message):
     SAMPLE_STEP_FIELD_NUMBER: _ClassVar[int]
     TALLY_FIELD_NUMBER: _ClassVar[int]
     LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
+    MAY_STOP_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_key: bytes
@@ -822,8 +823,9 @@ class ScanRequest(_message.Message):
     sample_step: int
     tally: int
     left_out: _containers.RepeatedScalarFieldContainer[bytes]
+    may_stop: bool
     signed_ts: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., may_stop: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class ScanResponse(_message.Message):
     __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest")

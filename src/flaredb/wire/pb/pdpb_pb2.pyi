@@ -660,20 +660,22 @@ class CpuLoad(_message.Message):
     def __init__(self, load: _Optional[float] = ..., idle_cores: _Optional[float] = ..., used_cores: _Optional[float] = ..., cores_id: _Optional[int] = ..., regions: _Optional[_Iterable[_Union[RegionLoad, _Mapping]]] = ...) -> None: ...
 
 class RegionLoad(_message.Message):
-    __slots__ = ("region_id", "version", "load", "write_share", "cuts", "obstacle")
+    __slots__ = ("region_id", "version", "load", "write_share", "cuts", "obstacle", "keys_per_s")
     REGION_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
     WRITE_SHARE_FIELD_NUMBER: _ClassVar[int]
     CUTS_FIELD_NUMBER: _ClassVar[int]
     OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    KEYS_PER_S_FIELD_NUMBER: _ClassVar[int]
     region_id: int
     version: int
     load: float
     write_share: float
     cuts: _containers.RepeatedCompositeFieldContainer[LoadCut]
     obstacle: int
-    def __init__(self, region_id: _Optional[int] = ..., version: _Optional[int] = ..., load: _Optional[float] = ..., write_share: _Optional[float] = ..., cuts: _Optional[_Iterable[_Union[LoadCut, _Mapping]]] = ..., obstacle: _Optional[int] = ...) -> None: ...
+    keys_per_s: float
+    def __init__(self, region_id: _Optional[int] = ..., version: _Optional[int] = ..., load: _Optional[float] = ..., write_share: _Optional[float] = ..., cuts: _Optional[_Iterable[_Union[LoadCut, _Mapping]]] = ..., obstacle: _Optional[int] = ..., keys_per_s: _Optional[float] = ...) -> None: ...
 
 class LoadCut(_message.Message):
     __slots__ = ("key", "left", "right")

@@ -57,7 +57,8 @@ def _transfer(view: View, keys_per_s: float, record: RegionRecord, loads: dict[S
 
     def takes(store_id: StoreId) -> bool:
         is_alike = is_remote(store_id) == is_remote(source.meta.id)
-        return is_alike and not leader_target_refusal(view, store_id, BALANCE_TARGET)
+        has_time = not view.loads.is_saturated(store_id)  # it may be busy as a follower, which keys do not show
+        return is_alike and has_time and not leader_target_refusal(view, store_id, BALANCE_TARGET)
 
     def load_after(store_id: StoreId) -> float:
         return (loads[store_id] + keys_per_s) / weights(store_id)[0]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.store_tally import RegionSet
@@ -15,7 +17,7 @@ from flaredb.pd.schedule.schedulers.base import (
     leader_scores,
     transfer_operator,
 )
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
 DESC = "balance-leader"
 _ROUNDING = 1e-9
@@ -30,17 +32,39 @@ class BalanceLeader:
 
     name = "balance-leader-scheduler"
 
+    def __init__(self) -> None:
+        self._tried: set[tuple[StoreId, bool]] = set()
+        """The stores that the search under way has tried, and whether as targets."""
+
     def schedule(self, view: View) -> Outcome:
         """Return at most one transfer: away from a store with many leaders, or else to one with few."""
+        outcome = self._search(view)
+        if not outcome.is_unfinished:
+            self._tried.clear()
+        return outcome
+
+    def _search(self, view: View) -> Outcome:
         if view.controller.count(Kind.LEADER) >= view.config.leader_schedule_limit:
             return Outcome([], f"leader-schedule-limit ({view.config.leader_schedule_limit}) is reached")
+        left = EXAMINED_MAX
         for is_remote in (False, True):
             stores = [store for store in view.stores if view.locations().is_remote(store.meta.id) == is_remote]
             sources = [store.meta.id for store in stores if not refusal(LEADER_SOURCE, view, store)]
             targets = [store.meta.id for store in stores if not refusal(BALANCE_TARGET, view, store)]
-            operator = _Run(view, leader_scores(view, sources), targets).find() if targets else None
-            if operator is not None:
-                return Outcome([operator])
+            if not targets:
+                continue
+            run = _Run(view, leader_scores(view, sources), targets)
+            for store_id, is_target in run.candidates():
+                if (store_id, is_target) in self._tried:
+                    continue
+                if left <= 0:
+                    return Outcome(is_unfinished=True)
+                left -= TRIES
+                self._tried.add((store_id, is_target))
+                tally = view.tally(store_id)
+                operator = run.move_one(tally.followers, store_id) if is_target else run.move_one(tally.leaders, None)
+                if operator is not None:
+                    return Outcome([operator])
         return Outcome([], "leaders are balanced, as far as the replicas allow")
 
 
@@ -55,16 +79,14 @@ class _Run:
         self._taking = {at: (scores[at] + margins[at]) * (1 + _ROUNDING) for at in targets}
         """The score of each target with one more leader, or with as many as are tolerated."""
 
-    def find(self) -> Operator | None:
+    def candidates(self) -> Iterator[tuple[StoreId, bool]]:
+        """The stores that could give a leader, then (with True) those that could take one."""
         giving, taking = self._giving, self._taking
         lowest, highest = min(taking.values()), max(giving.values())
         for store_id in sorted((at for at in giving if giving[at] > lowest), key=lambda at: (-giving[at], at)):
-            if operator := self.move_one(self._view.tally(store_id).leaders, None):
-                return operator
+            yield store_id, False
         for store_id in sorted((at for at in taking if taking[at] < highest), key=lambda at: (taking[at], at)):
-            if operator := self.move_one(self._view.tally(store_id).followers, store_id):
-                return operator
-        return None
+            yield store_id, True
 
     def move_one(self, regions: RegionSet, wanted: StoreId | None) -> Operator | None:
         """Transfer the leader of one of ``regions``, to ``wanted`` or else to the best follower."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from itertools import takewhile
 
 from flaredb.model.cluster import StoreState
@@ -17,7 +18,7 @@ from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.schedulers.base import TOLERANCE, TRIES, Outcome
 from flaredb.pd.schedule.space import calm_refusal, region_weight
 from flaredb.pd.schedule.store_limits import EMPTY_MIB, Direction, cost
-from flaredb.pd.schedule.view import NO_INFLUENCE, View, roles
+from flaredb.pd.schedule.view import EXAMINED_MAX, NO_INFLUENCE, View, roles
 
 DESC = "balance-region"
 MOVES_PER_STORE = 4
@@ -36,8 +37,19 @@ class BalanceRegion:
 
     name = "balance-region-scheduler"
 
+    def __init__(self) -> None:
+        self._tries: Counter[StoreId] = Counter()
+        """The regions of each store that the search under way has tried."""
+        self._why_not = ""
+
     def schedule(self, view: View) -> Outcome:
         """Return at most one move, from one of the fullest stores to one of the emptiest."""
+        outcome = self._search(view)
+        if not outcome.is_unfinished:
+            self._tries, self._why_not = Counter(), ""
+        return outcome
+
+    def _search(self, view: View) -> Outcome:
         if view.controller.count(Kind.REGION) >= view.config.region_schedule_limit:
             return Outcome([], f"region-schedule-limit ({view.config.region_schedule_limit}) is reached")
         coming = view.controller.influences()
@@ -48,19 +60,25 @@ class BalanceRegion:
         }
         if len(stores) <= 1:
             return Outcome([], "there is no other store")
-        run = _Run(view, scores, coming)
+        view.examined += len(stores)
+        run = _Run(view, scores, coming, self._why_not)
         stores.sort(key=lambda store: (-scores[store.meta.id], store.meta.id))
         for store in stores:
-            if refusal(REGION_SOURCE, view, store):
+            if self._tries[store.meta.id] >= TRIES or refusal(REGION_SOURCE, view, store):
                 continue
-            operator = run.move_from(store)
+            operator = run.move_from(store, self._tries)
             if operator is not None:
                 return Outcome([operator])
+            if run.examined >= EXAMINED_MAX:
+                self._why_not = run.why_not
+                return Outcome(is_unfinished=True)
         return Outcome([], run.why_not or "stores are evenly filled, as far as whole regions allow")
 
 
 class _Run:
-    def __init__(self, view: View, scores: dict[StoreId, float], coming: dict[StoreId, Influence]) -> None:
+    def __init__(
+        self, view: View, scores: dict[StoreId, float], coming: dict[StoreId, Influence], why_not: str
+    ) -> None:
         self._view = view
         self._scores = scores
         self._coming = coming
@@ -73,14 +91,20 @@ class _Run:
         self._targets = sorted(scores, key=lambda store_id: (scores[store_id], store_id))
         self._obstacles: dict[tuple[StoreId, float], str] = {}
         """Why a store takes no replica of a certain cost just now. Many sources ask about the same few stores."""
-        self.why_not = ""
+        self.why_not = why_not
         """Why a useful move was not possible."""
+        self.examined = 0
+        """How often this run has examined a store as a target."""
 
-    def move_from(self, source: StoreRecord) -> Operator | None:
+    def move_from(self, source: StoreRecord, tries: Counter[StoreId]) -> Operator | None:
         view = self._view
         tally = view.tally(source.meta.id)
         targets = self._targets_of(source.meta.id)
-        for attempt in range(TRIES if targets else 0):
+        first, tries[source.meta.id] = tries[source.meta.id], TRIES
+        for attempt in range(first, TRIES if targets else 0):
+            if attempt > first and self.examined >= EXAMINED_MAX:
+                tries[source.meta.id] = attempt
+                return None
             kinds = (tally.followers, tally.leaders) if attempt < TRIES - 2 else (tally.leaders, tally.followers)
             region_id: RegionId | None = kinds[0].pick(view.rng) or kinds[1].pick(view.rng)
             record = view.regions.by_id(region_id) if region_id is not None else None
@@ -100,7 +124,8 @@ class _Run:
     def _targets_of(self, source: StoreId) -> list[StoreId]:
         """The stores that could take the smallest replica from ``source``, the emptiest first."""
         left = self._scores[source] - self._margin_mib / region_weight(self._view, source)
-        lower = takewhile(lambda target: self._scores[target] < left, self._targets)
+        lower = list(takewhile(lambda target: self._scores[target] < left, self._targets))
+        self.examined += len(lower) // 4  # these looks are brief
         free = (target for target in lower if not (self.why_not and self._is_crowded(target)))
         return [target for target in free if self._evens_sizes(source, target, self._margin_mib)]
 
@@ -110,6 +135,7 @@ class _Run:
     def _move(self, source: StoreRecord, record: RegionRecord, targets: list[StoreId]) -> Operator | None:
         view = self._view
         for target_id in targets:
+            self.examined += 1
             if not self._is_better(source.meta.id, target_id, record):
                 continue
             target = view.stores.get(target_id)

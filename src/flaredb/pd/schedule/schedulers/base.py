@@ -31,6 +31,9 @@ class Outcome:
     summary: str = ""
     """Why there is no operator; "" if there are some."""
 
+    is_unfinished: bool = False
+    """The search has stopped early, and goes on in the next run."""
+
 
 class Scheduler(Protocol):
     """Runs from time to time and looks for a better balance."""

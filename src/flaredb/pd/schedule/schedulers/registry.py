@@ -13,13 +13,14 @@ from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
 from flaredb.pd.schedule.schedulers.base import Scheduler
 from flaredb.pd.schedule.schedulers.evict_leader import EvictLeader
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
 BALANCE = {kind.name: kind for kind in (BalanceHotRegion, BalanceLeader, BalanceRegion)}
 KNOWN = (*BALANCE, EvictLeader.name)
 DEFAULT: dict[str, list[int]] = {name: [] for name in BALANCE}
 BUSY_INTERVAL_MS = 100
 IDLE_INTERVAL_MS = 5_000
+RESUME_MS = 5
 _BACKOFF = 2
 PAUSE_S_MAX = 10**9
 
@@ -66,16 +67,19 @@ class Schedulers:
             entry.next_ms = min(entry.next_ms, self._view.now_ms + BUSY_INTERVAL_MS)
 
     def run(self, wall_ms: int) -> None:
-        """Run the schedulers that are due and start their operators."""
+        """Run the schedulers that are due, the most overdue first, and start their operators. Some may stay due."""
         view = self._view
-        for name in sorted(self._entries):
-            entry = self._entries[name]
-            if entry.next_ms > view.now_ms:
-                continue
+        until = view.examined + EXAMINED_MAX
+        for _, entry in sorted(self._entries.items(), key=lambda item: (item[1].next_ms, item[0])):
+            if entry.next_ms > view.now_ms or view.examined >= until:
+                return
             admitted = 0
             if entry.resume_at_ms <= wall_ms:
                 entry.paused_at_ms = entry.resume_at_ms = 0
                 outcome = entry.scheduler.schedule(view)
+                if outcome.is_unfinished:
+                    entry.next_ms = view.now_ms + RESUME_MS
+                    continue
                 refused = ""
                 for operator in outcome.operators:
                     reason = view.controller.add(operator)

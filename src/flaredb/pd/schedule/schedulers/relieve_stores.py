@@ -9,34 +9,45 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.filters import leader_target_refusal
 from flaredb.pd.schedule.forecast import Forecast
-from flaredb.pd.schedule.loads import Move
+from flaredb.pd.schedule.loads import Move, Trial
 from flaredb.pd.schedule.operator import Operator, Priority
 from flaredb.pd.schedule.planning import planned
-from flaredb.pd.schedule.relief import Relief, best_relief, loaded_regions
+from flaredb.pd.schedule.relief import Relief, best_relief, followed_regions, gain_min, loaded_regions
+from flaredb.pd.schedule.split_trials import review_splits
 from flaredb.pd.schedule.splitter import split_operator
-from flaredb.pd.schedule.view import View, roles
+from flaredb.pd.schedule.view import EXAMINED_MAX, View, roles
 
 TRANSFER_DESC = "transfer-hot-leader"
 MOVE_DESC = "move-hot-region"
-STORES_PER_RUN = 4
-"""So many saturated stores are examined in one run, which bounds its work."""
+REGIONS_PER_RUN = 4
+"""One run examines one saturated store and so many of its regions, which bounds its work. Most are drawn at random,
+so that later runs find what this one misses."""
 
 
 def relieve(view: View) -> Operator | None:
-    """The move that follows a split, or else the best relief of one saturated store."""
+    """The move that follows a split, the merge that undoes one, or else the best relief of one saturated store."""
     view.loads.follow_changes(view.is_busy, view.now_ms)
     if operator := _after_split(view):
         return operator
     saturated = view.loads.saturated(view.now_ms)
-    if not saturated:
+    if not saturated and not view.loads.trials:
         return None
     forecast = Forecast(view)
-    for store_id in view.rng.sample(saturated, min(len(saturated), STORES_PER_RUN)):
-        found = (best_relief(view, forecast, *region) for region in loaded_regions(view, forecast, store_id))
-        relief = max((each for each in found if isinstance(each, Relief)), key=lambda each: each.rank, default=None)
-        if relief is not None and (operator := _begin(view, relief)):
-            return operator
-    return None
+    if operator := review_splits(view, forecast):
+        return operator
+    sources = [at for at in saturated if at in forecast.settled]
+    if not sources:
+        return None
+    source = view.rng.choice((max(sources, key=forecast.usages.__getitem__), view.rng.choice(sources)))
+    if forecast.even_gain(source) < gain_min(view):
+        return None
+    regions = [*loaded_regions(view, forecast, source), *followed_regions(view, forecast, source)]
+    if len(regions) > REGIONS_PER_RUN:
+        regions[1:] = view.rng.sample(regions[1:], REGIONS_PER_RUN - 1)
+    view.examined += EXAMINED_MAX  # other schedulers wait for the next step
+    found = (best_relief(view, forecast, source, *region) for region in regions)
+    relief = max((each for each in found if isinstance(each, Relief)), key=lambda each: each.rank, default=None)
+    return _begin(view, relief) if relief is not None else None
 
 
 def _begin(view: View, relief: Relief) -> Operator | None:
@@ -50,10 +61,12 @@ def _begin(view: View, relief: Relief) -> Operator | None:
     loads.note_change(record.region, relief.move, view.now_ms)
     if relief.cut is None:
         assert record.leader is not None
-        loads.note_left(record.region.id, record.leader.store_id, view.now_ms)
+        loads.note_move(record.region, record.leader.store_id, relief.move, view.now_ms)
     else:
         loads.note_split(record.region, relief.cut.key, relief.reason, view.now_ms)
         loads.moves[relief.cut.key] = relief.moves_left, relief.move
+        if relief.load.keys_per_s:
+            loads.trials[relief.cut.key] = Trial(record.region, relief.load.keys_per_s, relief.moves_left)
     return replace(operator, brief=f"{operator.brief}; {relief.reason}")
 
 
@@ -63,10 +76,19 @@ def _after_split(view: View) -> Operator | None:
         left, right = view.regions.before(key), view.regions.by_key(key)
         if left is None or right is None or right.region.start_key != key:
             continue
+        if not left.is_healthy() or not right.is_healthy():
+            continue
         record = left if moves_left else right
-        operator = _move(view, record, move) if record.is_healthy() else None
+        assert left.leader is not None, "it is healthy"
+        assert right.leader is not None, "it is healthy"
+        if left.leader.store_id != right.leader.store_id:  # a busy store may lose the new region's first election
+            del view.loads.moves[key]
+            return None
+        operator = _move(view, record, move)
         if operator is not None and not view.controller.refusal(operator):
             del view.loads.moves[key]
+            view.loads.note_parts(left.region.id, right.region.id)
+            view.loads.note_move(record.region, left.leader.store_id, move, view.now_ms)
             for part in (left, right):
                 view.loads.note_change(part.region, move, view.now_ms)
             return operator

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from flaredb import __version__
 from flaredb.model.address import Address
@@ -15,8 +15,11 @@ from flaredb.server.pd.backup_worker import BackupWorker
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.order_streams import OrderStreams
 from flaredb.server.pd.pages.clocks import wrong_clocks
-from flaredb.server.pd.pages.metrics import clock_metrics, cluster_metrics, member_metrics
+from flaredb.server.pd.pages.metrics import clock_metrics, cluster_metrics, hold_metrics, member_metrics
 from flaredb.server.pd.pages.shapes import member_labels, member_shape, rfc3339
+
+if TYPE_CHECKING:
+    from flaredb.model.holds import Hold
 
 
 class PdApi:
@@ -139,6 +142,10 @@ class PdApi:
             "log_lacks_base": bool(schedule.window_ms) and not schedule.log.record.saved_ts,
         }
 
+    def holds(self) -> list[Hold]:
+        """What keeps garbage collection and the continuous backup behind."""
+        return self.core.holds(self._now_ms())
+
     def clocks(self) -> dict[str, Any]:
         """The cluster time in unix seconds, the clocks that differ from it, and how far timestamps are ahead of it."""
         kept = self.core.time
@@ -163,5 +170,6 @@ class PdApi:
             health = {member["name"]: int(member["health"]) for member in self.health()}
             orders = {"sent": self._orders.sent, "dropped": self._orders.dropped}
             metrics += cluster_metrics(self.core, self._now_ms(), health, orders)
+            metrics += hold_metrics(self.holds())
             metrics += clock_metrics({one["process"]: one["ahead_seconds"] for one in self.clocks()["wrong"]})
         return render_metrics(metrics)

@@ -22,6 +22,7 @@ from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import BadRequest
 from flaredb.server.pd.pages.client_limits import ClientLimitPages
 from flaredb.server.pd.pages.gc import GcPages
+from flaredb.server.pd.pages.holds import HoldPages
 from flaredb.server.pd.pages.members import MemberPages
 from flaredb.server.pd.pages.orders import ConfigPages, OperatorPages, RegionOrderPages, SchedulerPages
 from flaredb.server.pd.pages.regions import RegionPages
@@ -36,6 +37,7 @@ from flaredb.status.pd_http import PdRefused, PdUnreachable
 BODY_BYTES_MAX = 1024 * 1024
 """Enough for the keys of several thousand splits."""
 
+_NO_VOTE = "this member is joining PD, and has no vote yet"
 _NO_RULES = "placement rules are not offered: max-replicas and location-labels say where replicas go"
 NOT_OFFERED = {
     "/admin/unsafe": "not offered by PD: flaredb ctl unsafe remove-failed-stores does this together with the stores",
@@ -71,6 +73,7 @@ def make_app(
         RegionOrderPages(ask, api),
         TrafficPages(api),
         GcPages(ask),
+        HoldPages(ask, api, security.outgoing),
         RightsPages(api.loop, policies, security),
         ClientLimitPages(api.loop, policies),
         MemberPages(ask, api.loop, security.outgoing),
@@ -102,8 +105,9 @@ def _routes_of(api: PdApi) -> Iterator[web.RouteDef]:
         return web.Response()
 
     async def ready(_request: web.Request) -> web.Response:
-        is_ready = api.loop.leader() is not None
-        return web.Response(status=200 if is_ready else 500, text="" if is_ready else f"not ready: {NO_LEADER}\n")
+        member = api.loop.member
+        reason = NO_LEADER if api.loop.leader() is None else _NO_VOTE if member.me.id in member.learner_ids() else ""
+        return web.Response(status=500 if reason else 200, text=f"not ready: {reason}\n" if reason else "")
 
     async def metrics(_request: web.Request) -> web.Response:
         return web.Response(body=api.metrics().encode(), headers={"Content-Type": CONTENT_TYPE})

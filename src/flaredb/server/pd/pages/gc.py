@@ -11,7 +11,7 @@ from aiohttp import web
 
 from flaredb.pd.cluster.gc import FOREVER_S, GC_WORKER
 from flaredb.pd.cluster.messages import (
-    DeleteGcBarrier,
+    EndGcBarrier,
     GcBarrier,
     GcState,
     GetGcState,
@@ -65,9 +65,9 @@ class GcPages:
         )
 
     async def delete(self, request: web.Request) -> web.Response:
-        """Delete a barrier whose owner has left it behind."""
+        """Delete a barrier for good."""
         name = request.match_info["name"]
-        if await self._ask(DeleteGcBarrier(name.encode())) is None:
+        if await self._ask(EndGcBarrier(name.encode())) is None:
             return not_found(f'there is no barrier "{name}"')
         return json_answer("Delete service GC safepoint successfully.")
 

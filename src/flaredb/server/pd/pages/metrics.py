@@ -6,11 +6,15 @@ Only the leader knows the cluster. The other members leave its metrics out, so t
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from flaredb.model.cluster import SpaceState
 from flaredb.pd.core import PdCore
 from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.server.observe.prometheus import Metric, Sample, counter, disk_stalled, gauge, plain
+
+if TYPE_CHECKING:
+    from flaredb.model.holds import Hold
 
 
 def member_metrics(is_leader: bool, connections_refused: int, is_slow: bool, is_full: bool) -> list[Metric]:
@@ -103,6 +107,31 @@ def clock_metrics(ahead_s: dict[str, float]) -> list[Metric]:
             "How far a wrong clock is ahead; negative if it is behind",
             ahead_s,
             label="process",
+        ),
+    ]
+
+
+def hold_metrics(holds: list[Hold]) -> list[Metric]:
+    """By cause, and without names or keys, because every client may read metrics."""
+    from flaredb.model.holds import CAUSES  # here, because a directory opens without it
+
+    kinds: list[tuple[dict[str, str], list[Hold]]] = [
+        ({"work": work, "cause": cause}, [hold for hold in holds if (hold.work, hold.cause) == (work, cause)])
+        for work, causes in CAUSES.items()
+        for cause in causes
+    ]
+    return [
+        (
+            "flaredb_hold_delay_seconds",
+            "gauge",
+            "How far garbage collection or the continuous backup is held back",
+            [(labels, max((hold.delay_s for hold in alike), default=0)) for labels, alike in kinds],
+        ),
+        (
+            "flaredb_late_holds",
+            "gauge",
+            "Holds that make garbage collection or the continuous backup late",
+            [(labels, sum(hold.is_late for hold in alike)) for labels, alike in kinds],
         ),
     ]
 

@@ -1,0 +1,144 @@
+"""The rows by which a store finds its transactional changes by their time, without reading a region (ADR 81).
+
+    meta   0f 01 period:5 enc(key) ts:u64be start_ts:u64be      01 if the change may leave garbage, else empty
+
+A *period* is about a second of timestamps. Within it the rows are in key order, so one index serves every range, and
+splits and merges do not concern it. ``start_ts`` is 0 for an expiry, and MAX_TS for a record that no watch sees.
+
+A row is a hint: none may be missing, but any may be outdated. What has happened is read from the versions.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Iterator, Sequence
+
+from flaredb.model.commands import PUT, TXN_HISTORY, TXN_LATEST, Operation
+from flaredb.model.keys import CHANGES_PREFIX
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.txn.commands import MAX_TS
+from flaredb.txn.rows import (
+    DELETE,
+    LOCK,
+    PUT_EXPIRING,
+    SUFFIX_BYTES,
+    expiry_of,
+    has_value,
+    is_rollback_key,
+    is_version_key,
+    parse_history_key,
+)
+from flaredb.txn.view import INDEX_CF, View
+
+PERIOD_BITS = LOGICAL_BITS + 10
+PERIOD_BYTES = len(CHANGES_PREFIX) + 5
+"""What precedes the encoded key."""
+
+HAS_GARBAGE = b"\x01"
+
+FAR_EXPIRY_MS = 600_000
+"""The row of an expiry that will not happen is deleted only if it lies this far ahead. Others soon go anyway."""
+
+_TIMES = struct.Struct(">QQ")
+_NO_TS = bytes(8)
+_LOCK, _EXPIRING = bytes([LOCK]), bytes([PUT_EXPIRING])
+
+IndexRow = tuple[bytes, bytes | None]
+"""Key and value; None: the row is to be deleted."""
+
+
+def period_key(ts: int, later: int = 0) -> bytes:
+    """Where the period of a timestamp begins, or the one that is so many ``later``."""
+    return CHANGES_PREFIX + ((ts >> PERIOD_BITS) + later).to_bytes(5, "big")
+
+
+def last_ts_of(row_key: bytes) -> int:
+    """The last timestamp of a row's period."""
+    return (int.from_bytes(row_key[len(CHANGES_PREFIX) : PERIOD_BYTES], "big") + 1 << PERIOD_BITS) - 1
+
+
+def parse_row_key(row_key: bytes) -> tuple[bytes, int, int]:
+    """(encoded key, ts, start_ts)."""
+    return row_key[PERIOD_BYTES : -_TIMES.size], *_TIMES.unpack(row_key[-_TIMES.size :])
+
+
+def next_period(view: View, first: bytes, end: bytes) -> bytes | None:
+    """The beginning of the first period that has a row in [first, end)."""
+    return next((row_key[:PERIOD_BYTES] for row_key, _ in view.scan(INDEX_CF, first, end, limit=1)), None)
+
+
+def rows_of_writes(operations: Sequence[Operation], floor_ts: int) -> Iterator[IndexRow]:
+    """The rows for a log entry that transactions have written. Older changes go into the period of ``floor_ts``.
+
+    A commit puts the version that it replaces into the history right after its own (effects.py).
+    """
+    commit_ts = period = b""
+    for at, operation in enumerate(operations):
+        if operation[1] == TXN_LATEST and operation[0] == PUT and operation[3]:
+            _, _, encoded, row = operation
+            if row[1:9] != commit_ts:
+                commit_ts = row[1:9]
+                period = period_key(max(int.from_bytes(commit_ts, "big"), floor_ts))
+            # The last operation may be followed by another part of a long write.
+            replaces = at + 1 == len(operations) or _replaces(operation, operations[at + 1])
+            is_gone = row[0] >= DELETE and not has_value(row, int.from_bytes(commit_ts, "big"))
+            if commit_ts != _NO_TS:
+                yield period + encoded + row[1:17], HAS_GARBAGE if replaces or is_gone else b""
+            if row[0] >= PUT_EXPIRING:
+                yield _expiry_key(encoded, expiry_of(row), floor_ts), HAS_GARBAGE
+        elif operation[1] == TXN_HISTORY and operation[0] == PUT:
+            _, _, key, row = operation
+            # A delete may be that of a range, which was never written as the key's newest version.
+            if not (at and _replaces(newer := operations[at - 1], operation)) or row[0] == DELETE:
+                yield from rows_of_stored(TXN_HISTORY, [(key, row)], floor_ts)
+            elif (
+                row[0] >= PUT_EXPIRING
+                and newer[0] == PUT
+                and (expires_ms := expiry_of(row)) != expiry_of(newer[3] or None)
+            ):
+                if expires_ms > (int.from_bytes(commit_ts, "big") >> LOGICAL_BITS) + FAR_EXPIRY_MS:
+                    yield _expiry_key(key[:-SUFFIX_BYTES], expires_ms, floor_ts), None
+
+
+def _replaces(newer: Operation, older: Operation) -> bool:
+    return (
+        older[1] == TXN_HISTORY
+        and newer[1] == TXN_LATEST
+        and older[0] == newer[0] == PUT
+        and older[2][:-SUFFIX_BYTES] == newer[2]
+        and is_version_key(older[2])
+        and older[3][:1] not in (b"", _LOCK)
+    )
+
+
+def rows_of_stored(cf: int, rows: Iterable[tuple[bytes, bytes]], floor_ts: int) -> Iterator[IndexRow]:
+    """The rows for versions and records whose origin is not known. Newest versions below ``floor_ts`` need none."""
+    if cf == TXN_LATEST:
+        floor = max(floor_ts, 1).to_bytes(8, "big")
+        for encoded, row in [each for each in rows if each[1][1:9] >= floor or each[1][:1] >= _EXPIRING]:
+            yield from _rows_of_version(encoded, row, floor_ts, is_listed=row[1:9] >= floor)
+    elif cf == TXN_HISTORY:
+        for key, row in rows:
+            if is_rollback_key(key):
+                yield (
+                    _row_key(key[:-SUFFIX_BYTES], min(parse_history_key(key).ts + 1, MAX_TS), MAX_TS, floor_ts),
+                    HAS_GARBAGE,
+                )
+            elif is_version_key(key):
+                yield from _rows_of_version(key[:-SUFFIX_BYTES], row, floor_ts, is_listed=True)
+
+
+def _rows_of_version(encoded: bytes, row: bytes, floor_ts: int, is_listed: bool) -> Iterator[IndexRow]:
+    if is_listed:
+        ts, start_ts = int.from_bytes(row[1:9], "big"), int.from_bytes(row[9:17], "big")
+        yield _row_key(encoded, ts, MAX_TS if row[:1] == _LOCK else start_ts, floor_ts), HAS_GARBAGE
+    if expires_ms := expiry_of(row or None):
+        yield _expiry_key(encoded, expires_ms, floor_ts), HAS_GARBAGE
+
+
+def _expiry_key(encoded: bytes, expires_ms: int, floor_ts: int) -> bytes:
+    return _row_key(encoded, min(expires_ms << LOGICAL_BITS, MAX_TS), 0, floor_ts)
+
+
+def _row_key(encoded: bytes, ts: int, start_ts: int, floor_ts: int) -> bytes:
+    return period_key(max(ts, floor_ts)) + encoded + _TIMES.pack(ts, start_ts)

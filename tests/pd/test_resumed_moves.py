@@ -1,0 +1,169 @@
+"""A move goes on with the replica that it has added, whatever becomes of its operator."""
+
+from __future__ import annotations
+
+import pytest
+
+from flaredb.model.cluster import StoreState
+from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.orders import ChangeKind, ChangePeers, SplitPolicy
+from flaredb.pd.cluster.messages import AskBatchSplit
+from flaredb.pd.cluster.schedule_messages import (
+    AddOperator,
+    CancelOperator,
+    GetOperator,
+    OperatorStatus,
+    RemoveScheduler,
+    RemoveStore,
+    TransferPeerOp,
+    Why,
+)
+from flaredb.pd.cluster.settings import ScheduleConfig
+from flaredb.pd.cluster.state import PdState
+from flaredb.pd.schedule.operator import COPY_TIMEOUTS_MAX
+from flaredb.pd.schedule.steps import slow_ms
+from flaredb.wire.pd_states import MoveRecord
+from flaredb.wire.records import load_record
+from tests.pd.fake_cluster import UNLIMITED, FakeCluster, FakeRegion, V, cluster_with
+
+COPY_MS = 20_000
+SIZE_MIB = 50
+
+
+def three_and_a_spare(**settings: object) -> tuple[FakeCluster, FakeRegion]:
+    """One region on stores 1 to 3, led from store 1; store 4 is empty, and nothing is balanced."""
+    cluster = cluster_with(3, [SIZE_MIB], ScheduleConfig(**{"store_limit": UNLIMITED, **settings}))
+    for name in ("balance-region-scheduler", "balance-leader-scheduler"):
+        cluster.ask(RemoveScheduler(name))
+    cluster.add_store(4)
+    cluster.copy_ms = COPY_MS
+    (made,) = cluster.regions.values()
+    made.leader = made.region.peer_on(StoreId(1))
+    cluster.run(2_000)
+    return cluster, made
+
+
+def moving(source: int = 3, **settings: object) -> tuple[FakeCluster, FakeRegion]:
+    cluster, made = three_and_a_spare(**settings)
+    cluster.ask(AddOperator(TransferPeerOp(made.region.id, StoreId(source), StoreId(4))))
+    cluster.run_until(lambda: made.catches_up_at)
+    return cluster, made
+
+
+def copies(cluster: FakeCluster) -> int:
+    """How many replicas were added to store 4."""
+    changes = (
+        each for order in cluster.order_log if isinstance(order.step, ChangePeers) for each in order.step.changes
+    )
+    return len(
+        {each.peer.id for each in changes if each.kind == ChangeKind.ADD_LEARNER_NODE and each.peer.store_id == 4}
+    )
+
+
+def await_end(cluster: FakeCluster, stores: set[int]) -> None:
+    def is_there(made: FakeRegion) -> bool:
+        return {(peer.store_id, peer.role) for peer in made.region.peers} == {(each, V) for each in stores}
+
+    cluster.run_until(lambda: all(map(is_there, cluster.regions.values())) and cluster.is_quiet(), 120_000)
+    assert not list(PdState(cluster.engine).moves())
+    assert copies(cluster) == 1
+
+
+@pytest.mark.parametrize("joint", [True, False])
+@pytest.mark.parametrize("source", [1, 3], ids=["leader", "follower"])
+def test_a_move_survives_a_restart_of_pd_after_any_of_its_orders(source: int, joint: bool) -> None:
+    for orders in range(1, 4):
+        cluster, _ = moving(source, enable_joint_consensus=joint)
+        cluster.run_until(lambda: len(cluster.order_log) >= orders)  # noqa: B023
+        cluster.restart_pd()
+        await_end(cluster, {1, 2, 3, 4} - {source})
+
+
+def test_a_resumed_move_has_its_name_and_is_not_charged_again() -> None:
+    cluster, made = moving(store_limit=0.001)
+    cluster.restart_pd()
+    cluster.run(3_000)
+    resumed = cluster.ask(GetOperator(made.region.id))
+    assert (resumed.desc, resumed.brief, resumed.kind) == ("admin-move-peer", "move peer: store 3 to 4", "admin,region")
+    await_end(cluster, {1, 2, 4})
+
+
+def test_the_replacement_of_a_store_that_leaves_survives_a_restart() -> None:
+    cluster, made = three_and_a_spare()
+    cluster.ask(RemoveStore(StoreId(3)))
+    cluster.run_until(lambda: made.catches_up_at)
+    cluster.restart_pd()
+    cluster.run(COPY_MS // 2)
+    assert len(made.region.peers) == 4, "the old replica stays until the new one has caught up"
+    await_end(cluster, {1, 2, 4})
+    cluster.run_until(lambda: cluster.core.stores.get(StoreId(3)).meta.state == StoreState.TOMBSTONE)
+
+
+@pytest.mark.parametrize(("source", "heir"), [(3, 3), (3, 2), (1, 2), (1, 3)])
+def test_a_move_survives_a_change_of_the_regions_leader(source: int, heir: int) -> None:
+    cluster, made = moving(source)
+    cluster._lead(made, made.region.peer_on(StoreId(heir)))
+    await_end(cluster, {1, 2, 3, 4} - {source})
+
+
+def test_a_move_waits_for_its_target_after_a_restart_of_both() -> None:
+    cluster, made = moving()
+    cluster.kill(4)
+    cluster.restart_pd()
+    cluster.run(70_000)
+    assert "its move to store 4 was interrupted, and cannot go on yet" in cluster.ask(Why(region_id=made.region.id))
+    cluster.revive(4)
+    await_end(cluster, {1, 2, 4})
+
+
+def test_the_new_replica_takes_the_place_of_one_that_is_lost_meanwhile() -> None:
+    cluster, _ = moving(max_store_down_time_ms=30_000, enable_joint_consensus=False)
+    cluster.kill(2)
+    cluster.restart_pd()
+    cluster.run(40_000)
+    cluster.run_until(lambda: not cluster.peers_on(2))
+    await_end(cluster, {1, 3, 4})
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_all_pieces_of_a_split_go_on_with_the_move(restarts: bool) -> None:
+    cluster, made = moving()
+    cluster.ask(AskBatchSplit(made.region, 3))  # this split never happens
+    cluster._split(made, SplitPolicy.USEKEY, (b"g", b"p"))
+    if restarts:
+        cluster.restart_pd()
+    assert len(cluster.regions) == 3
+    await_end(cluster, {1, 2, 4})
+
+
+def test_a_cancelled_move_is_not_resumed() -> None:
+    cluster, made = moving()
+    cluster.ask(CancelOperator(made.region.id))
+    cluster.restart_pd()
+    await_end(cluster, {1, 2, 3})
+
+
+def test_a_move_to_a_store_that_leaves_is_given_up() -> None:
+    cluster, _ = moving()
+    cluster.ask(RemoveStore(StoreId(4)))
+    await_end(cluster, {1, 2, 3})
+
+
+@pytest.mark.parametrize(("receives", "timeouts"), [(0, 1), (1, COPY_TIMEOUTS_MAX)])
+def test_a_copy_gets_more_time_while_its_store_receives(receives: int, timeouts: int) -> None:
+    cluster, made = moving()
+    made.catches_up_at = dict.fromkeys(made.catches_up_at, 10**9)
+    cluster.stores[4].fields["receiving_snap_count"] = receives
+    region_id, began_ms = RegionId(made.region.id), cluster.now_ms
+    operator = cluster.core.scheduling.controller.running(region_id)
+    while operator.is_running:
+        cluster.now_ms += 9_000
+        cluster.run(1_000)
+    assert operator.status == OperatorStatus.TIMEOUT
+    assert round((cluster.now_ms - began_ms) / slow_ms(SIZE_MIB)) == timeouts
+    await_end(cluster, {1, 2, 3})
+
+
+def test_a_move_as_0_5_saves_it_is_read() -> None:
+    saved = bytes.fromhex("0197ae62616c616e63652d726567696f6e91a6524547494f4e0181041491070400")
+    assert load_record(saved, MoveRecord) == MoveRecord("balance-region", ["REGION"], 1, {4: 20}, [7], 4, 0)

@@ -1,0 +1,35 @@
+"""The simulator interrupts transfers of snapshots, and notices if they are resumed wrongly."""
+
+from __future__ import annotations
+
+import re
+from io import StringIO
+
+from flaredb.sim import snapshots
+from flaredb.sim.options import SimOptions
+from flaredb.sim.run import run
+from flaredb.wire.snapshot_stream import SentChunks
+
+
+def runs_with_breaks(monkeypatch):
+    """The failure and the trace of each. About half of the seeds resume a transfer."""
+    monkeypatch.setattr(snapshots, "BREAK_CHANCE", 0.7)
+    monkeypatch.setattr(snapshots, "ROWS_PER_CHUNK", 1)
+    for seed in range(1, 30):
+        trace = StringIO()
+        yield run(SimOptions(seed, seconds=4), trace).failure, trace.getvalue()
+
+
+def test_transfers_are_resumed_at_many_points(monkeypatch):
+    points = set()
+    for failure, trace in runs_with_breaks(monkeypatch):
+        assert not failure
+        points.update(re.findall(r"resumes\W+r\d+ at chunk (\d+)", trace))
+        if len(points) >= 4:
+            break
+    assert len(points) >= 4
+
+
+def test_a_sender_that_skips_the_lost_chunks_is_noticed(monkeypatch):
+    monkeypatch.setattr(SentChunks, "after", lambda self, held: [])
+    assert any("not whole" in failure for failure, _ in runs_with_breaks(monkeypatch))
