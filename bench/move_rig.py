@@ -17,6 +17,7 @@ from pathlib import Path
 from random import Random
 from types import TracebackType
 from typing import Any
+from urllib.request import urlopen
 
 from bench.demo import await_true, hold_still, pause
 
@@ -41,6 +42,7 @@ STORES: dict[str, Any] = {
 
 QUICK_SCHEDULE = {"store-limit": 100_000_000, "max-store-down-time": "3s"}
 _LINE = re.compile(r'^\[(\S+ \S+ [+-]\d\d:\d\d)\] \[\w+\] \[\S+\] \["([^"]+)"\](.*)$')
+_SENT = re.compile(r'^tikv_snapshot_limit_transport_bytes_total\{type="send"\} (\S+)$', re.MULTILINE)
 _FIELD = re.compile(r'\[(\w+)=("(?:[^"\\]|\\.)*"|[^\]]*)\]')
 
 
@@ -57,15 +59,20 @@ class MoveRig:
     """One PD and some stores, which are stopped at the end. Stores go by number, from 1."""
 
     def __init__(
-        self, stores: int, split_keys: Sequence[str] = (), data_dir: str | None = None, config: Any = None
+        self,
+        stores: int,
+        split_keys: Sequence[str] = (),
+        data_dir: str | None = None,
+        config: Any = None,
+        stores_config: Any = STORES,
     ) -> None:
-        """``config``: tables of every store's file, over STORES."""
+        """``config``: tables of every store's file, over ``stores_config``."""
         self._directory = tempfile.TemporaryDirectory(dir=data_dir)
         directory = Path(self._directory.name)
         self._picker = PortPicker()
         self._processes = Processes(directory)
         plan = private_plan(stores, tuple(split_keys), self._picker)
-        self.local = LocalCluster(directory, plan, self._processes, merge(STORES, config or {}))
+        self.local = LocalCluster(directory, plan, self._processes, merge(stores_config, config or {}))
         self.pd_address = plan.pd_address
         self.pd = Pd(plan.pd_address)
         self.probe = Probe(plan.pd_address)
@@ -164,6 +171,18 @@ class MoveRig:
         regions = status_json(store.ports.status_address, "/regions") or []
         views = (status_json(store.ports.status_address, f"/region/{region_id}") for region_id in regions)
         return any(view and view.get("is_filling") for view in views)
+
+    def directory_of(self, store: StoreProcess) -> Path:
+        """Its data directory."""
+        return self.local.directory / f"store-{store.number}"
+
+    def snapshot_bytes_sent(self) -> int:
+        """By all stores since they started."""
+        size_bytes = 0
+        for store in self.local.stores:
+            with urlopen(f"http://{store.ports.status_address}/metrics", timeout=SETTLE_SECONDS_MAX) as page:
+                size_bytes += sum(int(float(number)) for number in _SENT.findall(page.read().decode()))
+        return size_bytes
 
     def store_loads(self) -> list[dict[str, int]]:
         """Replicas, leaders and MiB of each store, as PD counts them."""

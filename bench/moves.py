@@ -1,8 +1,10 @@
-"""Figures of moves between stores: ``python -m bench moves [--only move,grow,dead,giant] [--mib 64] [--rounds 5]``.
+"""Figures of moves: ``python -m bench moves [--only move,cost,grow,dead,giant] [--mib 64] [--rounds 5]``.
 
 move:   64 official clients write into a region while a replica of it is moved to a store that has none: time from the
         order to the end, phase by phase, against a plain copy of as many bytes under the same load; throughput before
         and during
+cost:   a replica of --rows small rows of the database is moved while one client writes: bytes sent and temporary space,
+        both against the replica's size on disk; the time; and the writer's p99 before and during the move
 grow:   30 regions of 2 MiB on three stores; a fourth joins: how even it ends, after what time and how many operators
 dead:   one of four stores is killed for good: time until every region has three replicas again
 giant:  1 GiB in 10 regions leaves a store for a new one: growth of resident memory, and leaders that changed
@@ -13,18 +15,24 @@ from __future__ import annotations
 import argparse
 import statistics
 import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from bench.demo import await_true, pause
 from bench.move_rig import SETTLE_SECONDS_MAX, Load, MoveRig
 from bench.snapshot_stream import compare
 
+import flaredb
+from flaredb.local.cluster import StoreProcess
 from flaredb.local.probe import status_json
 from flaredb.model.limits import MIB
 
-FIGURES = ("move", "grow", "dead", "giant")
+FIGURES = ("move", "cost", "grow", "dead", "giant")
 CLIENTS = 64
+ROWS_PER_PUT = 500
 BEFORE_SECONDS = 2.0
 STREAM_BYTES_PER_SECOND = 100 * MIB
 """The pace of a store's snapshots unless told otherwise."""
@@ -78,13 +86,9 @@ def move(mib: int, rounds: int, value_bytes: int, config: Any = None, data_dir: 
 
 def _move_once(rig: MoveRig) -> Move:
     """Move a follower's replica to the store without one."""
-    (region,) = rig.regions()
-    here = rig.replicas(region)
-    source = min(store_id for store_id in here if store_id != region.leader_store_id)
-    (target,) = (store for store in rig.local.stores if store.store_id not in here)
     wall_s = time.time()
     made = Move(time.monotonic())
-    rig.order("transfer-peer", region.id, from_store_id=source, to_store_id=target.store_id)
+    target = _order_move(rig)
     await_true(
         lambda: not rig.pd.get("/operators") and _is_installed(rig, target.child.name, wall_s),
         SETTLE_SECONDS_MAX,
@@ -94,6 +98,16 @@ def _move_once(rig: MoveRig) -> Move:
     made.phases = _phases(rig, wall_s)
     made.done_s = made.ordered_s + max(at_s for _, at_s in made.phases)
     return made
+
+
+def _order_move(rig: MoveRig) -> StoreProcess:
+    """Returns the store that the replica goes to."""
+    (region,) = rig.regions()
+    here = rig.replicas(region)
+    source = min(store_id for store_id in here if store_id != region.leader_store_id)
+    (target,) = (store for store in rig.local.stores if store.store_id not in here)
+    rig.order("transfer-peer", region.id, from_store_id=source, to_store_id=target.store_id)
+    return target
 
 
 def _is_installed(rig: MoveRig, name: str, since_s: float) -> bool:
@@ -138,6 +152,74 @@ def _print_moves(moves: list[Move], load: Load, mib: int, value_bytes: int) -> N
         f"  median {statistics.median(each.took_s for each in moves):.2f} s, puts {statistics.median(shares):.0%}; "
         f"{load.found['lost']} of {load.found['acknowledged']:,} writes lost, {len(load.found['errors'])} errors"
     )
+
+
+# ------------------------------------------------ the cost of a move
+
+
+def cost(rows: int, data_dir: str | None = None) -> None:
+    """See the module. The size on disk is that of the new replica's table files, which hold no garbage."""
+    with MoveRig(3, (), data_dir) as rig, flaredb.open(rig.pd_address) as db:
+        rig.hold_still()
+        directory = rig.directory_of(rig.add_store())
+        for first in range(0, rows, ROWS_PER_PUT):
+            db.put_many(_small_rows(first, min(first + ROWS_PER_PUT, rows)))
+        pause(STILL_SECONDS)
+        until_s = time.monotonic() + 2 * BEFORE_SECONDS
+        before = _write_until(db, lambda: time.monotonic() > until_s)
+        files_bytes = all_bytes = 0
+
+        def is_moved() -> bool:
+            nonlocal files_bytes, all_bytes
+            now_bytes = _size(directory.glob("snap/*"))
+            files_bytes = max(files_bytes, now_bytes)
+            all_bytes = max(all_bytes, now_bytes + _size(directory.rglob("*.sst")))
+            return not rig.pd.get("/operators") and not rig.is_filling(target)
+
+        wall_s = time.time()
+        target = _order_move(rig)
+        during = _write_until(db, is_moved)
+        disk_bytes = _size(directory.rglob("*.sst")) or _size(directory.rglob("*.log"))
+        wire_bytes, phases = rig.snapshot_bytes_sent(), _phases(rig, wall_s)
+        if target.store_id not in rig.replicas(rig.regions()[0]):
+            raise SystemExit(f"the move has failed: {rig.operators()[-1:]}")
+    print(f"a move of {rows:,} small rows, {disk_bytes / MIB:.1f} MiB on disk, takes {phases[-1][1]:.2f} s")
+    print("  " + ", ".join(f"{name} {at_s:.2f}" for name, at_s in phases))
+    for what, size_bytes in (
+        ("on the wire", wire_bytes),
+        ("temporary space", max(files_bytes, all_bytes - disk_bytes)),
+    ):
+        print(f"  {what}: {size_bytes / MIB:.1f} MiB, {size_bytes / disk_bytes:.2f} times the size on disk")
+    print(
+        f"  a writer's p99: {before * 1000:.1f} ms before, {during * 1000:.1f} ms during: {during / before:.1f} times"
+    )
+
+
+def _small_rows(first: int, end: int) -> dict[bytes, bytes]:
+    """Short JSON documents with some digits that do not repeat."""
+    value = b'{"id":%d,"state":"paid","cents":%d,"ref":"%08x"}'
+    return {b"row/%010d" % n: value % (n, n % 9973, n * 2654435761 % 2**32) for n in range(first, end)}
+
+
+def _write_until(db: flaredb.Database, is_done: Callable[[], bool]) -> float:
+    """Put rows one by one, and ask ``is_done`` ten times a second. Returns the puts' p99 in seconds."""
+    times: list[float] = []
+    end_s = time.monotonic() + SETTLE_SECONDS_MAX
+    while (now_s := time.monotonic()) < end_s:
+        while (began_s := time.monotonic()) < now_s + 0.1:
+            db.put(b"writer/%d" % (len(times) % 1000), b"value")
+            times.append(time.monotonic() - began_s)
+        if is_done():
+            return sorted(times)[len(times) * 99 // 100]
+    raise SystemExit(f"the move has not ended within {SETTLE_SECONDS_MAX:g} s")
+
+
+def _size(paths: Iterable[Path]) -> int:
+    size_bytes = 0
+    for path in paths:
+        with suppress(FileNotFoundError):
+            size_bytes += path.stat().st_size
+    return size_bytes
 
 
 # ------------------------------------------------ the others
@@ -252,6 +334,7 @@ def main(argv: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", default=",".join(FIGURES), help="with commas between")
     parser.add_argument("--mib", type=int, default=64, help="size of the region that is moved")
+    parser.add_argument("--rows", type=int, default=1_000_000, help="of the figure cost")
     parser.add_argument("--value-bytes", type=int, default=1024)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--data-dir", default=None, help="on the disk to measure")
@@ -261,6 +344,8 @@ def main(argv: list[str] | None = None) -> None:
         parser.error(f"--only takes some of {','.join(FIGURES)}")
     if "move" in figures:
         move(arguments.mib, arguments.rounds, arguments.value_bytes, data_dir=arguments.data_dir)
+    if "cost" in figures:
+        cost(arguments.rows, arguments.data_dir)
     if "grow" in figures:
         grow(data_dir=arguments.data_dir)
     if "dead" in figures:

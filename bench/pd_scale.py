@@ -1,4 +1,4 @@
-"""PD's core in a large cluster, by simulation: python -m bench pd_scale [--stores 100] [--regions 100000].
+"""PD's core in a large cluster, by simulation: python -m bench pd_scale [--stores 100] [--regions 100000] [--zones 3].
 
 The core is the real one, on an engine in memory and in virtual time. Stores and regions are a model that obeys every
 order in the next tick, and needs COPY_MS for a snapshot. So the figures are CPU time of the core alone, without gRPC,
@@ -26,6 +26,7 @@ from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import Bootstrap, Call, Called, PutStore, ReportRegion, ReportStore, Sync, SyncDone
 from flaredb.pd.cluster.schedule_messages import SendOrder
+from flaredb.pd.cluster.settings import ReplicationConfig
 from flaredb.pd.core import PdCore
 
 TICK_MS = 100
@@ -34,6 +35,7 @@ STORE_BEAT_MS = 10_000
 COPY_MS = 8_000
 """256 MiB, while a store receives three snapshots at 100 MiB/s together."""
 
+SCATTERED = 200
 WALL_MS = 1_700_000_000_000
 _AFTER_JOINT = {PeerRole.INCOMING_VOTER: PeerRole.VOTER, PeerRole.DEMOTING_VOTER: PeerRole.LEARNER}
 
@@ -41,8 +43,9 @@ _AFTER_JOINT = {PeerRole.INCOMING_VOTER: PeerRole.VOTER, PeerRole.DEMOTING_VOTER
 class Model:
     """The stores and regions around a core."""
 
-    def __init__(self, stores: int, regions: int) -> None:
-        self.core = PdCore(PdConfig(), MemoryEngine(), Random(1))
+    def __init__(self, stores: int, regions: int, zones: int = 1, replicas: int = 3) -> None:
+        self.core = PdCore(PdConfig(replication=ReplicationConfig(max_replicas=replicas)), MemoryEngine(), Random(1))
+        self._zones = zones
         self.now_ms = 0
         self.stores: list[StoreId] = []
         self.beats: dict[RegionId, RegionHeartbeat] = {}
@@ -51,13 +54,15 @@ class Model:
         self._orders: list[RegionOrder] = []
         self._copies: deque[tuple[int, RegionId]] = deque()
         first = Region(RegionId(stores + 2), b"", b"", RegionEpoch(1, 1), (Peer(PeerId(stores + 3), StoreId(1)),))
-        self.step([Bootstrap(_store(1), first)])
+        self.step([Bootstrap(_store(1, zones), first)])
         for _ in range(stores):
             self.add_store()
         rng = Random(1)
         for number in range(regions):
-            region_id = RegionId(10_000 + 4 * number)
-            places = rng.sample(self.stores, 3)
+            region_id = RegionId(10_000 + (replicas + 1) * number)
+            places: list[StoreId] = []
+            for at in range(number, number + replicas):
+                places.append(rng.choice([one for one in self.stores[at % zones :: zones] if one not in places]))
             peers = tuple(Peer(PeerId(region_id + 1 + at), store_id) for at, store_id in enumerate(places))
             region = Region(region_id, _bound(number, regions), _bound(number + 1, regions), RegionEpoch(2, 1), peers)
             size = {"approximate_size_bytes": rng.randrange(192, 320) * MIB, "approximate_keys": 250_000}
@@ -68,7 +73,7 @@ class Model:
         """Let a store join."""
         store_id = StoreId(len(self.stores) + 1)
         self.stores.append(store_id)
-        self.step([PutStore(_store(store_id)), _store_beat(store_id)])
+        self.step([PutStore(_store(store_id, self._zones)), _store_beat(store_id)])
         return store_id
 
     def step(self, calls: list[Call]) -> float:
@@ -168,8 +173,9 @@ def _bound(number: int, regions: int) -> bytes:
     return b"row/%020d" % number if 0 < number < regions else b""
 
 
-def _store(number: int) -> StoreMeta:
-    return StoreMeta(StoreId(number), f"store-{number}:20160", version="6.5.1", labels=(("host", f"host-{number}"),))
+def _store(number: int, zones: int) -> StoreMeta:
+    labels = ("host", f"host-{number}"), ("zone", f"zone-{number % zones}")
+    return StoreMeta(StoreId(number), f"store-{number}:20160", version="6.5.1", labels=labels)
 
 
 def _store_beat(store_id: StoreId) -> ReportStore:
@@ -185,10 +191,12 @@ def main(argv: list[str]) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--stores", type=int, default=100)
     parser.add_argument("--regions", type=int, default=100_000)
+    parser.add_argument("--zones", type=int, default=1)
+    parser.add_argument("--replicas", type=int, default=3)
     parser.add_argument("--cpu-seconds", type=float, default=300, help="give up a phase after so much CPU time")
     arguments = parser.parse_args(argv)
     before_mib = _resident_mib()
-    model = Model(arguments.stores, arguments.regions)
+    model = Model(arguments.stores, arguments.regions, arguments.zones, arguments.replicas)
     print(f"first heartbeat of a region: {model.report_all() / arguments.regions * 1e6:.0f} us", flush=True)
     each_s = model.report_all() / arguments.regions
     share = 100_000 * each_s * arguments.regions / REGION_BEAT_MS
@@ -199,4 +207,10 @@ def main(argv: list[str]) -> None:
     model.run(120_000)
     print(f"idle: {model.cost(began_ms)}", flush=True)
     model.add_store()
-    print(f"a store joins: {model.settle(arguments.cpu_seconds)}; {model.spread()}")
+    print(f"a store joins: {model.settle(arguments.cpu_seconds)}; {model.spread()}", flush=True)
+    began_ms, model.rounds_s = model.now_ms, []
+    for region_id in list(model.beats)[:SCATTERED]:
+        model.core.scheduling.scatterer.submit(region_id, "")
+    model.step([_store_beat(model.stores[0])])
+    model.run(10_000)
+    print(f"{SCATTERED} regions are scattered: {model.cost(began_ms)}")

@@ -1,154 +1,212 @@
-"""A leader whose core is full: the time until its region is split and a part has moved, the gain, and the merge.
+"""A loaded database grows from three stores to six: its throughput before and after.
 
-    python -m bench spread [--stores 5] [--data-dir DIR]
+    python -m bench spread [--work gets puts transfers inserts] [--share 0.12] [--patience 1] [--data-dir DIR]
 
-One region with three replicas gets raw gets from the compiled generator. Heartbeats have their default intervals, and
-split-merge-interval is 15 s instead of 2 minutes. The machine needs most of a second core idle, or PD rightly does not
-split. Then it gets puts, and is split and moved by hand, because two cores have no room for that.
+gets, puts  one of 20,000 keys, with a value of 128 bytes
+transfers   two of these keys are read and written
+inserts     a table's records get ascending numbers, and have a unique and an ordered index
 
-Where cores are too few for throughput to grow, the CPU time of the busiest store per operation says what a core for
-each store would allow.
+Each store gets the same share of a core, by a control group of its own, so that two cores carry six stores, PD and the
+client. That needs Linux and root. Each workload has a new cluster with one region and PD's default settings, and PD is
+given no order. A rate is measured once PD has done nothing for a while, or when the workload's time is up.
 """
 
 from __future__ import annotations
 
 import argparse
+import asyncio
 import time
-from collections.abc import Callable
+from collections import Counter
 from contextlib import closing
 from dataclasses import dataclass
+from itertools import count
 
-from bench.demo import await_true
-from bench.generator import Compiled, NoCompiler, Work, flare_target
+import uvloop
+from bench.cpu_shares import CpuShares, NoControlGroups
+from bench.database import VALUE, Operation, single_call, transfer
 from bench.kv_load import cpu_seconds
 from bench.move_rig import MoveRig
-from bench.routes import await_routes
+from bench.tables import Issue, issue
+from bench.transactions import KEYS, key_of
 
-GETS = Work("batch", 1_024, reads_percent=100, connections=2)
-PUTS = Work("batch", 256)
-RUN_SECONDS = 3.0
-"""The generator does not follow splits and moves, so it is started again and again."""
+import flaredb
+from flaredb import aio
 
-SPREAD_SECONDS_MAX = 40.0
-MERGE_SECONDS_MAX = 60.0
-STORES = {
+STORES = 3, 6
+REST_S = 35
+"""Longer than PD takes from one step to the next."""
+
+MEASURED_S = 15
+"""The last seconds of a phase give its rate."""
+
+CONFIG = {
     "coprocessor": {"region-split-size": "1GiB"},
+    "server": {"idle-poll": "0s"},
     "raftstore": {
+        "raft-base-tick-interval": "250ms",
         "pd-heartbeat-tick-interval": "60s",
-        "pd-store-heartbeat-tick-interval": "10s",
+        "pd-store-heartbeat-tick-interval": "5s",
         "max-peer-down-duration": "10m",
+        "abnormal-leader-missing-duration": "10m",
     },
 }
-SCHEDULE = {"max-store-down-time": "30m", "split-merge-interval": "15s"}
+SCHEDULE = {"max-store-down-time": "30m", "split-merge-interval": "2m"}
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
-    """What one run of the generator achieved."""
+class Work:
+    """How many calls wait at any time, and the most seconds with three stores and with six."""
 
-    per_s: float
-    store_us: list[float]
-    """CPU time of each store per operation."""
+    at_once: int
+    seconds: tuple[int, int]
+
+
+WORKS = {
+    "gets": Work(1_024, (80, 140)),
+    "puts": Work(256, (40, 130)),
+    "transfers": Work(192, (30, 70)),
+    "inserts": Work(192, (30, 70)),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """Counters at some time."""
+
+    at_s: float
+    done: int
+    client_s: float
+    stores_s: list[float]
 
 
 class Bench:
-    """The cluster and its load."""
+    """One cluster under one workload."""
 
-    def __init__(self, rig: MoveRig, generator: Compiled) -> None:
+    def __init__(self, rig: MoveRig, shares: CpuShares, arguments: argparse.Namespace) -> None:
         self._rig = rig
-        self._generator = generator
-        self._pids = [store.child.pid for store in rig.local.stores]
+        self._shares = shares
+        self._arguments = arguments
+        self._done = 0
+        self._failures: Counter[str] = Counter()
 
-    def run(self, work: Work, *, fill: bool = False) -> Run:
-        """Load the regions as they are now."""
-        target = flare_target(await_routes(self._rig.pd_address), self._pids)
-        before = [cpu_seconds([pid]) for pid in self._pids]
-        figures = self._generator.run(target, work, RUN_SECONDS, 0, fill=fill)
-        seconds = [cpu_seconds([pid]) - since for pid, since in zip(self._pids, before, strict=True)]
-        return Run(figures.ops_per_s, [each * 1e6 / max(figures.operations, 1) for each in seconds])
+    async def run(self, name: str) -> None:
+        """Print both phases, and their ratio."""
+        rig, work, began_s = self._rig, WORKS[name], time.time()
+        async with aio.open(f"flaredb://{rig.pd_address}", timeout=60) as db, asyncio.TaskGroup() as tasks:
+            operation = await prepare(db, name)
+            for store in rig.local.stores:
+                self._shares.limit(store.child.pid)
+            callers = [tasks.create_task(self._call(operation)) for _ in range(work.at_once)]
+            before = await self._phase(name, work.seconds[0])
+            while len(rig.local.stores) < STORES[1]:
+                await self._add_store()
+            after = await self._phase(name, work.seconds[1])
+            print(f"{name}: {after / max(before, 1):.2f} times as many")
+            print(f"  operators: {self._operators(began_s) or 'none'}; failed calls: {dict(self._failures) or 'none'}")
+            for running in rig.pd.get("/operators"):
+                print(f"  still running: {running}")
+            idlest = min(rig.pd.stores(), key=lambda store: (store.leaders, store.regions))
+            print(f"  {rig.pd.get(f'/why/store/{idlest.id}')['why']}", flush=True)
+            for caller in callers:
+                caller.cancel()
 
-    def leading_stores(self) -> int:
-        """The number of stores that lead a region."""
-        return len({region.leader_store_id for region in self._rig.regions()} - {0})
+    async def _add_store(self) -> None:
+        """Its share holds from its start, or its first report would offer PD a whole core."""
+        stores, known = self._rig.local.stores, len(self._rig.local.stores)
+        adding = asyncio.create_task(asyncio.to_thread(self._rig.add_store))
+        while not (pids := [store.child.pid for store in stores[known:] if store.child.pid]) and not adding.done():
+            await asyncio.sleep(0.005)
+        for pid in pids:
+            self._shares.limit(pid)
+        await adding
 
-    def why(self) -> str:
-        """What `flaredb ctl why` says of the last region."""
-        return str(self._rig.pd.get(f"/why/region/{self._rig.regions()[-1].id}")["why"])
+    async def _call(self, operation: Operation) -> None:
+        while True:
+            try:
+                await operation()
+            except flaredb.FlareDBError as error:
+                self._failures[type(error).__name__] += 1
+            else:
+                self._done += 1
 
-    def finished_s(self, since_s: float, is_wanted: Callable[[str], bool]) -> float:
-        """Seconds from a wall time until PD's log shows the first finished operator with a wanted name."""
+    async def _phase(self, name: str, seconds: float) -> float:
+        """Wait until PD rests or the time is up, print a line, and return the rate."""
+        moments, ended = [self._moment()], None
+        began_s = changed_s = now_s = moments[0].at_s
+        while (
+            now_s - changed_s < REST_S * self._arguments.patience
+            and now_s - began_s < seconds * self._arguments.patience
+        ):
+            await asyncio.sleep(1)
+            moments.append(self._moment())
+            now_s = moments[-1].at_s
+            last, ended = ended, await asyncio.to_thread(self._rig.operators)
+            if (last is not None and last != ended) or await asyncio.to_thread(self._rig.pd.get, "/operators"):
+                changed_s = now_s
+        first = next(moment for moment in moments if moment.at_s >= now_s - MEASURED_S or moment is moments[-2])
+        last_moment, took_s = moments[-1], now_s - first.at_s
+        rate = (last_moment.done - first.done) / took_s
+        used = (
+            (after - before) / took_s / self._arguments.share
+            for before, after in zip(first.stores_s, last_moment.stores_s, strict=True)
+        )
+        print(
+            f"{name}, {len(first.stores_s)} stores: {rate:,.0f} a second in {len(self._rig.regions())} regions; "
+            f"PD's last step after {changed_s - began_s:.0f} s of {now_s - began_s:.0f} s\n"
+            f"  stores use {' '.join(f'{each:.0%}' for each in used)} of their shares, "
+            f"the client {(last_moment.client_s - first.client_s) / took_s:.0%} of a core",
+            flush=True,
+        )
+        return rate
+
+    def _moment(self) -> Moment:
+        stores_s = [cpu_seconds([store.child.pid]) for store in self._rig.local.stores]
+        return Moment(time.monotonic(), self._done, time.process_time(), stores_s)
+
+    def _operators(self, since_s: float) -> dict[str, int]:
         lines = (line for _, line in self._rig.log_lines(since_s) if line.event == "operator ended: success")
-        return min(line.at_s for line in lines if is_wanted(line.fields["operator"])) - since_s
-
-    def gets(self) -> None:
-        """Print what PD does about gets that fill the leader's core, and about their end."""
-        began_s = time.time()
-        before = self.run(GETS)
-        while self.leading_stores() < 2:
-            if time.time() - began_s > SPREAD_SECONDS_MAX:
-                print(f"gets: not spread within {SPREAD_SECONDS_MAX:g} s. {self.why()}")
-                return
-            self.run(GETS)
-        after = self.run(GETS)
-        ended_s = time.time()
-        split_s = self.finished_s(began_s, lambda desc: desc == "split-region")
-        moved_s = self.finished_s(began_s, lambda desc: "hot" in desc)
-        print(f"gets: split after {split_s:.1f} s, a part led by another store after {moved_s:.1f} s. {self.why()}")
-        compare("gets", before, after)
-        await_true(lambda: len(self._rig.regions()) == 1, MERGE_SECONDS_MAX, "the regions merge")
-        print(f"gets: one region again {time.time() - ended_s:.1f} s after their end")
-
-    def puts(self) -> None:
-        """Print what a split and a move of one half to the stores without a replica do for puts."""
-        rig = self._rig
-        rig.await_idle()
-        rig.set(**{"halt-scheduling": True})
-        before = [self.run(PUTS) for _ in range(2)][-1]
-        rig.order("split-region", rig.regions()[0].id, policy="usekey", keys=[(b"key-%012d" % (PUTS.keys // 2)).hex()])
-        await_true(lambda: len(rig.regions()) > 1, MERGE_SECONDS_MAX, "the split")
-        await_routes(rig.pd_address)
-        left = rig.regions()[0]
-        members = sorted(rig.replicas(left), key=lambda store_id: store_id != left.leader_store_id)
-        free = [store["store"]["id"] for store in rig.pd.get("/stores")["stores"]]
-        free = [store_id for store_id in free if store_id not in members]
-        for old, new in zip(members, free, strict=False):
-            rig.order("transfer-peer", left.id, from_store_id=old, to_store_id=new)
-            rig.await_idle()
-        if rig.regions()[0].leader_store_id != free[0]:
-            rig.order("transfer-leader", left.id, to_store_id=free[0])
-            rig.await_idle()
-        compare("puts, spread by hand", before, self.run(PUTS))
+        return dict(Counter(line.fields["operator"] for line in lines))
 
 
-def compare(what: str, before: Run, after: Run) -> None:
-    """Print two runs, and the gain if each store had a core."""
-    for name, run in (("one region", before), ("spread", after)):
-        each = " ".join(f"{us:5.1f}" for us in run.store_us)
-        print(f"  {name:10} {run.per_s:9,.0f} a second; microseconds of each store per operation: {each}")
-    gain = max(before.store_us) / max(*after.store_us, 0.001)
-    print(f"{what}: {after.per_s / max(before.per_s, 1):.2f} times as many here, {gain:.2f} with a core for each store")
+async def prepare(db: aio.Database, name: str) -> Operation:
+    """Fill the database for a workload, and return its call."""
+    if name == "inserts":
+        issues = db.table(
+            "issues",
+            Issue,
+            key=("project", "number"),
+            indexes={"slug": flaredb.Unique("slug"), "by_state": ("project", "state", "created")},
+        )
+        numbers = count()
+        await issues.build_indexes()
+        return lambda: issues.insert(issue(next(numbers)))
+    for first in range(0, KEYS, 1_000):
+        await db.put_many({key_of(number): VALUE for number in range(first, first + 1_000)})
+    return transfer(db, "transfer", "serializable") if name == "transfers" else single_call(db, name.removesuffix("s"))
 
 
 def main(argv: list[str] | None = None) -> None:
     """Print the figures."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--stores", type=int, default=5, help="at least 4")
+    parser.add_argument("--work", nargs="+", choices=list(WORKS), default=list(WORKS))
+    parser.add_argument("--share", type=float, default=0.12, help="of a core, for each store; 0.05 to 1")
+    parser.add_argument("--patience", type=float, default=1.0, help="multiplies the times to wait for PD")
     parser.add_argument("--data-dir", default=None, help="on the disk to measure")
     arguments = parser.parse_args(argv)
-    if arguments.stores < 4:
-        parser.error("--stores must be more than the 3 replicas")
+    if not 0.05 <= arguments.share <= 1 or not arguments.patience > 0:
+        parser.error("--share must be from 0.05 to 1, and --patience more than 0")
     try:
-        generator = Compiled()
-    except NoCompiler as error:
-        raise SystemExit(f"the generator cannot be built: {error}") from None
-    with closing(MoveRig(arguments.stores, data_dir=arguments.data_dir, config=STORES)) as rig:
-        rig.local.start()
-        rig.local.wait_serving()
-        rig.set(**SCHEDULE)
-        bench = Bench(rig, generator)
-        bench.run(PUTS, fill=True)
-        bench.gets()
-        bench.puts()
+        for name in arguments.work:
+            with (
+                closing(CpuShares(arguments.share)) as shares,
+                closing(MoveRig(STORES[0], data_dir=arguments.data_dir, config=CONFIG)) as rig,
+            ):
+                rig.local.start()
+                rig.local.wait_serving()
+                rig.set(**SCHEDULE)
+                uvloop.run(Bench(rig, shares, arguments).run(name))
+    except* NoControlGroups as errors:
+        raise SystemExit(str(errors.exceptions[0])) from None
 
 
 if __name__ == "__main__":

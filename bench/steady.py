@@ -192,6 +192,11 @@ async def measure(cluster: GrowingCluster, options: argparse.Namespace) -> Run:
             await asyncio.to_thread(cluster.pd.post, "/config", {"gc-life-time": f"{options.life}s"})
             await sampling
             following.cancel()
+        began_s = time.monotonic()
+        try:
+            print(f"a count of all {await db.count():,} rows: {time.monotonic() - began_s:.1f} s (goal: it ends)")
+        except FlareDBError as error:
+            run.failures[f"the count: {type(error).__name__}"] += 1
     return run
 
 
@@ -208,6 +213,15 @@ def report(run: Run) -> None:
         f"p99: {calm_ms:.1f} ms when calm, {worst_ms:.1f} ms in the worst window, at {at_s:g} s: "
         f"{worst_ms / calm_ms:.1f} times (goal: at most 3)"
     )
+    calm, aged = (
+        [ms for at_s, some in run.latencies_ms.items() if (at_s < 0) == is_calm for ms in some]
+        for is_calm in (True, False)
+    )
+    for name, some in (("calm", calm), ("afterwards", aged)):
+        median_ms, p99_ms = percentile(some, 50), percentile(some, 99)
+        print(f"{name}: median {median_ms:.1f} ms, p99 {p99_ms:.1f} ms, longest {max(some):.0f} ms")
+    late = sum(percentile(some, 99) > 3 * calm_ms for at_s, some in run.latencies_ms.items() if at_s >= 0)
+    print(f"windows above the goal: {late} of {sum(at_s >= 0 for at_s in run.latencies_ms)}")
     print(f"failed calls: {run.failures.total()} (goal: 0)", *(f"{n} {name}" for name, n in run.failures.items()))
     _, watch_s, backup_s, memory_mib, disk_mib = zip(*run.samples, strict=True)
     print(f"lag: the watch at most {max(watch_s):.1f} s, the backup {max(backup_s):.1f} s (goal: below 10)")
@@ -250,6 +264,7 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--life", type=int, help="gc-life-time in seconds; TTLs are half as long")
     parser.add_argument("--window", type=int, help="seconds over which each percentile is taken")
     parser.add_argument("--rate", type=float, help="calls per second; by default a third of the measured capacity")
+    parser.add_argument("--memory", help="memory-usage-limit of each store; with a small one the caches fill early")
     parser.add_argument("--cost-rows", type=int, help="the smaller of the two sizes at which costs are compared")
     parser.add_argument("--plot", type=Path, default=Path("build/steady.svg"))
     parser.add_argument("--data-dir", help="a directory on the disk to measure")
@@ -260,7 +275,8 @@ def main(argv: list[str] | None = None) -> None:
             tempfile.TemporaryDirectory(prefix="flaredb-bench-", dir=options.data_dir) as name,
             Processes(Path(name), forks=False) as processes,
         ):
-            run = uvloop.run(measure(GrowingCluster(Path(name), processes, {}), options))
+            settings = {"memory-usage-limit": options.memory} if options.memory else {}
+            run = uvloop.run(measure(GrowingCluster(Path(name), processes, settings), options))
         report(run)
         if find_spec("matplotlib"):
             plot(run, options.plot)
