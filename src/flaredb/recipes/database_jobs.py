@@ -13,7 +13,7 @@ from flaredb.client.clock import now_s
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.database.sync_database import Database
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction
-from flaredb.errors import ConflictError, LockTimeoutError, TransactionError
+from flaredb.errors import ClientError, ConflictError, LockTimeoutError, TransactionError
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.recipes.calls import Alarm, seconds_until
 from flaredb.recipes.claims import Claim
@@ -35,6 +35,18 @@ HORIZON_S = 5
 PAGE_JOBS = 16
 SLOW_COMMIT_BYTES = 256 * 1024
 """A larger commit may take longer than LAG_S. It holds the head back by a place without a job: a pin."""
+
+CHECK_PAUSES = 50
+"""A look behind the head passes deleted keys, so the pause after it is this many times as long as it took."""
+
+SLOW_CHECK_S = 0.2
+"""After a longer one all workers pause, until the key ``checked`` expires."""
+
+CHECK_S = 60
+"""Workers that are too short-lived for such a look take one when the head enters another period of this length."""
+
+MISSING_S = 3600
+"""How long a place waits for its job, which a copy in key order brings later."""
 
 PIN_S = 120
 TS_DIGITS, ID_AT = 16, 24
@@ -108,6 +120,9 @@ class DatabaseJobs:
         self._job, self._due, self._state, self._dead, self._head = (
             prefix + name for name in (b"job/", b"due/", b"state/", b"dead/", b"head/")
         )
+        self._checked = prefix + b"checked"
+        self._check_s = 0.0
+        """When to look behind the head again."""
         self._deadline = deadline
         self._tries_max = tries_max
         self._position: bytes | None = None
@@ -257,9 +272,14 @@ class DatabaseJobs:
                 keys = now.scan(low, high, keys_only=True, limit=PAGE_JOBS)
                 places = [key.removeprefix(self._due) for key in keys]
             due = [place for place in places if _ts_of(place) <= search.ts]
-            if head is not None and now_s() >= self._sweep_s:
-                self._sweep_s = now_s() + SWEEP_S
-                self._move_head(head, due, search.ts)
+            if head is not None:
+                checks = looks_ahead or 0 < self._sweep_s <= now_s()
+                if now_s() >= self._sweep_s:
+                    self._sweep_s = now_s() + SWEEP_S
+                    new = self._move_head(head, due, search.ts)
+                    checks |= _ts_of(new) // (CHECK_S * SECOND) > _ts_of(head) // (CHECK_S * SECOND)
+                if checks and self._move_head_back(head):
+                    continue
             self._position = search.start = due[0] if due else _place(search.ts)
             if self._take_one(claims, due):
                 return True
@@ -289,16 +309,32 @@ class DatabaseJobs:
             listed, state, data = txn.get_many([self._due + place, self._state + job_id, self._job + job_id])
             if listed is None:
                 raise ConflictError("another worker was quicker")
-            tries = _state_in(state).tries + 1
-            if data is None or tries > self._tries_max:
+            known = _state_in(state)
+            if known.place not in (b"", place) and txn.get(self._due + known.place):
+                txn.delete(self._due + place)  # a former place was copied back
+                return False
+            if data is None:
+                self._postpone(txn, place, listed)
+                return False
+            tries = known.tries + 1
+            if tries > self._tries_max:
                 self._remove(txn, job_id, place)
-                if data is not None:
-                    txn.put(self._dead + job_id, data)
+                txn.put(self._dead + job_id, data)
                 return False
             later = _place(_later(txn.start_ts, self._deadline), job_id)
             self._move(txn, place, _State(later, tries, owner))
         claims.append(Claim(job_id, data, tries, owner))
         return True
+
+    def _postpone(self, txn: Transaction, place: bytes, listed: bytes) -> None:
+        """Move a place whose job is missing. Its value gets the timestamp at which that was first seen."""
+        job_id, since = place[ID_AT:], int(listed.removeprefix(b"job") or txn.start_ts)
+        missing_s = (txn.start_ts - since) / SECOND
+        if missing_s > MISSING_S:
+            self._remove(txn, job_id, place)
+        else:
+            txn.delete(self._due + place)
+            txn.put(self._due + _place(_later(txn.start_ts, max(SWEEP_S, missing_s)), job_id), b"job%d" % since)
 
     # ------------------------------------------------ the head
 
@@ -307,12 +343,34 @@ class DatabaseJobs:
             return key.removeprefix(self._head)
         return b""
 
-    def _move_head(self, head: bytes, due: list[bytes], ts: int) -> None:
-        """Move the head up to the first job, if that is worth a write and nobody is in the way."""
+    def _move_head(self, head: bytes, due: list[bytes], ts: int) -> bytes:
+        """Move the head up to the first job, if that is worth a write and nobody is in the way. Returns the aim."""
         new = min([*due[:1], _place(max(0, ts - LAG_S * SECOND))])
         if new <= head or (new not in due and _ts_of(new) - _ts_of(head) < LAG_S * SECOND):
-            return
+            return head
         with contextlib.suppress(TransactionError), self._db.transaction(isolation="serializable") as txn:
             if self._head_in(txn) == head and not txn.count(self._due + head, self._due + new):
                 txn.delete(self._head + head)
                 txn.put(self._head + new, b"head")
+        return new
+
+    def _move_head_back(self, head: bytes) -> bool:
+        """Move the head to the first job behind it. False if there is none, or if it is too early to look again."""
+        if not head or now_s() < self._check_s or self._db.get(self._checked):
+            return False
+        began_s = now_s()
+        self._check_s = began_s + SWEEP_S
+        with contextlib.suppress(ClientError):  # the jobs ahead can still be claimed
+            for first in self._db.scan(self._due, self._due + head, keys_only=True, limit=1):
+                with self._db.transaction(isolation="snapshot") as txn:
+                    new = self._head + first.removeprefix(self._due)
+                    txn.delete_many([key for key, _ in txn.scan(new, prefix_end(self._head))])
+                    txn.put(new, b"head")
+                return True
+        took_s = now_s() - began_s
+        pause_s = min(CHECK_PAUSES * took_s, 10 * CHECK_S)
+        self._check_s += pause_s
+        if took_s > SLOW_CHECK_S:
+            with contextlib.suppress(ClientError):
+                self._db.put(self._checked, b"slow", ttl=pause_s)
+        return False

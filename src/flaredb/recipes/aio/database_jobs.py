@@ -1,10 +1,11 @@
 """A queue's jobs in a database (ADR 59).
 
 Its keys: job/ID data; due/PLACE, one for each job, where PLACE is the timestamp from which on it can be claimed, a
-number and its id; state/ID its place, tries and worker, from its first claim on; dead/ID data; head/PLACE.
+number and its id; state/ID its place, tries and worker, from its first claim on; dead/ID data; head/PLACE; checked.
 
 Invariant: no key of due/ is before the head. So workers need not pass the deleted keys of finished jobs. The head moves
 by a serializable transaction, and whoever adds an earlier place than a job has requires that the head is not past it.
+Only keys that are copied back from a backup break this. Workers look for them now and then, and move the head back.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from flaredb.client.clock import now_s
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.database.aio_database import Database
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction
-from flaredb.errors import ConflictError, LockTimeoutError, TransactionError
+from flaredb.errors import ClientError, ConflictError, LockTimeoutError, TransactionError
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.recipes.aio.calls import Alarm, seconds_until
 from flaredb.recipes.aio.tasks import whole
@@ -42,6 +43,18 @@ HORIZON_S = 5
 PAGE_JOBS = 16
 SLOW_COMMIT_BYTES = 256 * 1024
 """A larger commit may take longer than LAG_S. It holds the head back by a place without a job: a pin."""
+
+CHECK_PAUSES = 50
+"""A look behind the head passes deleted keys, so the pause after it is this many times as long as it took."""
+
+SLOW_CHECK_S = 0.2
+"""After a longer one all workers pause, until the key ``checked`` expires."""
+
+CHECK_S = 60
+"""Workers that are too short-lived for such a look take one when the head enters another period of this length."""
+
+MISSING_S = 3600
+"""How long a place waits for its job, which a copy in key order brings later."""
 
 PIN_S = 120
 TS_DIGITS, ID_AT = 16, 24
@@ -115,6 +128,9 @@ class DatabaseJobs:
         self._job, self._due, self._state, self._dead, self._head = (
             prefix + name for name in (b"job/", b"due/", b"state/", b"dead/", b"head/")
         )
+        self._checked = prefix + b"checked"
+        self._check_s = 0.0
+        """When to look behind the head again."""
         self._deadline = deadline
         self._tries_max = tries_max
         self._position: bytes | None = None
@@ -266,9 +282,14 @@ class DatabaseJobs:
                 keys = now.scan(low, high, keys_only=True, limit=PAGE_JOBS)
                 places = [key.removeprefix(self._due) async for key in keys]
             due = [place for place in places if _ts_of(place) <= search.ts]
-            if head is not None and now_s() >= self._sweep_s:
-                self._sweep_s = now_s() + SWEEP_S
-                await self._move_head(head, due, search.ts)
+            if head is not None:
+                checks = looks_ahead or 0 < self._sweep_s <= now_s()
+                if now_s() >= self._sweep_s:
+                    self._sweep_s = now_s() + SWEEP_S
+                    new = await self._move_head(head, due, search.ts)
+                    checks |= _ts_of(new) // (CHECK_S * SECOND) > _ts_of(head) // (CHECK_S * SECOND)
+                if checks and await self._move_head_back(head):
+                    continue
             self._position = search.start = due[0] if due else _place(search.ts)
             if await self._take_one(claims, due):
                 return True
@@ -298,16 +319,32 @@ class DatabaseJobs:
             listed, state, data = await txn.get_many([self._due + place, self._state + job_id, self._job + job_id])
             if listed is None:
                 raise ConflictError("another worker was quicker")
-            tries = _state_in(state).tries + 1
-            if data is None or tries > self._tries_max:
+            known = _state_in(state)
+            if known.place not in (b"", place) and await txn.get(self._due + known.place):
+                await txn.delete(self._due + place)  # a former place was copied back
+                return False
+            if data is None:
+                await self._postpone(txn, place, listed)
+                return False
+            tries = known.tries + 1
+            if tries > self._tries_max:
                 await self._remove(txn, job_id, place)
-                if data is not None:
-                    await txn.put(self._dead + job_id, data)
+                await txn.put(self._dead + job_id, data)
                 return False
             later = _place(_later(txn.start_ts, self._deadline), job_id)
             await self._move(txn, place, _State(later, tries, owner))
         claims.append(Claim(job_id, data, tries, owner))
         return True
+
+    async def _postpone(self, txn: Transaction, place: bytes, listed: bytes) -> None:
+        """Move a place whose job is missing. Its value gets the timestamp at which that was first seen."""
+        job_id, since = place[ID_AT:], int(listed.removeprefix(b"job") or txn.start_ts)
+        missing_s = (txn.start_ts - since) / SECOND
+        if missing_s > MISSING_S:
+            await self._remove(txn, job_id, place)
+        else:
+            await txn.delete(self._due + place)
+            await txn.put(self._due + _place(_later(txn.start_ts, max(SWEEP_S, missing_s)), job_id), b"job%d" % since)
 
     # ------------------------------------------------ the head
 
@@ -316,13 +353,35 @@ class DatabaseJobs:
             return key.removeprefix(self._head)
         return b""
 
-    async def _move_head(self, head: bytes, due: list[bytes], ts: int) -> None:
-        """Move the head up to the first job, if that is worth a write and nobody is in the way."""
+    async def _move_head(self, head: bytes, due: list[bytes], ts: int) -> bytes:
+        """Move the head up to the first job, if that is worth a write and nobody is in the way. Returns the aim."""
         new = min([*due[:1], _place(max(0, ts - LAG_S * SECOND))])
         if new <= head or (new not in due and _ts_of(new) - _ts_of(head) < LAG_S * SECOND):
-            return
+            return head
         with contextlib.suppress(TransactionError):
             async with self._db.transaction(isolation="serializable") as txn:
                 if await self._head_in(txn) == head and not await txn.count(self._due + head, self._due + new):
                     await txn.delete(self._head + head)
                     await txn.put(self._head + new, b"head")
+        return new
+
+    async def _move_head_back(self, head: bytes) -> bool:
+        """Move the head to the first job behind it. False if there is none, or if it is too early to look again."""
+        if not head or now_s() < self._check_s or await self._db.get(self._checked):
+            return False
+        began_s = now_s()
+        self._check_s = began_s + SWEEP_S
+        with contextlib.suppress(ClientError):  # the jobs ahead can still be claimed
+            async for first in self._db.scan(self._due, self._due + head, keys_only=True, limit=1):
+                async with self._db.transaction(isolation="snapshot") as txn:
+                    new = self._head + first.removeprefix(self._due)
+                    await txn.delete_many([key async for key, _ in txn.scan(new, prefix_end(self._head))])
+                    await txn.put(new, b"head")
+                return True
+        took_s = now_s() - began_s
+        pause_s = min(CHECK_PAUSES * took_s, 10 * CHECK_S)
+        self._check_s += pause_s
+        if took_s > SLOW_CHECK_S:
+            with contextlib.suppress(ClientError):
+                await self._db.put(self._checked, b"slow", ttl=pause_s)
+        return False
