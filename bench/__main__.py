@@ -10,6 +10,7 @@ MEASUREMENTS = {
     "report": "rewrite the table and chart of the last comparison",
     "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
     "transactions": "transactions from Python and Go, with and without contention, against etcd",
+    "workers": "worker processes with a synchronous client each, against PostgreSQL with two standbys",
     "juicefs": "JuiceFS creating files, with its metadata in FlareDB and in etcd",
     "sync_call": "a synchronous get, against a bare blocking socket",
     "database": "a database's single calls against raw ones and etcd; serializable transactions",
