@@ -25,7 +25,8 @@ BALLAST = "ballast"
 class LoopDisk:
     """Mounted at ``mount_point`` while it is open; nothing is left behind."""
 
-    def __init__(self, mount_point: Path, size_bytes: int = SIZE_BYTES) -> None:
+    def __init__(self, mount_point: Path, size_bytes: int = SIZE_BYTES, kind: str = "ext4") -> None:
+        self._kind = kind
         self.mount_point = mount_point
         self._size_bytes = size_bytes
         self._directory = tempfile.TemporaryDirectory(prefix="flaredb-chaos-", dir=_fast_directory())
@@ -36,10 +37,11 @@ class LoopDisk:
         try:
             with self._image.open("wb") as image:
                 image.truncate(self._size_bytes)
-            _run("mkfs.ext4", "-q", "-F", "-m", "0", str(self._image))
+            _run(f"mkfs.{self._kind}", "-q", *(("-F", "-m", "0") if self._kind == "ext4" else ()), str(self._image))
             self.mount_point.mkdir(exist_ok=True)
             self._mount()
-            (self.mount_point / "lost+found").rmdir()
+            if self._kind == "ext4":
+                (self.mount_point / "lost+found").rmdir()
         except BaseException:
             self.close()
             raise
@@ -73,13 +75,14 @@ class LoopDisk:
         self._mount()
 
     @contextlib.contextmanager
-    def full(self) -> Iterator[None]:
-        """Not one byte free until the end of the block."""
+    def full(self, left_bytes: int = 0) -> Iterator[None]:
+        """No more than ``left_bytes`` are free until the end of the block."""
         ballast = self.mount_point / BALLAST
         try:
             with ballast.open("wb") as file:
                 for step_bytes in (1 << 24, 1 << 20, 1 << 16, 1 << 12):
                     _grow(file.fileno(), step_bytes)
+                file.truncate(max(os.fstat(file.fileno()).st_size - left_bytes, 0))
             yield
         finally:
             ballast.unlink(missing_ok=True)
@@ -89,7 +92,8 @@ class LoopDisk:
         self._mounted = False
 
     def _mount(self) -> None:
-        _run("mount", "-o", "loop,commit=300,noatime", str(self._image), str(self.mount_point))
+        options = "loop,noatime" if self._kind == "xfs" else "loop,commit=300,noatime"
+        _run("mount", "-o", options, str(self._image), str(self.mount_point))
         self._mounted = True
 
 

@@ -23,6 +23,7 @@ _LOG_OPTIONS = """\
   manual_wal_flush=true
   allow_fallocate=false
   avoid_unnecessary_blocking_io=true
+  info_log_level=ERROR_LEVEL
 """
 _FILE_BUFFER_BYTES_MAX = 16 * MIB
 """Most data of the log, or of a table file being made, that waits in memory to be written to the file: more than the
@@ -48,7 +49,8 @@ def _options_from_file(tuning: RocksOptions, directory: str) -> tuple[Any, dict[
     The MANIFEST lists all synced logs that are no longer written, with their sizes. Opening the database then fails if
     such a log is missing or shorter. Otherwise a log that was cut would look like an interrupted write, and would be
     replayed up to the cut. And a write only fills a buffer: `sync` writes it to the file. Files take no
-    space in advance, so what the disk shows as free is true. Errors: OSError.
+    space in advance, so what the disk shows as free is true. The file LOG gets only errors, because reports of
+    flushes and compactions would use up the ballast. Errors: OSError.
     """
     with tempfile.TemporaryDirectory(dir=os.path.join(directory, LOADING_DIRECTORY)) as home:
         with open(os.path.join(home, "OPTIONS-000001"), "w", encoding="ascii") as file:

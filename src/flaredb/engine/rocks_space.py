@@ -14,14 +14,14 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from flaredb.engine.ballast import START_BYTES, Ballast, file_system, log_bytes, missing_bytes
+from flaredb.engine.ballast import START_BYTES, Ballast, file_system, file_system_type, log_bytes, show_freed_space
 from flaredb.engine.base import CF_DEFAULT
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.limits import KIB
 from flaredb.model.space import DiskSpace
 
-WORK_BYTES_MIN = 256 * KIB
+WORK_BYTES_MIN = 512 * KIB
 """The ballast's part to work with is this, and an eighth of the table files."""
 
 SYNC_BYTES = 32 * KIB
@@ -32,6 +32,7 @@ FILES_BYTES = 128 * KIB
 
 _HELD = "rocksdb.cur-size-all-mem-tables"
 _FLUSHED_BYTES_MIN = 128 * KIB
+_SHOW_SECONDS = 1.0
 
 OVERSIZED_SECONDS = 30.0
 """A ballast that is far too large shrinks only after this time, because memtables fill again."""
@@ -51,6 +52,8 @@ class RocksSpace:
         """True while RocksDB may begin no compactions."""
         self._fitting_s = 0.0
         """When the ballast was last found to be not far too large."""
+        self._shown_s = 0.0
+        """When the file system was last asked to show what is freed."""
         self._memtable_bytes = 0
         self._work_bytes = 0
         """As of the last look; 0 before the first."""
@@ -64,6 +67,10 @@ class RocksSpace:
         disk = file_system(self._path)
         if not disk.capacity:
             return DiskSpace()
+        is_first = not self._work_bytes
+        if disk.usable < 2 * self._work_bytes and time.monotonic() >= self._shown_s + _SHOW_SECONDS:
+            show_freed_space(self._path)
+            disk, self._shown_s = file_system(self._path), time.monotonic()
         memtable_bytes = self._memtable_bytes = self._unflushed_bytes()
         table_bytes = self._total("rocksdb.live-sst-files-size")
         kept_bytes = self._options.kept_bytes(disk.capacity, table_bytes)
@@ -72,31 +79,28 @@ class RocksSpace:
         space = DiskSpace(
             capacity_bytes=disk.capacity,
             available_bytes=disk.free + self._ballast.size_bytes,
-            reserve_bytes=kept_bytes + work_bytes + owed_bytes,
+            reserve_bytes=kept_bytes + work_bytes + owed_bytes + disk.margin,
             room_bytes=disk.usable + self._ballast.size_bytes - owed_bytes,
             floor_bytes=kept_bytes // 2 + work_bytes,
             last_bytes=work_bytes // 2,
             path=self._shown_path,
         )
         compaction_bytes = min(kept_bytes * 3 // 4, table_bytes) + FILES_BYTES
-        self._fit_ballast(space, owed_bytes + work_bytes, disk.usable, compaction_bytes)
+        wanted_bytes = owed_bytes + work_bytes + disk.margin
+        if is_first and not space.is_short and file_system_type(self._path) == "btrfs":
+            self._ballast.shrink(0)  # a copy may share its extents, and those of release 0.4 are too large
+        self._fit_ballast(space, wanted_bytes, disk.usable, compaction_bytes)
         self._drop_log(space)
         self._pace_compactions(disk.usable - memtable_bytes, compaction_bytes)
-        surplus_bytes = self._ballast.size_bytes - owed_bytes - work_bytes
+        surplus_bytes = self._ballast.size_bytes - wanted_bytes
         if space.is_short or surplus_bytes <= 0:
             return space
         return replace(space, surplus_bytes=min(surplus_bytes, space.reserve_bytes))
 
     def make_room(self, size_bytes: int, kept_bytes: int | None = None) -> bool:
         """Let so much be free, with the help of the ballast. False if that would leave too little for a start."""
-        lacking_bytes = missing_bytes(self._path, size_bytes)
-        if not lacking_bytes:
-            return True
         kept_bytes = START_BYTES + self._memtable_bytes if kept_bytes is None else kept_bytes
-        if self._ballast.size_bytes - lacking_bytes < kept_bytes:
-            return False
-        self._ballast.shrink(self._ballast.size_bytes - lacking_bytes)
-        return True
+        return self._ballast.make_room(size_bytes, kept_bytes)
 
     def make_room_to_sync(self, more_bytes: int) -> bool:
         """As ``make_room``, for what was written since the last sync and so much more."""
@@ -114,9 +118,11 @@ class RocksSpace:
     def after_close(self) -> None:
         """Leave the ballast that the next start needs, unless this process has never looked at the disk."""
         if self._work_bytes:
+            disk = file_system(self._path)
             wanted_bytes = START_BYTES + self._work_bytes + min(self._memtable_bytes, log_bytes(self._path))
+            wanted_bytes += disk.margin
             self._ballast.shrink(wanted_bytes)
-            self._ballast.grow(min(wanted_bytes, self._ballast.size_bytes + file_system(self._path).usable))
+            self._ballast.grow(min(wanted_bytes, self._ballast.size_bytes + disk.usable))
 
     def _fit_ballast(self, space: DiskSpace, wanted_bytes: int, free_bytes: int, compaction_bytes: int) -> None:
         ballast, now_s = self._ballast, time.monotonic()
@@ -150,7 +156,7 @@ class RocksSpace:
         logged_bytes = self.written_bytes - self._flushed_bytes
         taken_bytes = logged_bytes + 2 * self._memtable_bytes
         if taken_bytes <= space.spare_bytes or taken_bytes < max(
-            min(self._work_bytes, space.room_bytes) // 2, _FLUSHED_BYTES_MIN
+            min(self._work_bytes, space.room_bytes) // 4, _FLUSHED_BYTES_MIN
         ):
             return
         if not self._is_flushing() and self.make_room_to_compact(0):
@@ -159,10 +165,15 @@ class RocksSpace:
                 family.flush(False)
 
     def _pace_compactions(self, free_bytes: int, needed_bytes: int) -> None:
-        """RocksDB begins compactions without looking at the disk. So it must not while the largest would not fit."""
-        is_paused = free_bytes < (needed_bytes * 5 // 4 if self.is_paused else needed_bytes)
+        """RocksDB begins compactions without looking at the disk. So it must not while the largest would not fit.
+
+        Each change writes files of options, so what the ballast gives up must not be enough to end the pause.
+        """
+        resuming_bytes = needed_bytes * 5 // 4 + 2 * (START_BYTES + self._work_bytes)
+        is_paused = free_bytes < (resuming_bytes if self.is_paused else needed_bytes)
         if is_paused == self.is_paused:
             return
+        self.make_room_to_sync(FILES_BYTES)
         self.is_paused = is_paused
         for family in self._families.values():
             with suppress(Exception):  # it is in force even if the library cannot write its file of options

@@ -209,6 +209,8 @@ class Prewrite:
     """From the context: the client sent the request before."""
     may_wait: bool = False
     """From the context: the client gives the request a second or more, so it may wait for a lock. For the caller."""
+    may_use_reserve: bool = False
+    """From the context: on a full disk it counts as a delete, whatever it writes. For the caller."""
 
 
 @dataclass(slots=True)

@@ -241,6 +241,8 @@ _PREWRITE_CONTEXTS = {
 }
 """By ``is_retry_request`` and ``may_wait``."""
 
+_USE_RESERVE = pb.Context(disk_full_opt=pb.AllowedOnAlmostFull).SerializeToString()
+
 
 _CHECKING = pb.Context(isolation_level=pb.RCCheckTS).SerializeToString()
 """Of a database's single get, the only read of this client that is not at the level SI."""
@@ -317,7 +319,8 @@ def _prewrite(command: commands.Prewrite) -> _Request:
         request.pessimistic_actions.extend(cast("Any", command.pessimistic_actions))
     for index, ts in command.for_update_ts_constraints.items():
         request.for_update_ts_constraints.add(index=index, expected_for_update_ts=ts)
-    return _PREWRITE, request, _PREWRITE_CONTEXTS[command.is_retry_request, command.may_wait]
+    context = _PREWRITE_CONTEXTS[command.is_retry_request, command.may_wait]
+    return _PREWRITE, request, (context or b"") + _USE_RESERVE if command.may_use_reserve else context
 
 
 def _commit(command: commands.Commit) -> _Request:

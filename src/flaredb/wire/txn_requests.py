@@ -36,6 +36,7 @@ class TxnContext:
     is_retry_request: bool
     follows_rule: bool
     may_wait: bool
+    may_use_reserve: bool
 
 
 CONTEXTS_MAX = 1_024
@@ -57,6 +58,7 @@ def _read_context(encoded: bytes) -> TxnContext:
         context.is_retry_request,
         context.request_source == c.FOLLOWS_RULE,
         context.max_execution_duration_ms >= 1_000,
+        context.disk_full_opt != pb.NotAllowedOnFull,
     )
 
 
@@ -179,6 +181,7 @@ def read_prewrite(request: pb.PrewriteRequest, rules: RequestRules) -> TxnWrite 
         request.skip_constraint_check,
         context.is_retry_request,
         context.may_wait,
+        context.may_use_reserve,
     )
     _check_primary(command.primary)
     rules.check_keys((command.primary, *command.secondaries))

@@ -15,6 +15,7 @@ from flaredb.cli.doctor.findings import Finding, ok, problem, warning
 from flaredb.cli.doctor.judge_addresses import Advertised, Dialled, Port
 from flaredb.cli.doctor.subject import Subject, load_subject
 from flaredb.cli.grammar import DEFAULT_PD
+from flaredb.engine.ballast import file_system_type
 from flaredb.model.address import Address
 from flaredb.model.errors import DENIED, ConfigError, FlareDBError
 from flaredb.model.pd_errors import NO_LEADER
@@ -129,8 +130,10 @@ def _machine(subject: Subject | None, data_dir: Path | None) -> Iterator[Finding
     setting = "data-dir" if subject is not None and subject.kind == "pd" else "storage.data-dir"
     there = observe.existing_part(path)
     yield machine.judge_disk(str(path), *observe.disk_bytes(there))
+    filesystem = file_system_type(there)
+    yield from machine.judge_ballast(str(path), filesystem)
     try:
-        yield machine.judge_sync(str(path), observe.sync_seconds(there), observe.filesystem_of(there), setting)
+        yield machine.judge_sync(str(path), observe.sync_seconds(there), filesystem, setting)
     except OSError as error:
         yield machine.judge_unwritable(str(there), error, setting)
 

@@ -24,6 +24,8 @@ SYNC_SUSPICIOUS_MS = 0.005
 
 MEMORY_FILESYSTEMS = ("tmpfs", "ramfs")
 NETWORK_FILESYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "9p", "fuse.sshfs", "glusterfs", "fuse.glusterfs")
+UNRESERVING_FILESYSTEMS = ("zfs", "nilfs2", "ceph", "virtiofs", *NETWORK_FILESYSTEMS)
+"""Allocating a file reserves nothing there, or that depends on a server."""
 
 FILES_SPARE = 1_000
 """File descriptors beside the engine's: connections, logs, snapshots."""
@@ -166,6 +168,23 @@ def judge_disk(path: str, free_bytes: int, total_bytes: int, low_space_ratio: fl
             "make room, add a store, or raise PD's schedule.low-space-ratio",
         )
     return ok("disk", shown)
+
+
+def judge_ballast(path: str, filesystem: str) -> list[Finding]:
+    """Say where the file BALLAST cannot keep a server running after another program has filled the disk."""
+    if filesystem == "btrfs":
+        return [ok("disk", f"the ballast works at {path} (btrfs), unless snapshots include it or metadata is full")]
+    if filesystem not in UNRESERVING_FILESYSTEMS and not filesystem.startswith("fuse"):
+        return []
+    own = "a dataset with a reservation (zfs set refreservation=SIZE)" if filesystem == "zfs" else "a file system"
+    return [
+        warning(
+            "disk",
+            f"the ballast cannot be relied on at {path} ({filesystem}): if another program fills the disk, "
+            "the server may stop until there is room",
+            f"give the server {own} that nothing else writes to, or use ext4, XFS or btrfs",
+        )
+    ]
 
 
 def judge_packages(required: Mapping[str, str], installed: Mapping[str, str]) -> list[Finding]:

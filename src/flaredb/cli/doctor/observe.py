@@ -83,21 +83,6 @@ def sync_seconds(directory: Path) -> list[float]:
     return samples
 
 
-def filesystem_of(directory: Path) -> str:
-    """The type of a directory's file system; "" if /proc does not show it."""
-    try:
-        mounts = Path("/proc/self/mounts").read_text(encoding="utf-8", errors="replace").splitlines()
-    except OSError:
-        return ""
-    best, kind = "", ""
-    for line in mounts:
-        _, place, this_kind, *_ = line.split(" ")
-        place = place.replace("\\040", " ")
-        if len(place) >= len(best) and directory.absolute().resolve().is_relative_to(place):
-            best, kind = place, this_kind
-    return kind
-
-
 def disk_bytes(directory: Path) -> tuple[int, int]:
     """Free and total bytes of a directory's file system."""
     usage = shutil.disk_usage(directory)

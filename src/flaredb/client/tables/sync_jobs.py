@@ -168,6 +168,7 @@ class Jobs(Generic[R]):
             if data is None or index is None or (version is not None and (index.ready or index.version != version)):
                 return False
             self._declared.check_version(layout.parse(data).version)
+            txn.join().use_reserve()
             txn.put(layout.definition, layout.parse(data).encoded_with(name, None))
             txn.delete(layout.below("build", name))
             return True

@@ -73,6 +73,10 @@ class Participation(Generic[Order]):
         """The size of what the commit writes, and of what it reads again."""
         return self._txn.commit_bytes
 
+    def use_reserve(self) -> None:
+        """Let full stores take this transaction like a delete."""
+        self._txn.may_use_reserve = True
+
     def has_written(self, key: bytes) -> bool:
         """True if the transaction puts or deletes the key."""
         return key in self._txn.buffer.writes or key in self._txn.buffer.deleted

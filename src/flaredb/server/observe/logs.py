@@ -57,6 +57,7 @@ from __future__ import annotations
 
 import logging
 import os
+import stat
 import sys
 import threading
 import time
@@ -74,6 +75,11 @@ LEVELS = {name.lower(): number for number, name in LEVEL_NAMES.items()}
 PENDING_CHARACTERS_MAX = 4 * 1024 * 1024
 FLUSH_SECONDS_MAX = 2.0
 _REPEATED_KINDS_MAX = 1024
+
+FULL_DISK_BYTES = 4 * 1024 * 1024
+FULL_DISK_GROWTH_BYTES = 32 * 1024
+"""With less than the first free, a log file grows only to the next multiple of the second, however often its process
+starts: the free space may be what a ballast has given up. The reason for a stop is still written."""
 
 _OURS = "flaredb"
 _active: BufferedHandler | None = None
@@ -180,6 +186,7 @@ class BufferedHandler(logging.Handler):
         self._pending_characters = 0
         self._dropped_told = 0
         self._is_closing = False
+        self._has_fatal = False
         lock = threading.Lock()
         self._work_came = threading.Condition(lock)
         self._work_done = threading.Condition(lock)
@@ -197,6 +204,7 @@ class BufferedHandler(logging.Handler):
             if self._is_closing or self._pending_characters + len(line) > self._pending_characters_max:
                 self.dropped += 1
                 return
+            self._has_fatal |= record.levelno >= logging.CRITICAL
             self._pending.append(line)
             self._pending_characters += len(line)
             self._work_came.notify()
@@ -254,6 +262,9 @@ class BufferedHandler(logging.Handler):
         text = "".join(lines)
         if dropped > self._dropped_told:
             text += self._drop_notice(dropped - self._dropped_told)
+        if not self._has_fatal and _lacks_room(self._stream, text):
+            self.dropped += len(lines)
+            return
         try:
             self._stream.write(text)
             self._stream.flush()
@@ -264,10 +275,26 @@ class BufferedHandler(logging.Handler):
 
     def _drop_notice(self, count: int) -> str:
         record = logging.LogRecord(
-            __name__, logging.WARNING, __file__, 0, "lines were dropped: the log is written too slowly", None, None
+            __name__,
+            logging.WARNING,
+            __file__,
+            0,
+            "lines were dropped: the log is too slow or its disk full",
+            None,
+            None,
         )
         record.fields = {"count": count}
         return self.format(record) + "\n"
+
+
+def _lacks_room(stream: TextIO, text: str) -> bool:
+    with suppress(OSError, ValueError, AttributeError):
+        file = os.fstat(stream.fileno())
+        end = file.st_size % FULL_DISK_GROWTH_BYTES + len(text.encode(errors="backslashreplace"))
+        if stat.S_ISREG(file.st_mode) and end >= FULL_DISK_GROWTH_BYTES:
+            disk = os.statvfs(stream.fileno())
+            return disk.f_blocks > 0 and disk.f_bavail * disk.f_frsize < FULL_DISK_BYTES
+    return False
 
 
 def _open(file: str) -> TextIO:

@@ -70,6 +70,7 @@ from flaredb.server.rights.at_pd import KNOWS_LOGGED_RANGES, PdRights
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import PdSettings
 from flaredb.server.store.loop import monotonic_ms
+from flaredb.server.store.reclaimer import Reclaimer
 from flaredb.server.store.snapshots import StoreSnapshots
 from flaredb.server.syncer import Syncer
 from flaredb.store.messages import LeadersHandedOver
@@ -190,6 +191,9 @@ class PdNode:
         self._policies.start(settings.data_path)
         self.gc_worker.start()
         self._backups.start()
+        reclaimer = Reclaimer(engine, self.loop.submit)  # on a full disk nothing else compacts
+        reclaimer.start()
+        self._closers.append(reclaimer.stop)
         self._closers += [self.gc_worker.stop, self._backups.stop]
         while await self.loop.wait_for_leader(LEADER_LOOK_SECONDS) is None:
             log_event(log, logging.WARNING, NO_LEADER)

@@ -25,7 +25,7 @@ from flaredb.engine.rocks_tables import (
     is_wasteful,
     room_to_compact,
 )
-from flaredb.model.limits import MIB
+from flaredb.model.limits import KIB, MIB
 from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event, once_per
 from flaredb.store.messages import ReadFailed
@@ -57,7 +57,11 @@ RUN_BYTES_MAX = 128 * MIB
 """Files in one compaction. Scans that need a purge, and the end of the process, wait for it."""
 
 HURRY = 10
-"""While the disk is full or nearly so, all pauses are so many times shorter, and any waste is enough."""
+"""While the disk is full or nearly so, all pauses are so many times shorter, and little waste is enough."""
+
+HURRIED_WASTE_BYTES_MIN = 32 * KIB
+BLOCK_BYTES = 4 * KIB
+"""Each compaction adds lines to the MANIFEST, so one for every few writes would take more space than it frees."""
 
 LOG_BYTES_MIN = 16 * MIB
 LOG_CALM_SECONDS = 30.0
@@ -172,7 +176,8 @@ class Reclaimer:
         wasteful = [table for table in every if (is_paused and not table.level) or await self._is_wasteful(table)]
         before_bytes = _size_bytes(every)
         least = CALM_WASTE_BYTES_MIN if is_calm else max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * before_bytes)
-        if _size_bytes(wasteful) < (least if self._hurry == 1 else 1):
+        taken_bytes = sum(max(table.size_bytes, BLOCK_BYTES) for table in wasteful)
+        if taken_bytes < (least if self._hurry == 1 else HURRIED_WASTE_BYTES_MIN):
             self._put_off_bytes = _size_bytes(wasteful)
             return 0, 0
         freed_bytes = left = 0

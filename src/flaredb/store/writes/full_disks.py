@@ -61,7 +61,8 @@ def need_of(command: Write | LongWrite | TxnWrite) -> Need:
     if isinstance(command, LongWrite):
         return Need.ENDS if command.is_deletion else Need.GROWS
     if isinstance(command.command, Prewrite):
-        return Need.GROWS if any(each.op in (Op.PUT, Op.INSERT) for each in command.command.mutations) else Need.BEGINS
+        puts = any(each.op in (Op.PUT, Op.INSERT) for each in command.command.mutations)
+        return Need.GROWS if puts and not command.command.may_use_reserve else Need.BEGINS
     return Need.BEGINS if isinstance(command.command, PessimisticLock) else Need.ENDS
 
 

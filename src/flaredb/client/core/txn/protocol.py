@@ -286,6 +286,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             max_commit_ts=job.max_commit_ts if now_ms <= job.timely_ms else NO_CHOICE_TS,
             is_retry_request=tries > 1,
             may_wait=job.deadline.ms - now_ms >= WAITING_LEFT_MS,
+            may_use_reserve=txn.may_use_reserve,
         )
 
     waits = LockWait()

@@ -75,6 +75,9 @@ class TxnState:
     reader: Attempt | None = None
     """The attempt in which it has read, if a retry of the commit has replaced that."""
 
+    may_use_reserve: bool = False
+    """Its writes are small and serve a delete, so full stores are to take them."""
+
     view: ReadView | None = None
     """What its plain reads see; None until the first one."""
 
