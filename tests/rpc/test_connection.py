@@ -96,3 +96,13 @@ def test_frames_of_one_call_are_like_others(size):
     for ids in ([5], [128], [2**64 - 1], [5, 6]):
         response = b"".join(raw_calls.frame([entry] * len(ids), ids))
         assert list(client_frames.read_frame(response)) == [(data, number) for number in ids]
+
+
+def test_the_first_call_after_each_lowering_confirms_the_table_size():
+    peer = Peer()
+    for first_id, size, update in ((1, 4096, b""), (5, 100, f.NO_TABLE), (9, 0, f.NO_TABLE)):
+        peer.connection.receive(f.settings({f.HEADER_TABLE_SIZE: size}))
+        peer.call()
+        peer.call()
+        assert f.SETTINGS_ACK + f.frame(f.HEADERS, f.END_HEADERS, first_id, update + b"\x83") in peer.written
+        assert f.frame(f.HEADERS, f.END_HEADERS, first_id + 2, b"\x83") in peer.written

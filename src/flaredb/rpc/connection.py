@@ -418,8 +418,8 @@ class Connection:
                 self.frame_bytes_max = min(max(value, h.DEFAULT_FRAME_BYTES_MAX), WRITE_BYTES)
             elif name == h.MAX_CONCURRENT_STREAMS:
                 self.streams_max = value
-            elif name == h.HEADER_TABLE_SIZE and value < 4096:
-                self._table_update = b"\x20"  # a smaller table must be confirmed, though none is used (RFC 7541, 4.2)
+            elif name == h.HEADER_TABLE_SIZE and value < h.DEFAULT_TABLE_BYTES:
+                self._table_update = h.NO_TABLE
         self._out.append(h.SETTINGS_ACK)
         self._open_queued()
         if not self.is_ready:

@@ -103,6 +103,12 @@ def goaway(last_stream_id: int, code: ErrorCode, text: str = "") -> bytes:
 # ---------------------------------------------------------------- header blocks: no table entries, no Huffman codes
 
 
+DEFAULT_TABLE_BYTES = 4_096
+NO_TABLE = b"\x20"
+"""Sets the table's size to 0. The first block after a peer has lowered its limit must confirm that, although no table
+is used (RFC 9113, 4.3.1)."""
+
+
 def _length(size: int) -> bytes:
     """Encode an integer with a 7-bit prefix (RFC 7541, 5.1)."""
     if size < 127:

@@ -411,3 +411,23 @@ def test_streams_beyond_the_limit_are_refused_and_may_be_repeated() -> None:
     peer.held[0].answer(b"y")
     assert peer.give(peer.call(7, b"x", HOLD))[0].kind == f.HEADERS
     assert [stream.id for stream in peer.held] == [1, 3, 7]
+
+
+@pytest.mark.parametrize("path", [ECHO, TALK, REFUSED, b"/s/Unknown"])
+@pytest.mark.parametrize("sizes", [[0], [4095], [100, 4096], [4096], [65_536]])
+def test_the_next_header_block_confirms_a_lowered_table_size(path: bytes, sizes: list[int]) -> None:
+    peer = Peer()
+    peer.give(f.frame(f.SETTINGS, 0, 0, b"".join(f.settings({f.HEADER_TABLE_SIZE: size})[9:] for size in sizes)))
+    peer.decoder.max_allowed_table_size = min(sizes)
+    frames = peer.give(peer.call(1, b"one", path) + peer.call(3, b"two", path))
+    heads = [frame for frame in frames if frame.kind == f.HEADERS]
+    assert all(map(peer.fields, heads))
+    assert [frame for frame in heads if frame.body.startswith(f.NO_TABLE)] == heads[: min(sizes) < 4096]
+
+
+def test_trailers_confirm_a_table_size_that_is_lowered_during_a_call() -> None:
+    peer = Peer()
+    peer.give(peer.open(1, TALK) + f.frame(f.DATA, 0, 1, message(b"one")))
+    peer.decoder.max_allowed_table_size = 0
+    frames = peer.give(f.settings({f.HEADER_TABLE_SIZE: 0}) + f.frame(f.DATA, f.END_STREAM, 1))
+    assert peer.outcome(frames, 1) == (b"", OK, "")

@@ -263,9 +263,12 @@ class Connection(Sender):
     def _on_settings(self, body: bytes) -> None:
         _check(len(body) % 6 == 0, ErrorCode.FRAME_SIZE_ERROR, "SETTINGS is not a multiple of 6 bytes")
         _check(len(body) <= 6 * _SETTINGS_ENTRIES_MAX, ErrorCode.ENHANCE_YOUR_CALM, "too many settings")
-        values = {
-            int.from_bytes(body[at : at + 2]): int.from_bytes(body[at + 2 : at + 6]) for at in range(0, len(body), 6)
-        }
+        pairs = [
+            (int.from_bytes(body[at : at + 2]), int.from_bytes(body[at + 2 : at + 6])) for at in range(0, len(body), 6)
+        ]
+        if any(name == f.HEADER_TABLE_SIZE and value < f.DEFAULT_TABLE_BYTES for name, value in pairs):
+            self._table_update = f.NO_TABLE
+        values = dict(pairs)
         _check(values.get(f.ENABLE_PUSH, 0) <= 1, ErrorCode.PROTOCOL_ERROR, "ENABLE_PUSH is neither 0 nor 1")
         frame_bytes_max = values.get(f.MAX_FRAME_SIZE, f.DEFAULT_FRAME_BYTES_MAX)
         if not f.DEFAULT_FRAME_BYTES_MAX <= frame_bytes_max < 1 << 24:

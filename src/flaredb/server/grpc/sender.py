@@ -41,6 +41,8 @@ class Sender:
         """Output that is not yet in the client's account (server/turns/)."""
         self._waiting: deque[Stream] = deque()
         """Streams with unsent bytes. They take turns, one frame each."""
+        self._table_update = b""
+        """What the next header block must begin with."""
         self._is_writing_paused = False
         self._output_bytes_max = output_bytes_max
         self._output_room = output_bytes_max
@@ -80,7 +82,7 @@ class Sender:
             self.finish(stream)
             return
         size = len(data) + f.MESSAGE_HEAD_BYTES
-        if self._fits_now(stream, size):
+        if self._fits_now(stream, size) and not self._table_update:
             self.send_window -= size
             self._output_room -= size
             self.sent_frames += 1
@@ -98,7 +100,7 @@ class Sender:
             return
         if not stream.has_head:
             stream.has_head = True
-            self._emit(f.frame(f.HEADERS, _RESPONSE_FLAGS, stream.id, f.RESPONSE_BLOCK))
+            self._emit_headers(stream, _RESPONSE_FLAGS, f.RESPONSE_BLOCK)
         pieces = data if isinstance(data, list) else [data]
         size = sum(map(len, pieces))
         framed = size + f.MESSAGE_HEAD_BYTES
@@ -150,8 +152,12 @@ class Sender:
 
     def refuse(self, stream: Stream, block: bytes) -> None:
         """End the call with this header block."""
-        self._emit(f.frame(f.HEADERS, _TRAILER_FLAGS, stream.id, block))
+        self._emit_headers(stream, _TRAILER_FLAGS, block)
         self._end_stream(stream)
+
+    def _emit_headers(self, stream: Stream, flags: int, block: bytes) -> None:
+        self._emit(f.frame(f.HEADERS, flags, stream.id, self._table_update + block))
+        self._table_update = b""
 
     def _trail(self, stream: Stream, block: bytes) -> None:
         if stream.unsent:
