@@ -9,6 +9,20 @@ groups:
         annotations:
           summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer: it is down or frozen, or its disk hangs. Run flaredb doctor. The cluster survives one such machine, not two."
 
+      - alert: FlareDBStoresUnreachable
+        expr: (avg(up{job="tikv"}) or vector(0)) <= 0.5
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "At least half of the stores do not answer, or Prometheus has no targets in the job tikv. Run flaredb status."
+
+      - alert: FlareDBMetricsMissing
+        expr: up{job=~"pd|tikv"} == 1 unless on (job, instance) (service_member_role{job="pd"} or tikv_raftstore_leader_missing{job="tikv"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} answers without the metrics of {{ $labels.job }}, so its alerts cannot fire. Check its address and job in prometheus.yml."
+
       - alert: FlareDBUnavailable
         expr: tikv_raftstore_leader_missing > 0
         for: 2m
@@ -120,11 +134,13 @@ groups:
           summary: "{{ $value }} removed replicas are still on their stores and block moves there: flaredb status names them."
 
       - alert: FlareDBStoreSaturated
-        expr: rate(tikv_thread_cpu_seconds_total{name="main",job="tikv"}[5m]) > 0.9
+        expr: >-
+          rate(tikv_thread_cpu_seconds_total{name="main",job="tikv"}[5m]) - ignoring (name) rate(flaredb_idle_poll_seconds_total[5m]) > 0.9
+          or (rate(process_cpu_seconds_total{job="tikv"}[5m]) - rate(flaredb_idle_poll_seconds_total[5m])) / tikv_server_cpu_cores_quota > 0.9
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The store at {{ $labels.instance }} uses all of its core: run more stores."
+          summary: "The store at {{ $labels.instance }} uses all of its core or of its CPU quota: run more stores, or raise the quota."
 
       - alert: FlareDBRefusing
         expr: sum by (instance, full) (rate(flaredb_busy_total[5m])) > 0
@@ -140,11 +156,11 @@ groups:
           summary: "{{ $labels.job }} on {{ $labels.instance }} has started {{ $value }} times in 15 minutes: its log says why."
 
       - alert: FlareDBNoPdLeader
-        expr: sum(service_member_role{service="PD"}) == 0
+        expr: (sum(service_member_role{service="PD"}) or vector(0)) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "PD has no leader: more than half of its members must run. New clients cannot connect."
+          summary: "PD has no leader, or Prometheus cannot reach it: more than half of its members must run. New clients cannot connect."
 
       - alert: FlareDBPdLeaderMoves
         expr: sum(changes(service_member_role{service="PD"}[15m])) > 6

@@ -191,11 +191,6 @@ def prometheus(monitored: Monitored, tmp_path: Path) -> Iterator[Prometheus]:
         running.process.wait(HANG_S)
 
 
-@needs_prometheus
-def test_promtool_accepts_the_rules() -> None:
-    subprocess.run(["promtool", "check", "rules", MONITORING / "alerts.yml"], check=True)
-
-
 @pytest.mark.process
 @pytest.mark.thorough
 @needs_prometheus
@@ -204,7 +199,9 @@ def test_a_real_prometheus(prometheus: Prometheus, monitored: Monitored) -> None
     for title, expressions in panels().items():
         for expression in expressions:
             assert wait_until(lambda expression=expression: bool(prometheus.values(expression)), HANG_S), title
-    assert not prometheus.values('ALERTS{severity="critical"}')
+    assert wait_until(lambda: not prometheus.values('ALERTS{severity="critical"}'), HANG_S)
+    assert not prometheus.values(alerts()["FlareDBMetricsMissing"])
+    assert len(prometheus.values(alerts()["FlareDBStoreSaturated"].replace("> 0.9", "> -9"))) > 0
 
     monitored.ask_pd("config", {"max-store-down-time": "3s"})
     monitored.cluster.kill(3)

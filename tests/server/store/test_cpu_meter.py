@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from flaredb.server.store.cpu_meter import CpuMeter
+from flaredb.server.store.cpu_meter import CpuMeter, cores_quota
 
 TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -76,6 +76,7 @@ def test_a_containers_quota_is_its_machine(tmp_path, monkeypatch, group, quota, 
     machine = Machine(tmp_path, monkeypatch, files={"proc/self/cgroup": group, **mounted(quota | used(0))})
     cpu = machine.after_10_s(4.5, (5, 10, 10, 10), mounted(used(5)))
     assert (cpu.idle_cores, cpu.used_cores, cpu.is_saturated) == (0, 0.5, True)
+    assert (cores_quota(tmp_path), cores_quota(tmp_path / "nothing")) == (0.5, 4)
 
 
 @pytest.mark.parametrize("text", ["", "cpu0 x\n", "cpu0 a b c d e f\n"])

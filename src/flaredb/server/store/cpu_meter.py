@@ -99,6 +99,15 @@ class CpuMeter:
         return {" ".join(fields[0] for fields in lines): _Pool(len(lines), len(lines) * self._now_s() - idle_s)}
 
 
+def cores_quota(root: Path = Path("/")) -> float:
+    """How many cores this process may use: its lowest quota, or the number of those on which it may run."""
+    cores: list[float] = [len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1]
+    for group in cgroup_directories("cpu", root):
+        with suppress(*_UNREADABLE):
+            cores += (pool.cores for pool in _quota(group).values())
+    return min(cores)
+
+
 def _quota(group: Path) -> dict[str, _Pool]:
     """The quota of a control group, if it has one. Its inode is the same in every container."""
     if limit := read_text(group / "cpu.max"):

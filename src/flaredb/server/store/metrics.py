@@ -18,6 +18,7 @@ from flaredb.server.observe.prometheus import (
     process_metrics,
     render_metrics,
 )
+from flaredb.server.store.cpu_meter import cores_quota
 
 if TYPE_CHECKING:
     from flaredb.model.cluster import StoreStats
@@ -116,6 +117,7 @@ def store_metrics(
             counters.keys_prefetched,
         ),
         plain("flaredb_idle_poll_seconds_total", "counter", "Time spent in idle polling", loop.idle_poll.polled_s),
+        plain("tikv_server_cpu_cores_quota", "gauge", "Cores that the process may use", cores_quota()),
         plain("flaredb_raft_messages_refused_total", "counter", "Raft messages refused", store.dropped.refused),
         gauge(
             "tikv_raftstore_snapshot_traffic_total",
