@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from flaredb.engine import ballast
 from flaredb.engine.ballast import BALLAST_FILE, START_BYTES
 from flaredb.engine.base import ALL_CFS, CF_DEFAULT
 from flaredb.engine.rocks import open_rocks
@@ -105,8 +106,8 @@ def test_starts_on_a_disk_without_a_free_byte_fit_and_leave_ballast_for_the_next
 
 def test_a_copy_of_the_ballast_that_takes_no_space_is_made_anew(disk, engine):
     engine.close()
-    with (disk.directory / BALLAST_FILE).open("wb") as ballast:
-        ballast.truncate(64 * MIB)
+    with (disk.directory / BALLAST_FILE).open("wb") as file:
+        file.truncate(64 * MIB)
     open_rocks(disk.directory).close()
     assert ballast_bytes(disk) == 0
 
@@ -164,3 +165,50 @@ def test_a_roomy_disk_is_looked_at_seldom_and_the_ballast_still_covers_the_write
         assert engine.space().surplus_bytes == 0
     finally:
         engine.close()
+
+
+def test_work_on_a_full_disk_writes_neither_messages_nor_options(disk, engine):
+    def own_files():
+        return {path.name: path.stat().st_size for path in disk.directory.glob("[LO]*")}
+
+    engine.space()
+    disk.fill()
+    engine.space()
+    before = own_files()
+    for _ in range(10):
+        write(engine, 20 * KIB)
+        assert engine.make_room_to_purge(CF_DEFAULT, b"", None)
+        engine.purge(CF_DEFAULT, b"", None)
+        engine.space()
+    assert own_files() == before
+
+
+def test_xfs_gets_a_margin_from_the_ballast(disk, engine, monkeypatch):
+    monkeypatch.setattr(ballast, "file_system_type", lambda _path: "xfs")
+    engine.space()
+    disk.fill()
+    assert engine.make_room()
+    assert disk.free_bytes > MIB
+    assert engine.space().room_bytes > engine.space().last_bytes
+
+
+def test_the_ballast_is_cut_only_between_its_allocations(tmp_path, monkeypatch):
+    starts, rng, file = {0}, Random(1), ballast.Ballast(tmp_path)
+
+    def allocate(descriptor, offset, size_bytes):
+        starts.difference_update([start for start in starts if start > offset])
+        starts.add(offset + size_bytes)
+        os.ftruncate(descriptor, offset + size_bytes)
+
+    monkeypatch.setattr(ballast, "_allocate", allocate)
+    for _ in range(50):
+        file.grow(rng.randrange(40 * MIB))
+        file.shrink(wanted_bytes := rng.randrange(file.size_bytes))
+        assert file.size_bytes in starts
+        assert 0 <= wanted_bytes - file.size_bytes <= max(wanted_bytes // 32, 16 * KIB)
+
+
+def test_a_sync_waits_if_the_ballast_frees_nothing(disk, engine):
+    engine.space()
+    disk.fill(left_bytes=-MIB)
+    assert not engine.make_room()

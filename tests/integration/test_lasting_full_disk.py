@@ -60,7 +60,7 @@ def load(db):
 def wait(db, seconds, disks):
     began_s = time.monotonic()
     while (passed_s := time.monotonic() - began_s) < seconds:
-        time.sleep(min(seconds, 30))
+        time.sleep(min(seconds, 30))  # noqa: TID251  # idle time is what is tested
         assert db.get(b"kept") == b"1"
         with pytest.raises(DiskFullError):
             db.put(b"new", b"1")

@@ -10,6 +10,7 @@ from flaredb.cli.doctor.findings import Finding, Severity, ok, problem, warning,
 from flaredb.cli.doctor.judge_addresses import Advertised, Dialled, Port, judge_advertised, judge_port, judge_store
 from flaredb.cli.doctor.judge_machine import (
     ClockSample,
+    judge_ballast,
     judge_clock,
     judge_cluster_versions,
     judge_disk,
@@ -319,3 +320,9 @@ def test_versions_of_the_cluster() -> None:
 def test_worst_is_the_exit_status() -> None:
     assert worst([]) == 0
     assert worst([ok("a", "b"), problem("a", "b", "c"), warning("a", "b", "c")]) == 2
+
+
+def test_file_systems_on_which_the_ballast_may_not_work() -> None:
+    kinds = ("ext4", "xfs", "", "btrfs", "zfs", "nfs4", "fuse.s3fs")
+    warned = [[bool(found.severity) for found in judge_ballast("/data", kind)] for kind in kinds]
+    assert warned == [[], [], [], [False], [True], [True], [True]]

@@ -26,6 +26,7 @@ from flaredb.server.observe.log_format import (
     quote_if_needed,
 )
 from flaredb.server.observe.logs import BufferedHandler, log_event, once_per, set_level, setup_logging
+from tests.engine.small_disk import SmallDisk
 from tests.patience import HANG_S
 
 log = logging.getLogger("flaredb.tests.logs")
@@ -309,3 +310,13 @@ def test_kinds_of_repeated_lines_are_bounded() -> None:
     for store_id in range(5_000):
         limited.log(log, logging.WARNING, "store unreached", store_id=store_id)
     assert len(limited._kinds) <= logs._REPEATED_KINDS_MAX
+
+
+def test_a_log_on_a_full_disk_stops_growing_except_for_the_reason_of_a_stop(tmp_path, monkeypatch) -> None:
+    SmallDisk(monkeypatch, tmp_path, 1 << 20)
+    path = tmp_path / "log"
+    for level in (logging.WARNING,) * 10 + (logging.CRITICAL,):
+        handler = BufferedHandler(path.open("a", encoding="utf-8"), str(path))
+        handler.emit(logging.makeLogRecord({"levelno": level, "msg": f"{level:<10000}"}))
+        handler.close()
+    assert path.read_text(encoding="utf-8").split() == ["30", "30", "30", "50"]

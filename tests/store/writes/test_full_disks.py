@@ -11,7 +11,8 @@ from flaredb.model.errors import DiskFull, NotLeader
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.modify import Action
 from flaredb.model.orders import TransferLeader
-from flaredb.store.messages import FULL, NOT_FULL
+from flaredb.store.health.space import StoreSpace
+from flaredb.store.messages import FULL, NOT_FULL, RaftReceived
 from flaredb.store.replication import compact_log
 from flaredb.store.writes.full_disks import refusal_of_snapshot
 from flaredb.txn.commands import BatchRollback, Mutation, Op, Prewrite
@@ -202,3 +203,29 @@ def await_delete(rig):
         if leader.answers.get(token, "waits") is None:
             return
     pytest.fail("the delete is never committed")
+
+
+def test_a_transaction_that_asks_for_the_reserve_counts_as_a_delete(rig):
+    for left_bytes, is_refused in ((RESERVE // 4, False), (RESERVE // 32, True)):
+        fill(rig, *rig.nodes.values(), left_bytes=left_bytes)
+        write = prewrite(rig.take_ts(), b"%d" % left_bytes)
+        write.command.may_use_reserve = True
+        assert isinstance(rig.do(write), DiskFull) == is_refused
+
+
+def test_a_needed_follower_keeps_room_for_the_rows_of_the_entries_that_it_has_taken(rig, monkeypatch):
+    full, other = followers(rig)
+    monkeypatch.setattr(StoreSpace, "tell", lambda *_: None)  # the leader has not heard it yet
+    rig.crash(other.id)
+    rig.run_for(3_000)
+    fill(rig, full, left_bytes=RESERVE // 4)
+    del rig.sent[:]
+    rig.drop = lambda envelope: envelope.to_store == rig.leader.id
+    for number in range(20):
+        rig.ask(put(b"%d" % number, bytes(2 * KIB)))
+        rig.round()
+    rig.leader.inbox.append(RaftReceived([*filter(rig.drop, rig.sent)]))  # the responses come late
+    rig.drop = lambda _: False
+    rig.run_for(1_000)
+    assert rig.rows(full.id)
+    assert full.engine.make_room()

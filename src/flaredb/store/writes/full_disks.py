@@ -184,12 +184,23 @@ def drops_append(store: StoreState, peer: Peer, message: Message) -> bool:
         # Only a commit proves that the others do without it. One that has room may wait for a snapshot.
         space.unmute(region.id)
         can_stay_behind = not space.is_needed(region.id, store.now_ms, store.speed.election_ms)
-    if space.fits(space.taken_bytes, 0) and not (can_stay_behind and any(map(_grows, message.entries))):
+    takes_data = not can_stay_behind and space.fits(space.taken_bytes, _unapplied_bytes(store))
+    if takes_data or (space.fits(space.taken_bytes, 0) and not any(map(_grows, message.entries))):
         return False
     space.note_dropped(size_bytes)
     if can_stay_behind and is_committed:
         space.mute(region.id, store.now_ms + MUTE_ELECTIONS * store.speed.election_ms)
     return True
+
+
+def _unapplied_bytes(store: StoreState) -> int:
+    """About the size of the entries that are in the logs, and whose rows are yet to be written."""
+    total = 0
+    for peer in store.awake.values():
+        storage = peer.storage
+        if (count := storage.last - peer.applied_index) > 0:
+            total += storage.log_size_bytes * count // max(storage.last - storage.apply_state.truncated_index, count)
+    return total
 
 
 def _can_do_without(store: StoreState, region: Region, is_committed: bool) -> bool:
