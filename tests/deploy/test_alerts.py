@@ -57,7 +57,10 @@ STORE = {name: 0 for name, _ in OF_STORES.values()} | {
     'flaredb_replica_checks_total{result="equal"}': "0+1",
     "flaredb_certificate_expires_seconds": 90 * DAY_S,
     **{FAST_SYNCS.replace("0.01", bound): "0+100" for bound in ("0.01", "1", "+Inf")},
-    LOOP: "0+20", POLL: 0, CPU: "0+29", QUOTA: 4,
+    LOOP: "0+20",
+    POLL: 0,
+    CPU: "0+29",
+    QUOTA: 4,
 }
 LEADER = {name: 0 for name, _ in OF_PD.values()} | {"up": 1, ROLE: 1, LOSS: 3, WINDOW: DAY_S, BACKED_UP: 1}
 STORES, PDS = ("tikv1", "tikv2", "tikv3"), ("pd1", "pd2", "pd3")

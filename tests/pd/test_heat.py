@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from flaredb.model.cluster import RegionHeartbeat
+from flaredb.model.cluster import KeySample, RegionHeartbeat
 from flaredb.pd.cluster import heat
 from flaredb.pd.cluster.heat import MINUTES, RANGES_MAX, Heat, Traffic
 from flaredb.pd.cluster.messages import Bootstrap, ReportRegion
@@ -89,3 +89,28 @@ def test_pd_records_what_leaders_report() -> None:
         for measure in range(len(Traffic._fields))
     ]
     assert shown == pytest.approx([900, 9, 300, 3])
+
+
+def sampled(keys_of_minute, minutes):
+    """The keys read, and those written, by range. All writes go to one key."""
+    heat = Heat()
+    for minute in range(1, minutes + 1):
+        samples = [KeySample(key, False, 1) for key in keys_of_minute(minute)] + [KeySample(b"w", True, 9)] * 20
+        heat.report(b"", b"x", Traffic(0, 1_000, 0, 10), 60, minute * 60_000, [*samples, KeySample(b"y", True, 99)])
+    histories = (heat.history(measure, b"", b"", (minutes + 1) * 60_000) for measure in (1, 3))
+    return [{start: amounts[-1] for start, amounts in history} for history in histories]
+
+
+def test_samples_divide_a_region_and_steady_traffic_keeps_its_ranges() -> None:
+    rng = Random(1)
+    reads, writes = sampled(lambda _: [b"500"] * 64 + [b"%03d" % rng.randrange(1_000) for _ in range(64)], 60)
+    assert 10 < len(reads) < 40
+    assert 500 <= reads[b"500"] < 520
+    assert round(sum(reads.values())) == 1_000
+    assert {start: amount for start, amount in writes.items() if amount} == {b"w": 10}
+
+
+def test_ever_new_keys_get_ranges_within_the_bound() -> None:
+    reads, _ = sampled(lambda minute: [b"%03d/%03d" % (minute, at) for at in range(128)], 50)
+    assert len(reads) == RANGES_MAX
+    assert [start[:3] for start, amount in reads.items() if amount] == [b"050"] * 8

@@ -73,6 +73,7 @@ OWN = {
     "kvrpcpb.ScanResponse 1002 keys uint64",
     "kvrpcpb.ScanResponse 1003 size uint64",
     "kvrpcpb.ScanResponse 1004 rest repeated:bytes",
+    "pdpb.RegionHeartbeatRequest 1001 key_samples repeated:pdpb.KeySample",
     "pdpb.StoreStats 1213 cpu_load pdpb.CpuLoad",
     "pdpb.StoreStats 1201 stuck_regions repeated:uint64",
     "pdpb.StoreStats 1202 region_split_size uint64",

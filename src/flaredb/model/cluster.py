@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import field
 from enum import IntEnum, StrEnum
+from typing import NamedTuple
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cpu_load import CpuLoad
@@ -175,6 +176,18 @@ class DownPeer:
     down_seconds: int
 
 
+KEY_SAMPLES_MAX = 256
+"""In one heartbeat."""
+
+
+class KeySample(NamedTuple):
+    """A key that was read or written, in the form of a region's bound, and the number of keys that it stands for."""
+
+    key: bytes
+    is_write: bool
+    weight: float
+
+
 @dataclass(slots=True)
 class RegionHeartbeat:
     """What a leader reports about its region (pdpb.RegionHeartbeatRequest)."""
@@ -194,6 +207,7 @@ class RegionHeartbeat:
     approximate_keys: int = 0
     interval_start_s: int = 0
     interval_end_s: int = 0
+    key_samples: tuple[KeySample, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -477,7 +477,8 @@ class Handlers:
             raise PdError(PdErrorKind.UNKNOWN, f"region is stale: {error}") from error
         traffic = Traffic(heartbeat.bytes_read, heartbeat.keys_read, heartbeat.bytes_written, heartbeat.keys_written)
         seconds = heartbeat.interval_end_s - heartbeat.interval_start_s
-        self.heat.report(region.start_key, region.end_key, traffic, seconds, self._wall_ms)
+        samples = heartbeat.key_samples
+        self.heat.report(region.start_key, region.end_key, traffic, seconds, self._wall_ms, samples, len(self.regions))
         if not self.ids.is_sure and self.regions.is_all_reported():
             self.ids.is_sure = self.regions_changed = True
 

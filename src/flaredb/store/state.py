@@ -152,7 +152,7 @@ class StoreState:
         """Number of requests refused with ServerIsBusy, by the limit that was reached."""
         self.reported_traffic = Traffic()
         """Traffic of the regions led here that was reported to PD since the start."""
-        self.load = LoadWindow(self.awake)
+        self.load = LoadWindow(self.awake, self.peers)
         self.watches = Watches()
         self.followed = Followed(Moment(engine, DELETED_MAX), start_id)
         self.read_times = ReadTimes()

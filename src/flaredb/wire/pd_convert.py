@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import TypeVar
 
 from flaredb.model.cluster import (
+    KEY_SAMPLES_MAX,
     SLOW_SCORE,
     SLOW_SCORE_MIN,
     DownPeer,
+    KeySample,
     RegionHeartbeat,
     RegionRoute,
     StoreHealth,
@@ -19,6 +21,7 @@ from flaredb.wire.convert import peer_from_pb, peer_to_pb, region_from_pb, regio
 from flaredb.wire.pb import pdpb_pb2
 
 _CORES_MAX = 65_536
+_WEIGHT_MAX = 1e15
 
 
 def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
@@ -150,6 +153,7 @@ def heartbeat_to_pb(heartbeat: RegionHeartbeat) -> pdpb_pb2.RegionHeartbeatReque
         interval=pdpb_pb2.TimeInterval(
             start_timestamp=heartbeat.interval_start_s, end_timestamp=heartbeat.interval_end_s
         ),
+        key_samples=[pdpb_pb2.KeySample(**sample._asdict()) for sample in heartbeat.key_samples],
     )
 
 
@@ -169,6 +173,10 @@ def heartbeat_from_pb(heartbeat: pdpb_pb2.RegionHeartbeatRequest) -> RegionHeart
         approximate_keys=heartbeat.approximate_keys,
         interval_start_s=heartbeat.interval.start_timestamp,
         interval_end_s=heartbeat.interval.end_timestamp,
+        key_samples=tuple(
+            KeySample(sample.key, sample.is_write, _within(sample.weight, _WEIGHT_MAX))
+            for sample in heartbeat.key_samples[:KEY_SAMPLES_MAX]
+        ),
     )
 
 

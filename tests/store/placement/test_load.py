@@ -7,15 +7,18 @@ from random import Random
 
 import pytest
 
+from flaredb.model.cluster import KEY_SAMPLES_MAX
 from flaredb.model.commands import BatchGet, Get, Request, Scan, TxnRead, TxnWrite
 from flaredb.model.cpu_load import CpuLoad, Obstacle
 from flaredb.model.keys import decode_memcomparable
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.orders import TransferLeader
 from flaredb.store.messages import RequestsReceived
+from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import PERIODS
 from flaredb.store.placement.samples import SAMPLES_MAX, Sampler
 from flaredb.txn.commands import Commit, KvGet, Mutation, Op, Prewrite
+from flaredb.wire.pd_convert import heartbeat_from_pb, heartbeat_to_pb
 from tests.store.harness import Cluster, put, region
 
 FULL = CpuLoad(0.95, 3, 1, 7)
@@ -155,11 +158,11 @@ def test_a_store_samples_what_it_takes_and_says_once_that_it_is_saturated():
 def test_samples_are_bounded_and_stand_for_all_requests():
     sampler, batch = Sampler(), [Request(None, Get(0, b"k"), 1, 1, 11, 1)] * 1_000
     sampler.offer(batch, 0)
-    assert sampler.begin(is_on=True) == ([], 1)
+    assert sampler.begin() == ([], 1)
     for _ in range(3):
         for _ in range(1_000):
             sampler.offer(batch, 0)
-        samples, stride = sampler.begin(is_on=True)
+        samples, stride = sampler.begin()
         assert SAMPLES_MAX // 2 <= len(samples) < SAMPLES_MAX
         assert len(samples) * stride == pytest.approx(10**6, rel=0.15)
 
@@ -182,3 +185,18 @@ def test_the_keys_a_second_count_a_transaction_once_however_it_commits():
     two_phases = report(lambda rng: rng.choice((transfer(1, 2), commit)), at_once=100).regions[0]
     assert one_phase.keys_per_s == pytest.approx(2 * 50 * 80 / 1.5, rel=0.1)
     assert two_phases.keys_per_s == pytest.approx(one_phase.keys_per_s, rel=0.15)
+
+
+def test_a_regions_heartbeat_samples_the_keys_of_its_whole_minute_also_on_a_quiet_store():
+    store, quiet = Cluster([WHOLE]).await_leader(1).store, CpuLoad(0.01, 3, 1, 7)
+    store.load.end_period(quiet)
+    for period in range(40):
+        commands = [TxnRead(KvGet(key(period), 5))] * 50 + [put(b"w" * 1_000, b"v")]
+        store.load.sampler.offer([Request(None, command, 1, 1, 11, 1) for command in commands], 0)
+        store.load.end_period(quiet)
+    samples = heartbeat_from_pb(heartbeat_to_pb(make_report(store.config, store.peers[1], 0))).key_samples
+    assert len(samples) <= KEY_SAMPLES_MAX
+    assert {each.key for each in samples if each.is_write} == {b"w" * 128}
+    early = sum(each.weight for each in samples if not each.is_write and decode_memcomparable(each.key) < key(20))
+    assert early == pytest.approx(1_000, rel=0.1)
+    assert not make_report(store.config, store.peers[1], 0).key_samples

@@ -13,7 +13,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError, Message
 
-from flaredb.model.commands import LongWrite, Request
+from flaredb.model.commands import Command, LongWrite, Request
 from flaredb.model.errors import InvalidRequest, RegionError
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.stream import Stream
@@ -44,8 +44,8 @@ class Kind:
         """Each request's share of the frame's bytes."""
 
 
-Slot = tuple[int, Kind, int]
-"""A request given to the store: its id on the stream, its method, and its region."""
+Slot = tuple[int, Kind, int, Command | None]
+"""A request given to the store: its id on the stream, its method, its region, and its command."""
 
 _MEMBERS = pb.BatchCommandsResponse.Response.DESCRIPTOR.fields_by_name
 _CALLS = {call.member: call for call in DATA_CALLS.values() if call.member}
@@ -207,21 +207,23 @@ class BatchStream:
     def _count_answered(self) -> None:
         """Count once per flush, not per response: counting a frame of puts costs as much as counting one put."""
         if len(self._answered) == 1:
-            request_id, kind, region_id = self._answered.pop()
+            request_id, kind, region_id, command = self._answered.pop()
             self._unanswered -= 1
             self._unanswered_bytes -= kind.share_bytes
-            self._context.counts.answered(kind.call.name, kind.arrived_s, 1, region_id, self._stream.connection)
+            self._context.counts.answered(
+                kind.call.name, kind.arrived_s, 1, region_id, self._stream.connection, command
+            )
             if not self._closed:
                 self._request_ids.append(request_id)
             return
-        ids, kinds, region_ids = zip(*self._answered, strict=True)
+        ids, kinds, region_ids, commands = zip(*self._answered, strict=True)
         self._answered = []
         count = len(kinds)
         is_one_kind = kinds.count(kinds[0]) == count
         for kind, times in ((kinds[0], count),) if is_one_kind else Counter(kinds).items():
             self._unanswered_bytes -= times * kind.share_bytes
-            region_id = region_ids[kinds.index(kind)]
-            self._context.counts.answered(kind.call.name, kind.arrived_s, times, region_id, self._stream.connection)
+            at, client = kinds.index(kind), self._stream.connection
+            self._context.counts.answered(kind.call.name, kind.arrived_s, times, region_ids[at], client, commands[at])
         self._unanswered -= count
         if not self._closed:
             self._request_ids += ids
@@ -284,14 +286,14 @@ class BatchStream:
                 done = partial(self._take_long, request_id, kind, route)
                 self._context.long_requests.read(command, route.region_id, share_bytes, done)
                 continue
-            requests.append(Request((self, (request_id, kind, route.region_id)), command, *route, 0, client))
+            requests.append(Request((self, (request_id, kind, route.region_id, command)), command, *route, 0, client))
         return requests
 
     def _take_long(
         self, request_id: int, kind: Kind, route: Route, result: LongWrite | InvalidRequest | RegionError
     ) -> None:
         """Give a write that was read in parts to the store. It is counted as unanswered already."""
-        slot = (request_id, kind, route.region_id)
+        slot = (request_id, kind, route.region_id, result if isinstance(result, LongWrite) else None)
         if isinstance(result, LongWrite):
             request = Request((self, slot), result, *route, 0, self._stream.connection)
             self._context.submit(RequestsReceived([request]))

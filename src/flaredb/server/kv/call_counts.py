@@ -6,10 +6,12 @@ from collections.abc import Callable
 from time import perf_counter, time
 from typing import Any
 
+from flaredb.model.commands import Command
 from flaredb.model.errors import RegionError
 from flaredb.security.rights import NOBODY
 from flaredb.server.observe.counters import Counters, add, call_type, durations
 from flaredb.server.observe.slow_calls import SlowCall
+from flaredb.store.placement.samples import first_key
 from flaredb.wire.txn_calls import DATA_CALLS
 
 
@@ -22,10 +24,18 @@ class CallCounts:
         self._counters = counters
         self._durations = {name: durations(counters.calls, call_type(name)) for name in DATA_CALLS}
 
-    def answered(self, name: str, arrived_s: float, times: int = 1, region_id: int = 0, client: Any = None) -> None:
+    def answered(
+        self,
+        name: str,
+        arrived_s: float,
+        times: int = 1,
+        region_id: int = 0,
+        client: Any = None,
+        command: Command | None = None,
+    ) -> None:
         """Count ``times`` answered requests of this method that arrived together, the first for this region.
 
-        ``client`` is their Connection.
+        ``client`` is their Connection, and ``command`` that of the first.
         """
         now_s, slow = self.now_s(), self._counters.slow
         took_s = now_s - arrived_s
@@ -34,7 +44,9 @@ class CallCounts:
             steps_s = self._counters.step.spent_s(arrived_s, now_s)
             disk_s = self._counters.append_log.spent_s(arrived_s, now_s)
             names = getattr(client, "caller", NOBODY).label, self.clients.busiest
-            slow.note(now_s, SlowCall(took_s, int(time()), call_type(name), region_id, times, steps_s, disk_s, *names))
+            key = b"" if command is None else first_key(command)
+            call = SlowCall(took_s, int(time()), call_type(name), region_id, times, steps_s, disk_s, *names, key)
+            slow.note(now_s, call)
 
     def failed(self, name: str) -> None:
         """Count a call of this method that ended in a gRPC status or an error text."""

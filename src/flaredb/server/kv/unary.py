@@ -26,8 +26,8 @@ from flaredb.wire.requests import Immediate, Route, WriteParts, WrongCluster
 Finish = Callable[[Reply, Any, float], None]
 """Makes the response of a call from the store's result. The last argument is the arrival time in seconds."""
 
-Slot = tuple[Finish, Reply, float, int, int]
-"""A call given to the store: how to finish it, its reply, arrival time in seconds, size in bytes, and region."""
+Slot = tuple[Finish, Reply, float, int, int, Command | None]
+"""A call given to the store: how to finish it, its reply, arrival in seconds, size in bytes, region and command."""
 
 _BUSY_BACKOFF_MS = 100
 
@@ -46,7 +46,8 @@ class UnaryCalls:
         self._waiting = 0
         self._waiting_bytes = 0
         self._region_id = 0
-        """The region of the call that is being answered."""
+        self._command: Command | None = None
+        """These two are of the call that is being answered."""
         self._gathered: list[Request] = []
         self.watches = WatchCalls(context)
 
@@ -68,14 +69,16 @@ class UnaryCalls:
         if type(result) is InDoubt and self._context.referrals is not None:
             self._context.referrals.take(result)
             return
-        finish, reply, arrived_s, size_bytes, self._region_id = slot
+        finish, reply, arrived_s, size_bytes, self._region_id, command = slot
         self._waiting -= 1
         self._waiting_bytes -= size_bytes
         if reply.is_over:
             return
         if isinstance(result, RegionError):
             self._context.counts.region_error(result)
+        self._command = command
         finish(reply, result, arrived_s)
+        self._command = None
 
     def is_given_up(self, slot: Slot) -> bool:
         """True if the client no longer waits."""
@@ -103,7 +106,7 @@ class UnaryCalls:
         if type(command) is Immediate:
             finish(reply, command.result, arrived_s)
         elif type(command) is WriteParts:
-            self._read_parts(call, command, route, (finish, reply, arrived_s, len(data), route.region_id))
+            self._read_parts(call, command, route, (finish, reply, arrived_s, len(data), route.region_id, None))
         elif is_watch(command):
             self._gathered.append(self.watches.request(command, route, reply))
         else:
@@ -142,7 +145,7 @@ class UnaryCalls:
             encode_long(rows, reply.answer)
         else:
             reply.answer(call.answer(result))
-        self._context.counts.answered(call.name, arrived_s, 1, self._region_id, reply.client)
+        self._context.counts.answered(call.name, arrived_s, 1, self._region_id, reply.client, self._command)
 
     def _finish_rounded_scan(
         self, call: RawCall, scan: Scan, route: Route, reply: Reply, result: Any, arrived_s: float
@@ -191,7 +194,7 @@ class UnaryCalls:
         self, command: Command, route: Route, size_bytes: int, finish: Finish, reply: Reply, arrived_s: float
     ) -> None:
         """Give a command to the store. ``finish`` gets its result, or ServerIsBusy if too many calls wait already."""
-        slot = (finish, reply, arrived_s, size_bytes, route.region_id)
+        slot = (finish, reply, arrived_s, size_bytes, route.region_id, command)
         if self._admit(slot):
             self._gathered.append(Request((self, slot), command, *route, 0, reply.client))
 
@@ -201,7 +204,7 @@ class UnaryCalls:
         if self._waiting and (
             self._waiting >= settings.unary_calls_max or self._waiting_bytes + size_bytes > settings.unary_bytes_max
         ):
-            finish, reply, arrived_s, _, _ = slot
+            finish, reply, arrived_s = slot[:3]
             self._context.counts.queue_full("unary")
             busy = ServerIsBusy(f"{self._waiting} calls wait for this store already", _BUSY_BACKOFF_MS)
             self._context.counts.region_error(busy)
@@ -223,7 +226,7 @@ class UnaryCalls:
             elif isinstance(result, RegionError) or reply.is_over:
                 self.answer(slot, result)
             else:
-                self._gathered.append(Request((self, slot), result, *route, 0, reply.client))
+                self._gathered.append(Request((self, (*slot[:5], result)), result, *route, 0, reply.client))
                 self.submit_gathered()
 
         self._context.long_requests.read(parts, route.region_id, slot[3], done)

@@ -36,6 +36,9 @@ class SlowCall(NamedTuple):
     busiest_client: str = ""
     """The client that caused the store the most work in the seconds before."""
 
+    key: bytes = b""
+    """The first key of the first request, in the form of a region's bound. It is not logged."""
+
 
 class SlowCalls:
     """Keeps at most MINUTES * KEPT_PER_MINUTE calls.
@@ -83,6 +86,7 @@ class SlowCalls:
                 "requests": call.requests,
                 "client": call.client,
                 "busiest_client": call.busiest_client,
+                "key_hex": call.key.hex(),
             }
             for call in calls
         ]

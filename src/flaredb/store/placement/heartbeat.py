@@ -76,4 +76,5 @@ def make_report(config: StoreConfig, peer: Peer | Hibernated, now_ms: int) -> Re
         approximate_keys=peer.stats.keys,
         interval_start_s=traffic.since_s,
         interval_end_s=now_ms // 1000,
+        key_samples=traffic.key_samples,
     )

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from flaredb.model.cpu_load import WINDOW_MS, CpuLoad, Obstacle, RegionLoad
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
+from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.placement.cuts import find_cuts
 from flaredb.store.placement.samples import BYTES_PER_WORK, ROW_WRITE_WORK, Sample, Sampler
 from flaredb.store.replicas.peer import Peer
@@ -17,7 +18,7 @@ from flaredb.store.replicas.peer import Peer
 PERIODS = 4
 PERIOD_MS = WINDOW_MS // PERIODS
 REPORTED_LOAD_MIN = 0.05
-"""A region with less of the store's core is not reported, and a store with less takes no samples."""
+"""A region with less of the store's core is not reported, nor is any region of a store with less."""
 
 CUT_SHARE_MIN = 0.25
 """Cuts are sought in regions with this share of the store's load. Smaller ones can move as they are."""
@@ -44,9 +45,11 @@ class _Period(NamedTuple):
 class LoadWindow:
     """The last PERIODS periods. The process measures them; a store whose process does not reports nothing."""
 
-    def __init__(self, awake: Mapping[RegionId, Peer]) -> None:
+    def __init__(self, awake: Mapping[RegionId, Peer], peers: Mapping[RegionId, Peer | Hibernated]) -> None:
         self.sampler = Sampler()
         self._awake = awake
+        self._peers = peers
+        self._was_on = False
         self._periods: deque[_Period] = deque(maxlen=PERIODS)
         self._read: dict[RegionId, int] = {}
         self._written: dict[RegionId, int] = {}
@@ -60,7 +63,9 @@ class LoadWindow:
         read = {at: peer.stats.traffic.bytes_read for at, peer in peers if peer.is_leader}
         written = {at: peer.stats.traffic.keys_written for at, peer in peers if not peer.is_leader}
         followed_rows = sum(_growth(self._written, written).values())
-        samples, stride = self.sampler.begin(is_on=is_on)
+        samples, stride = self.sampler.begin()
+        self._keep_for_heat_map(samples, stride)
+        samples, self._was_on = samples if self._was_on else [], is_on
         self._periods.append(_Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows))
         self._read, self._written = read, written
         was_saturated, self._was_saturated = self._was_saturated, self._mean().is_saturated
@@ -98,6 +103,14 @@ class LoadWindow:
                 else:
                     regions.append(_with_cuts(found, peer.region, samples[region_id], is_cut=is_cut))
         return replace(cpu, regions=tuple(regions))
+
+    def _keep_for_heat_map(self, samples: list[Sample], stride: int) -> None:
+        by_region: dict[RegionId, list[Sample]] = defaultdict(list)
+        for sample in samples:
+            by_region[sample.region_id].append(sample)
+        for region_id, its in by_region.items():
+            if (peer := self._peers.get(region_id)) is not None and peer.is_leader:
+                peer.stats.traffic.key_samples = self.sampler.merged(peer.stats.traffic.key_samples, its, stride)
 
     def _mean(self) -> CpuLoad:
         measured = [period.cpu for period in self._periods]

@@ -5,10 +5,13 @@ Work is counted in gets of one small row. The estimates only have to compare req
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
+from itertools import accumulate
 from random import Random
 from typing import NamedTuple
 
+from flaredb.model.cluster import KEY_SAMPLES_MAX, KeySample
 from flaredb.model.commands import (
     BatchGet,
     BatchScan,
@@ -23,6 +26,7 @@ from flaredb.model.commands import (
     Write,
 )
 from flaredb.model.ids import RegionId
+from flaredb.model.keys import encode_memcomparable
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, Prewrite
 from flaredb.txn.decide import keys_of
@@ -37,6 +41,9 @@ ROW_READ_WORK, ROW_WRITE_WORK = 0.25, 0.5
 BYTES_PER_WORK = 4_096
 SCANNED_ROWS_MAX = 256
 """A scan's limit is often far above the rows that it finds."""
+
+SHOWN_KEY_BYTES_MAX = 128
+"""Longer keys are cut for the console."""
 
 _NEVER = 1 << 62
 
@@ -67,10 +74,10 @@ class Sample(NamedTuple):
 class Sampler:
     """Takes one of ``stride`` requests, on average. It takes none before the first call of ``begin``."""
 
-    __slots__ = ("_rng", "_samples", "_skip", "_stride")
+    __slots__ = ("_rng", "_samples", "_skip", "_stride", "_thinning_rng")
 
     def __init__(self) -> None:
-        self._rng = Random(0)
+        self._rng, self._thinning_rng = Random(0), Random(0)
         self._samples: list[Sample] = []
         self._stride = 1
         self._skip = _NEVER
@@ -87,13 +94,40 @@ class Sampler:
                 self._stride *= 2
             self._skip += self._rng.randrange(1, 2 * self._stride)
 
-    def begin(self, *, is_on: bool) -> tuple[list[Sample], int]:
+    def begin(self) -> tuple[list[Sample], int]:
         """Begin a period. Returns the samples of the last one in their order, and how many requests each stands for."""
         samples, stride = self._samples, self._stride
         self._samples = []
         self._stride = max(1, stride * len(samples) // SAMPLES_MAX)
-        self._skip = 0 if is_on else _NEVER
+        self._skip = 0
         return samples, stride
+
+    def merged(self, kept: Sequence[KeySample], samples: Sequence[Sample], stride: int) -> tuple[KeySample, ...]:
+        """Add a period's samples to those for a region's next heartbeat, and thin them out if they are too many."""
+        new = (KeySample(_shown(each.key, each.is_txn), each.is_write, each.keys * stride) for each in samples)
+        every = [*kept, *(each for each in new if each.weight)]
+        if len(every) <= KEY_SAMPLES_MAX:
+            return tuple(every)
+        kinds = (sorted(each for each in every if each.is_write == is_write) for is_write in (False, True))
+        return tuple(each for kind in kinds if kind for each in _quantiles(kind, self._thinning_rng.random()))
+
+
+def _quantiles(ordered: list[KeySample], offset: float) -> list[KeySample]:
+    """Fewer samples with the same distribution. A random ``offset`` below 1 keeps errors from adding up."""
+    sums, count = list(accumulate(each.weight for each in ordered)), KEY_SAMPLES_MAX // 2
+    step = sums[-1] / count
+    picked = (ordered[bisect_left(sums, (at + offset) * step, hi=len(sums) - 1)] for at in range(count))
+    return [KeySample(each.key, each.is_write, step) for each in picked]
+
+
+def first_key(command: Command) -> bytes:
+    """A request's first key for the console, in the form of a region's bound; empty if it has none."""
+    keys, _ = _keys_and_rows(command)
+    return _shown(keys[0], isinstance(command, TxnRead | TxnWrite)) if keys else b""
+
+
+def _shown(key: bytes, is_txn: bool) -> bytes:
+    return encode_memcomparable(key[:SHOWN_KEY_BYTES_MAX]) if is_txn and key else key[:SHOWN_KEY_BYTES_MAX]
 
 
 def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | None:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from flaredb.engine.base import CF_EXPIRY, Engine, EngineCorrupted, TooManyDeleted
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.cluster import KeySample
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.limits import KIB
 from flaredb.model.region import Region
@@ -52,6 +53,7 @@ class Traffic:
     bytes_read: int = 0
     keys_read: int = 0
     since_s: int = 0
+    key_samples: tuple[KeySample, ...] = ()
 
     def add(self, bytes_written: int, keys_written: int, bytes_read: int, keys_read: int) -> None:
         """Add to the counts."""
@@ -64,7 +66,7 @@ class Traffic:
         """Return the counts and start again from zero."""
         taken = replace(self)
         self.bytes_written = self.keys_written = self.bytes_read = self.keys_read = 0
-        self.since_s = now_s
+        self.since_s, self.key_samples = now_s, ()
         return taken
 
 

@@ -9,7 +9,7 @@ import pytest
 from flaredb.model.cluster import DownPeer
 from flaredb.model.keys import encode_memcomparable
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.server.pd.console.key_space import COLUMNS_MAX, ROWS_MAX, key_label, key_space
+from flaredb.server.pd.console.key_space import COLUMNS_MAX, DIVIDED_ROWS_MAX, ROWS_MAX, key_label, key_space
 from tests.pd.helpers import region
 
 
@@ -51,7 +51,7 @@ def test_traffic_is_put_into_the_rows_of_its_keys() -> None:
     records = [record(number) for number in range(3)]
     history = [(b"", [0.0, 600.0]), (b"00001", [60.0, 0.0]), (b"000015", [60.0, 0.0])]
     heat = [row["heat"] for row in key_space(records, history, 3)["rows"]]
-    assert heat == [[0, 0, 10], [0, 1.5, 0], [0, 0.5, 0]]
+    assert heat == [[0, 0, 10], [0, 1, 0], [0, 0.5, 0], [0, 0.5, 0]]
 
 
 def test_no_regions() -> None:
@@ -69,3 +69,14 @@ def test_no_regions() -> None:
 )
 def test_keys_are_readable(key: bytes, label: str) -> None:
     assert key_label(key) == label
+
+
+def test_one_region_has_rows_for_its_busy_parts_and_more_of_them_after_a_zoom() -> None:
+    history = [(b"%03d" % at if at else b"", [60_000.0 if at == 77 else 60.0, 0.0]) for at in range(300)]
+    rows = key_space([record(0, 1)], history, 2)["rows"]
+    assert len(rows) == DIVIDED_ROWS_MAX
+    assert sum(row["heat"][0] for row in rows) == 1_299
+    assert [(row["start"], row["end"]) for row in rows if row["heat"][0] > 100] == [("077", "078")]
+    zoomed = key_space([record(0, 1)], history[10:12], 2, b"012")["rows"]
+    assert [(row["start"], row["end"]) for row in zoomed] == [("010", "011"), ("011", "012")]
+    assert len(key_space([record(0, 1)], history, 1)["rows"]) == 1

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Any
 
 from flaredb.model.keys import decode_memcomparable
@@ -17,6 +18,9 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 ROWS_MAX = 160
 """If there are more regions, a row stands for several neighbouring ones."""
 
+DIVIDED_ROWS_MAX = 64
+"""If there are fewer regions, a row may stand for a part of one."""
+
 COLUMNS_MAX = 240
 """If there are more minutes, a column stands for several."""
 
@@ -26,16 +30,46 @@ History = Sequence[tuple[bytes, Sequence[float]]]
 """Ranges of keys, and what was read or written there in each minute (pd/cluster/heat.py)."""
 
 
-def key_space(records: Sequence[RegionRecord], history: History, minutes: int) -> dict[str, Any]:
-    """Rows of regions, with the rate of each column of minutes in units per second."""
+def key_space(records: Sequence[RegionRecord], history: History, minutes: int, end: bytes = b"") -> dict[str, Any]:
+    """Rows of regions or their parts up to ``end``, with the rate of each column of minutes in units per second."""
     per_row = max(1, -(-len(records) // ROWS_MAX))
-    rows = [records[at : at + per_row] for at in range(0, len(records), per_row)]
+    bounds = _inner_bounds(history, minutes, DIVIDED_ROWS_MAX - len(records))
+    starts, rows = [], []
+    for group in (records[at : at + per_row] for at in range(0, len(records), per_row)):
+        low, high = max(group[0].region.start_key, history[0][0]), group[-1].region.end_key
+        high = min(high or end, end or high)
+        facts, inner = _row(group), [key for key in bounds if low < key and (not high or key < high)]
+        starts += [low, *inner]
+        rows += [facts | _keys(*part) for part in pairwise([low, *inner, high])]
     per_column = max(1, -(-minutes // COLUMNS_MAX))
-    heat = _heat([row[0].region.start_key for row in rows], history, minutes, per_column)
+    heat = _heat(starts, history, minutes, per_column)
     return {
         "regions": len(records),
         "column_minutes": per_column,
-        "rows": [{**_row(row), "heat": rates} for row, rates in zip(rows, heat, strict=True)],
+        "rows": [{**row, "heat": rates} for row, rates in zip(rows, heat, strict=True)],
+    }
+
+
+def _inner_bounds(history: History, minutes: int, most: int) -> list[bytes]:
+    """Where ranges begin, after the neighbours with no traffic, or the least, have been joined."""
+    if most <= 0:
+        return []
+    bounds, sums = [start for start, _ in history[1:]], [sum(amounts[-minutes:]) for _, amounts in history]
+    while bounds:
+        least, at = min((left + right, at) for at, (left, right) in enumerate(pairwise(sums)))
+        if least and len(bounds) <= most:
+            break
+        sums[at : at + 2] = [least]
+        del bounds[at]
+    return bounds
+
+
+def _keys(start: bytes, end: bytes) -> dict[str, str]:
+    return {
+        "start": key_label(start) if start else "",
+        "end": key_label(end) if end else "",
+        "start_hex": start.hex(),
+        "end_hex": end.hex(),
     }
 
 
@@ -49,7 +83,6 @@ def key_label(key: bytes) -> str:
 
 
 def _row(records: Sequence[RegionRecord]) -> dict[str, Any]:
-    first, last = records[0].region, records[-1].region
     replicas: dict[int, dict[str, int]] = {}
     for record in records:
         for peer in record.region.peers:
@@ -59,11 +92,7 @@ def _row(records: Sequence[RegionRecord]) -> dict[str, Any]:
             place["down"] += record.is_down(peer.id)
             place["lagging"] += record.is_pending(peer.id) and not record.is_down(peer.id)
     return {
-        "start": key_label(first.start_key) if first.start_key else "",
-        "end": key_label(last.end_key) if last.end_key else "",
-        "start_hex": first.start_key.hex(),
-        "end_hex": last.end_key.hex(),
-        "first_id": first.id,
+        "first_id": records[0].region.id,
         "regions": len(records),
         "size_bytes": sum(record.approximate_size_bytes for record in records),
         "keys": sum(record.approximate_keys for record in records),

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from flaredb import __version__
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import parse_key
+from flaredb.model.keys import encode_memcomparable, parse_key
 from flaredb.pd.cluster.heat import MINUTES, Traffic
 from flaredb.security.tls import Tls
 from flaredb.server.kept_code import files_in
@@ -97,7 +97,7 @@ class ConsolePages:
         past = [(key, amounts[: len(amounts) - (now_minute - until)]) for key, amounts in history]
         times = {"minutes": minutes, "until_s": until * 60, "since_s": core.heat.since_minute * 60}
         records = core.regions.scan(start, end)
-        text = await asyncio.to_thread(lambda: json.dumps({**key_space(records, past, minutes), **times}))
+        text = await asyncio.to_thread(lambda: json.dumps({**key_space(records, past, minutes, end), **times}))
         answer = web.Response(text=text, content_type="application/json")
         answer.enable_compression()
         return answer
@@ -108,6 +108,7 @@ class ConsolePages:
         for call in calls:
             record = self._api.core.regions.by_id(call["region_id"])
             call["start"] = key_label(record.region.start_key) if record and record.region.start_key else ""
+            call["key"] = key_label(bytes.fromhex(call["key_hex"])) if call.get("key_hex") else ""
         return json_answer(calls)
 
     async def why(self, request: web.Request) -> web.Response:
@@ -115,10 +116,10 @@ class ConsolePages:
         kinds = [kind for kind in ("region", "store", "key") if kind in request.query]
         if len(kinds) != 1:
             raise BadRequest("ask for one of region, store and key")
-        value = request.query[kinds[0]]
+        value, key = request.query[kinds[0]], b""
         if kinds[0] == "key":
             try:
-                value = key_path(parse_key(value))
+                value = key_path(key := parse_key(value))
             except ValueError as error:
                 raise BadRequest(str(error)) from error
         elif not value.isascii() or not value.isdigit():
@@ -126,7 +127,11 @@ class ConsolePages:
         answer, text = await asyncio.to_thread(explain, self._pd(), f"/why/{kinds[0]}/{value}")
         region = self._api.core.regions.by_id(answer.get("region_id") or RegionId(0))
         start_hex = region.region.start_key.hex() if region else ""
-        return json_answer({**answer, "text": text, "start_hex": start_hex})
+        # Which row of the map has the key depends on its kind of data. The bounds around it show the kind.
+        encoded = encode_memcomparable(key)
+        key = encoded if key and self._api.core.heat.is_transactional(encoded) else key
+        key_hex = key.hex() if region and region.region.contains(key) else start_hex
+        return json_answer({**answer, "text": text, "start_hex": start_hex, "key_hex": key_hex})
 
     def _pd(self) -> OwnPd:
         return OwnPd(self._api, self._tls, asyncio.get_running_loop())

@@ -14,7 +14,7 @@ let explained = { region: 0, text: "", at: 0 };
 /** Show the rows of the map that are chosen. `targets` are the stores that can take replicas. */
 export function showChosen(rows, targets, zoom) {
   last = [rows, targets, zoom];
-  const region = rows.length === 1 && rows[0].regions === 1 ? rows[0].first_id : 0;
+  const region = distinct(rows).length === 1 && rows[0].regions === 1 ? rows[0].first_id : 0;
   if (region && (explained.region !== region || Date.now() - explained.at > EXPLAIN_MS)) {
     explain(region);
   }
@@ -27,11 +27,14 @@ export function showChosen(rows, targets, zoom) {
   const focused = [...panel.querySelectorAll("button")].indexOf(document.activeElement);
   panel.replaceChildren(...(rows.length ? describe(rows, region) : introduce()), element("p", { className: "buttons" }));
   panel.lastChild.append(...(region ? ordersFor(region, rows[0].replicas, targets) : []));
-  if (rows.length && !region) {
+  if (rows.length > 1 || (rows.length && !region)) {
     panel.lastChild.append(element("button", { onclick: zoom }, "Zoom in"));
   }
   panel.querySelectorAll("button")[focused]?.focus();
 }
+
+/** The rows of one region all have the figures of the whole. */
+const distinct = (rows) => rows.filter((row, at) => row.first_id !== rows[at - 1]?.first_id);
 
 function introduce() {
   return [
@@ -42,12 +45,12 @@ function introduce() {
 }
 
 function describe(rows, region) {
-  const sum = (name) => rows.reduce((total, row) => total + row[name], 0);
+  const sum = (name) => distinct(rows).reduce((total, row) => total + row[name], 0);
   const facts = [
     ["From", rows[0].start || "the lowest key"],
     ["To", rows[rows.length - 1].end || "the highest key"],
-    ["Size", `${size(sum("size_bytes"))}, ${count(sum("keys"), "row")}`],
-    ["Traffic", `${short(sum("reads_per_s"))} rows read/s, ${short(sum("writes_per_s"))} written/s`],
+    ["Region size", `${size(sum("size_bytes"))}, ${count(sum("keys"), "row")}`],
+    ["Region traffic", `${short(sum("reads_per_s"))} rows read/s, ${short(sum("writes_per_s"))} written/s`],
   ];
   return [
     element("h3", {}, region ? `Region ${region}` : count(sum("regions"), "region")),

@@ -1,5 +1,6 @@
 // The map of the key space. From top to bottom are the regions in the order of their keys; each has its traffic over
-// time, and marks for the stores with its replicas. If there are many regions, a row has several neighbours.
+// time, and marks for the stores with its replicas. If there are many regions, a row has several neighbours;
+// if there are few, a region has several rows.
 
 import { showChosen } from "./chosen.js";
 import { ask, askIfItAnswers } from "./data.js";
@@ -272,7 +273,7 @@ export async function find(text) {
   try {
     const answer = await ask(`data/why?${new URLSearchParams(query)}`);
     if (answer.region_id) {
-      goTo(answer.start_hex);
+      goTo(answer.key_hex ?? answer.start_hex);
     } else {
       say(answer.text);
     }
@@ -281,8 +282,8 @@ export async function find(text) {
   }
 }
 
-/** Choose the region that begins at a key. If the map does not show it by itself, zoom first. */
-function goTo(start) {
+/** Choose the row with a key. If the map does not show its region by itself, zoom first. */
+export function goTo(start) {
   // Hexadecimal digits sort as the keys do.
   const at = rows.findIndex((row) => row.start_hex <= start && (!row.end_hex || start < row.end_hex));
   if (at >= 0 && rows[at].regions === 1) {

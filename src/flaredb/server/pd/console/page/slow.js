@@ -2,7 +2,7 @@
 
 import { askIfItAnswers } from "./data.js";
 import { byId, clock, duration, element, showList } from "./show.js";
-import { find } from "./key_space.js";
+import { find, goTo } from "./key_space.js";
 
 const LOOK_MS = 10_000;
 
@@ -18,7 +18,8 @@ function makeRow(call) {
   const many = call.requests > 1 ? ` × ${call.requests}` : "";
   const region = `region ${call.region_id}`;
   const busiest = call.busiest_client ? `The busiest client was ${call.busiest_client}` : "";
-  const where = element("button", { title: region, onclick: () => find(region) }, call.start || "lowest key");
+  const onclick = () => (call.key ? goTo(call.key_hex) : find(region));
+  const where = element("button", { title: region, onclick }, call.key || region);
   return element(
     "tr",
     {},
