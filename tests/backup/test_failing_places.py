@@ -1,6 +1,7 @@
 """Places whose listings, downloads and clocks cannot be trusted, and which several commands use at once."""
 
 import errno
+import hashlib
 import io
 import os
 from contextlib import suppress
@@ -8,10 +9,11 @@ from datetime import UTC, datetime, timedelta
 from unittest.mock import Mock
 
 import pytest
+from botocore.exceptions import ReadTimeoutError
 from botocore.response import StreamingBody
 from msgspec.structs import replace
 
-from flaredb.backup.manifest import Chunk, chunk_name, find_backup, known_chunks, spellings, write_manifest
+from flaredb.backup.manifest import Chunk, chunk_name, find_backup, known_chunks, pack_chunk, spellings, write_manifest
 from flaredb.backup.markers import BackupMarker
 from flaredb.backup.reuse import EarlierBackups
 from flaredb.backup.s3_storage import S3Storage
@@ -19,6 +21,9 @@ from flaredb.backup.storage import DirectoryStorage, StorageError
 from flaredb.backup.upkeep import keep_newest, verify
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 from tests.backup.test_places import ROWS, add_backup, add_chunk
+
+ENCODED = encode_chunk(0, ROWS)
+DIGEST = hashlib.sha256(ENCODED).hexdigest()
 
 
 @pytest.fixture(autouse=True)
@@ -156,8 +161,8 @@ def test_a_reused_file_is_as_young_as_the_backup(storage, tmp_path):
 
 def bucket(page=None):
     client = Mock()
-    client.get_paginator().paginate.return_value = [page]
-    return client, S3Storage(client, "bucket", "")
+    client.list_objects_v2.return_value = page
+    return client, S3Storage([client], "bucket", "")
 
 
 def test_a_download_that_breaks_off_is_repeated():
@@ -175,8 +180,44 @@ def test_a_listing_without_its_last_page_fails():
     ("days", "expires", "is_reused"), [(0, True, True), (1, True, False), (1, False, True), (8, False, False)]
 )
 def test_objects_that_a_lifecycle_rule_may_delete_are_written_again(days, expires, is_reused):
-    client, storage = bucket(
-        {"Contents": [{"Key": "chunks/ab/ab", "LastModified": datetime.now(UTC) - timedelta(days)}]}
-    )
+    client, storage = bucket_with(ENCODED, days)
     client.head_object.return_value = {"Expiration": "soon"} if expires else {}
-    assert EarlierBackups(storage, pytest.fail).has("ab") == is_reused
+    assert EarlierBackups(storage, pytest.fail).has(DIGEST) == is_reused
+
+
+def bucket_with(data, days=0):
+    listed = {"Key": chunk_name(DIGEST), "LastModified": datetime.now(UTC) - timedelta(days)}
+    client, storage = bucket({"Contents": [listed]})
+    client.get_object.return_value = {"Body": io.BytesIO(pack_chunk(data))}
+    return client, storage
+
+
+def test_a_damaged_object_is_not_reused():
+    earlier = EarlierBackups(bucket_with(b"other rows")[1], pytest.fail)
+    assert earlier.keep(DIGEST, ENCODED)
+    assert earlier.damaged == {DIGEST}
+
+
+def test_a_listing_has_all_pages():
+    client, storage = bucket()
+    pages = {
+        None: {"Contents": [{"Key": "log/a"}], "IsTruncated": True, "NextContinuationToken": "next"},
+        "next": {"Contents": [{"Key": "log/b"}]},
+    }
+    client.list_objects_v2.side_effect = lambda **asked: pages[asked.get("ContinuationToken")]
+    assert [*storage.names("log/")] == ["log/a", "log/b"]
+
+
+def test_a_stalled_request_is_repeated_with_more_patience(monkeypatch):
+    made = []
+
+    def client_of(_service, config):
+        made.append(config)
+        is_hasty = config.read_timeout < 30
+        return Mock(put_object=Mock(side_effect=ReadTimeoutError(endpoint_url="") if is_hasty else stored))
+
+    stored = Mock()
+    monkeypatch.setattr("boto3.client", client_of)
+    S3Storage.open("s3://bucket").put("x", b"1")
+    stored.assert_called_once_with(Bucket="bucket", Key="x", Body=b"1")
+    assert max(made[0].read_timeout, made[0].connect_timeout) * made[0].retries["total_max_attempts"] <= 5

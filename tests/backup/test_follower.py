@@ -61,7 +61,8 @@ class Scene(ThreadHost):
 
     def start(self, pace=PACE, with_ranges=True):
         client = self.cluster.aio_connect()
-        run = client._run(Follower(txn_core(client._core), self.place, self, pace, with_ranges).run())
+        self.follower = Follower(txn_core(client._core), self.place, self, pace, with_ranges)
+        run = client._run(self.follower.run())
         self.followers.append((client, asyncio.ensure_future(run)))
 
     async def stop(self):
@@ -146,6 +147,22 @@ async def test_an_idle_log_advances_without_new_files(cluster, tmp_path, monkeyp
         assert len(list_segments(scene.place)) <= 3
         await db.put(b"awake", b"1")
         assert await scene.logged() == [(b"awake", b"1")]
+
+
+async def test_an_idle_log_rests_until_a_commit_or_a_flush(cluster, tmp_path):
+    async with following(cluster, tmp_path) as (scene, db):
+        await scene.stop()
+        scene.start(replace(PACE, idle_ms=3_000_000))
+        written, put = [], scene.place.put
+        scene.place.put = lambda name, data: (put(name, data), name.startswith("log/") and written.append(name))
+        await scene.until(lambda: written)
+        await asyncio.sleep(20 * PACE.segment_ms / 1_000)
+        assert len(written) <= 3
+        await db.put(b"awake", b"2")
+        await scene.until(lambda: any(name.endswith("-1") for name in written) and written[-1].endswith("-0"))
+        count = len(written)
+        scene.follower.flush()
+        await scene.until(lambda: len(written) > count)
 
 
 async def test_it_goes_on_through_an_outage_and_with_other_followers(cluster, tmp_path):

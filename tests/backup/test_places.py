@@ -44,7 +44,7 @@ def add_chunk(storage: Storage, rows: list[tuple[bytes, bytes]]) -> Chunk:
 def add_backup(
     storage: Storage, backup_id: str, *chunks: Chunk, cluster_id: int = 7, keys: tuple[bytes, bytes] = (b"", b"")
 ) -> Manifest:
-    region = RegionBackup(1, "", "", 1, 1, 5, 6, list(chunks))
+    region = RegionBackup(1, "", "", 1, 1, 5, 6, list(chunks), process=1)
     bounds = keys[0].hex(), keys[1].hex()
     manifest = Manifest(backup_id, cluster_id, "2026-01-01T00:00:00Z", "0.1", *bounds, 0, 12, ["default"], [region])
     write_manifest(storage, manifest)

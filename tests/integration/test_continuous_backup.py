@@ -3,8 +3,6 @@
 import json
 import subprocess
 import sys
-import tempfile
-from contextlib import suppress
 
 import pytest
 
@@ -114,13 +112,13 @@ def test_a_place_that_is_missing_or_fails_is_named(tmp_path):
         flaredb(cluster, "ctl", "config", "set", "backup-place", str(place))
         assert "warning" not in flaredb(cluster, "ctl", "config", "set", "backup-window", "2h")
         assert wait_until(lambda: find_windows(open_storage(str(place))), HANG_S)
-
-        def fails():
-            if not place.is_file():
-                with suppress(OSError):  # the follower can make the directory again in between
-                    place.rename(tempfile.mkdtemp(dir=tmp_path))
-                    place.write_text("")
-            return "makes no progress" in flaredb(cluster, "status")
-
-        assert wait_until(fails, HANG_S)
+        cluster.kill_pd()
+        assert wait_until(lambda: not followers(place), HANG_S)
+        place.rename(tmp_path / "unmounted")
+        cluster.restart_pd()
+        assert wait_until(lambda: f"{place} are gone" in run("status", "--pd", cluster.url).out, HANG_S)
+        assert "are gone" in run("backup", "create", str(place), "--pd", cluster.url).err
+        assert not place.exists()
         assert "makes no progress" in run("doctor", "--pd", cluster.url).out
+        flaredb(cluster, "ctl", "config", "set", "backup-place", str(place))
+        assert wait_until(lambda: find_windows(open_storage(str(place))), HANG_S)

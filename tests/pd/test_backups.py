@@ -9,11 +9,13 @@ import pytest
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.backups import BASE_RETRY_MS, RETRY_MS
 from flaredb.pd.cluster.messages import (
+    ConfirmPlace,
     EndBackup,
     GetVersionGaps,
     PdError,
     RaiseTimestamps,
     ReportLog,
+    SetTimeline,
     SetVersionGaps,
 )
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
@@ -127,6 +129,29 @@ def test_another_place_gets_a_backup_at_once() -> None:
     driver.ask(EndBackup(PLACE, "no such bucket"))
     driver.ask(SetScheduleConfig((("backup-place", "/mnt/backups"),)))
     assert (driver.core.backups.newest.error, next_at(driver)) == ("", "now")
+
+
+def test_a_place_that_was_used_must_exist_also_after_a_failure_and_a_restart():
+    driver = scheduled("2026-12-23T18:00")
+    driver.ask(EndBackup(PLACE, "they are gone"))
+    driver = driver.restart()
+    assert driver.core.backups.has_used_place
+    driver.ask(ConfirmPlace(PLACE, is_empty=False))
+    assert next_at(driver) == "now"
+    driver.ask(SetScheduleConfig((("backup-place", "/mnt/backups"),)))
+    assert not driver.core.backups.has_used_place
+
+
+@pytest.mark.parametrize("call", [SetTimeline("copy"), ConfirmPlace(PLACE, is_empty=True)])
+def test_a_copy_or_an_emptied_place_counts_on_no_backup(call):
+    driver = scheduled("2026-12-23T18:00", window="7d")
+    driver.ask(ReportLog(LogReport("one", "", 9, 8, has_base=True)))
+    driver.ask(SetTimeline("original"))
+    assert driver.core.backups.log.saved_ts == 8, "a directory of 0.4 goes on with its log"
+    driver.ask(call)
+    assert driver.core.backups.log.saved_ts == 0
+    driver = driver.restart()
+    assert (driver.core.backups.log.saved_ts, next_at(driver)) == (0, "now")
 
 
 def test_a_clock_that_was_wrong_does_not_end_backups() -> None:

@@ -298,6 +298,10 @@ def pd_directory() -> dict[str, Sample]:
             partial(load_record, kind=pd_states.BackupRecord),
         ),
         "version gaps": (dump_record([VersionGap("61", "62", 5, 6)]), partial(load_record, kind=list[VersionGap])),
+        "timeline": (
+            dump_record(full(pd_states.TimelineRecord("12-34.5", "/b"))),
+            partial(load_record, kind=pd_states.TimelineRecord),
+        ),
         "layout": (dump_record(pd_states.LayoutRecord(3, (b"m",))), partial(load_record, kind=pd_states.LayoutRecord)),
         "gc": (dump_record(gc), partial(load_record, kind=pd_states.GcRecord)),
         "schedule": (dump_record(schedule), partial(load_record, kind=pd_states.ScheduleRecord)),

@@ -34,6 +34,7 @@ from flaredb.backup.reuse import EarlierBackups
 from flaredb.backup.sections import Spool, stored_sections
 from flaredb.backup.selection import Selection
 from flaredb.backup.storage import Storage, StorageError
+from flaredb.backup.upkeep import discard_chunks
 from flaredb.backup.windows import end_of_log
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.commands import DATA_CFS, TXN_CFS, TXN_LATEST, TXN_LOCK
@@ -105,12 +106,14 @@ class _Part:
     led: Led
     region: Region
     wanted: Read
+    process: int
 
     def empty_backup(self) -> RegionBackup:
         epoch, led, wanted = self.region.epoch, self.led, self.wanted
         bounds = wanted.start.hex(), wanted.end.hex()
         keys = wanted.first_key.hex(), wanted.end_key.hex()
-        return RegionBackup(self.region.id, *bounds, epoch.version, epoch.conf_ver, led.term, led.index, [], keys)
+        state = epoch.version, epoch.conf_ver, led.term, led.index
+        return RegionBackup(self.region.id, *bounds, *state, [], keys, self.process)
 
 
 @dataclass(slots=True)
@@ -130,12 +133,15 @@ class _Moment:
 async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Manifest:
     """Back up the cluster. Returns the manifest once it is written. Pre: ``pd`` is connected.
 
+    A backup that fails deletes the chunks that it has written.
+
     Errors: BackupFailed if the regions have no leaders for long, or stores fail again and again; BackupDenied;
     StorageError; PdError.
     """
     marker = BackupMarker(storage)
+    unpublished: set[str] = set()
     try:
-        copy = _Copy(storage, options, await asyncio.to_thread(marker.set))
+        copy = _Copy(storage, options, await asyncio.to_thread(marker.set), unpublished)
         for attempt in range(1, ATTEMPTS_MAX + 1):
             async with AsyncExitStack() as open_streams:
                 log_since = await asyncio.to_thread(end_of_log, storage, options.log)
@@ -144,6 +150,7 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
                 try:
                     manifest = await _copy_moment(pd, copy, moment, marker.backup_id, options)
                     await asyncio.to_thread(_publish, storage, manifest, marker)
+                    unpublished.clear()
                     return manifest
                 except FlareDBError as error:
                     if not error.retryable or attempt == ATTEMPTS_MAX:
@@ -152,6 +159,7 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
         raise AssertionError("the last attempt returns or raises")
     finally:
         await asyncio.to_thread(marker.remove, options.warn)
+        await asyncio.to_thread(discard_chunks, storage, unpublished, options.warn)
 
 
 async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: str, options: Options) -> Manifest:
@@ -253,7 +261,7 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
         for led in answer.led:
             region = decode_region(led.region)
             moment.views.append((stream, region))
-            part = _part_of(stream, led, region, options)
+            part = _part_of(stream, led, region, answer.process, options)
             if part is not None:
                 moment.parts.append(part)
     moment.parts.sort(key=lambda part: part.wanted.start)
@@ -268,7 +276,7 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
     return moment
 
 
-def _part_of(stream: StoreBackup, led: Led, region: Region, options: Options) -> _Part | None:
+def _part_of(stream: StoreBackup, led: Led, region: Region, process: int, options: Options) -> _Part | None:
     first, last = _bounds(options)
     start = max(region.start_key, first)
     end = min(region.end_key or last, last or region.end_key)
@@ -277,7 +285,7 @@ def _part_of(stream: StoreBackup, led: Led, region: Region, options: Options) ->
     inner_start, inner_end = rows_range(TXN_LATEST, options.start, b"")[0], options.end
     is_whole = region.start_key >= inner_start and (not inner_end or b"" < region.end_key <= inner_end)
     keys = (b"", b"") if is_whole else (options.start, options.end)
-    return _Part(stream, led, region, Read(start, end, *keys))
+    return _Part(stream, led, region, Read(start, end, *keys), process)
 
 
 def _bounds(options: Options) -> tuple[bytes, bytes]:
@@ -306,7 +314,9 @@ def _check_cover(parts: Sequence[_Part], options: Options, reasons: Sequence[str
 class _Copy:
     """Copies the rows of a moment to the storage. A run after a failed one skips the regions that have not changed."""
 
-    def __init__(self, storage: Storage, options: Options, doomed: frozenset[str]) -> None:
+    def __init__(self, storage: Storage, options: Options, doomed: frozenset[str], written: set[str]) -> None:
+        """It adds the digests of the chunks that it writes to ``written``."""
+        self._written = written
         self._storage = storage
         self._options = options
         self._doomed = doomed
@@ -321,6 +331,7 @@ class _Copy:
         self._spooled: list[Region] = []
         with ThreadPoolExecutor(FILES_AT_ONCE, "flaredb-backup-file") as self._files, Spool() as self._spool:
             earlier = await asyncio.to_thread(EarlierBackups, self._storage, self._options.warn, self._doomed)
+            earlier.written = self._written
             regions = await asyncio.to_thread(earlier.regions, cluster_id) | self._copied
             by_stream: dict[StoreBackup, list[_Part]] = {}
             for part in moment.parts:
@@ -398,12 +409,15 @@ class _Copy:
             self._count(written.shown_rows, written.size_bytes)
             self._options.on_progress(self._told)
 
-        async for chunk in self._chunks(part):
-            writes.append(loop.run_in_executor(self._files, self._keep, chunk, earlier))
-            if len(writes) >= FILES_AT_ONCE or not self._options.bytes_per_second:
+        try:
+            async for chunk in self._chunks(part):
+                writes.append(loop.run_in_executor(self._files, self._keep, chunk, earlier))
+                if len(writes) >= FILES_AT_ONCE or not self._options.bytes_per_second:
+                    await take_written()
+            while writes:
                 await take_written()
-        while writes:
-            await take_written()
+        finally:
+            await asyncio.gather(*writes, return_exceptions=True)  # they fail for the same reason
 
     async def _chunks(self, part: _Part) -> AsyncIterator[RowsChunk]:
         """The rows of a part. A region at the range's edge is read whole: its other keys may decide transactions."""

@@ -30,6 +30,9 @@ IDLE_REGIONS = 150
 IDLE_SEGMENTS_MAX = 10
 """An idle cluster with n times IDLE_REGIONS is asked n times less often, up to this. A commit ends the wait."""
 
+FLUSH_LOOK_MS = 100
+"""While an idle follower waits for a commit, it looks this often whether it is to flush."""
+
 STALLED_MS = 10_000
 """If the log stands still this far behind, PD is told why."""
 
@@ -82,6 +85,18 @@ class Follower:
         self._log: _Log | None = None
         self._ended = self._damaged = self._error = ""
         """The log that cannot go on, the one in which upkeep has found damage, and what PD is told."""
+        self._upkeep = LogUpkeep(storage, pace)
+        self._flushes = Group()
+        self._resumed_ts = 0
+
+    def flush(self) -> None:
+        """Have the next segment written at once."""
+        self._flushes.end(None)
+
+    def finish(self) -> Plan[None]:
+        """Join and prune now, because the servers stop. Errors: only unexpected ones."""
+        self._upkeep.resume(self._resumed_ts)
+        return self._keep_up_once()
 
     def run(self) -> Plan[NoReturn]:
         """Never ends. Errors: only unexpected ones."""
@@ -122,6 +137,7 @@ class Follower:
             if log.until > later.claimed_ts:  # a copy of this cluster has written it
                 log = None
         self._log = log
+        self._resumed_ts = self._resumed_ts or (log.until if log else 0)
         after = (0, behind(log.until)) if log else None
         watching = CommitWatching(self._core, b"", b"", after, False, self._with_ranges)
         try:
@@ -180,19 +196,22 @@ class Follower:
                 yield from self._explain_stall(watching)
             if log.until >= goal_ts:
                 current_ms = began_ms
-                yield from self._rest(watching, pending, began_ms)
+                yield from self._rest(watching, pending, began_ms, log.has_base)
                 began_ms, goal_ts = core.now_ms(), (yield from self._insist(self._timestamp, give_up_ms))
             elif core.now_ms() >= give_up_ms:
                 raise LogEnded(f"it has been behind for {pace.hold_ms // 1_000} s")
 
-    def _rest(self, watching: CommitWatching, pending: _Pending, began_ms: int) -> Plan[None]:
+    def _rest(self, watching: CommitWatching, pending: _Pending, began_ms: int, has_base: bool) -> Plan[None]:
         """Wait until the next segment is due."""
-        segment_ms = self._pace.segment_ms
-        yield Wait(max(0, began_ms + segment_ms - self._core.now_ms()))
-        if pending.empty and watching.regions > IDLE_REGIONS:
-            longer = min(watching.regions / IDLE_REGIONS, IDLE_SEGMENTS_MAX)
-            yield from watching.fetch(began_ms + int(segment_ms * longer))
+        now_ms, pace, flushes = self._core.now_ms, self._pace, self._flushes.ended
+        if not flushes:
+            yield AnyOf(self._flushes, [], max(now_ms(), began_ms + pace.segment_ms))
+        longer = min(watching.regions / IDLE_REGIONS, IDLE_SEGMENTS_MAX)
+        due_ms = began_ms + max(int(pace.segment_ms * longer), pace.idle_ms if has_base else 0)
+        while pending.empty and not (pending.size_bytes or flushes) and now_ms() < due_ms:
+            yield from watching.fetch(min(due_ms, now_ms() + FLUSH_LOOK_MS))
             pending.take(watching)
+        flushes.clear()
 
     def _write(self, log: _Log, pending: _Pending, until: int, give_up_ms: int) -> Plan[bool]:
         """Store the changes up to ``until``, and tell PD. Result: False if that knows another log."""
@@ -256,17 +275,19 @@ class Follower:
             return
 
     def _keep_up(self) -> Plan[NoReturn]:
-        upkeep = LogUpkeep(self._storage, self._pace)
         while True:
             yield Wait(self._pace.upkeep_ms)
-            log = self._log
-            if log is not None and log.has_base:
-                work = partial(upkeep.run, log.id, log.until, self._core.offset())
-                try:
-                    if not (yield from self._host.call(work)):
-                        self._damaged = log.id
-                except StorageError as error:
-                    yield from self._complain(f"old segments cannot be joined or deleted: {error}")
+            yield from self._keep_up_once()
+
+    def _keep_up_once(self) -> Plan[None]:
+        log = self._log
+        if log is not None and log.has_base:
+            work = partial(self._upkeep.run, log.id, log.until, self._core.offset())
+            try:
+                if not (yield from self._host.call(work)):
+                    self._damaged = log.id
+            except StorageError as error:
+                yield from self._complain(f"old segments cannot be joined or deleted: {error}")
 
 
 class _Pending:

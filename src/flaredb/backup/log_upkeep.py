@@ -26,7 +26,7 @@ from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, Offset
 
 DELETES_PER_LOOK = 100
 FIRST_PERIODS = 12
-"""A new process joins the segments of so many periods before its start. Its predecessor has done the others."""
+"""Unless it is told otherwise, a new process joins the segments of so many periods before its start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +44,8 @@ class Pace:
     """Small segments of one such period are joined."""
 
     window_ms: int = 7 * 86_400_000
+    idle_ms: int = 0
+    """The least time between two empty segments. A commit ends the wait."""
 
     @property
     def retry_ms(self) -> int:
@@ -81,6 +83,16 @@ class LogUpkeep:
         except BackupDamaged:
             return False
         return True
+
+    def resume(self, until: int) -> None:
+        """Note that the last run of a directory has joined the periods before this timestamp."""
+        self._joined_until = self._joined_until or until - until % (self._pace.upkeep_ms << LOGICAL_BITS)
+
+    def prune(self, cluster_id: int, oldest_ts: int) -> None:
+        """Prune logs that no longer grow. The end of the last window stays, however old. Errors: StorageError."""
+        names = [name for name in self._storage.names(LOGS) if name.startswith(f"{LOGS}{cluster_id}-")]
+        if windows := windows_of(self._bases.read(), segments_among(names)):
+            self._prune(names, windows, min(oldest_ts, windows[-1].until))
 
     def _join(self, window: Window, until: int) -> None:
         period = self._pace.upkeep_ms << LOGICAL_BITS

@@ -3,6 +3,7 @@
 backups/ID.json         manifest: a line with the SHA-256 of the rest, then JSON
 chunks/AB/ABCDEF...     rows (wire/snapshots.py) compressed by zlib, named by the SHA-256 of the uncompressed bytes
 running/...             markers of backups and of pruning under way (markers.py)
+owners/...              who may write here (ownership.py)
 log/...                 continuous backups (segments.py)
 """
 
@@ -91,11 +92,14 @@ class RegionBackup(msgspec.Struct, frozen=True):
     conf_ver: int
     term: int
     index: int
-    """Last log entry in the rows. Two backups with the same values up to here have the same rows."""
+    """Last log entry in the rows."""
 
     chunks: list[Chunk]
     keys: tuple[str, str] = ("", "")
     """First and end of the users' keys to which the backup was limited, if the region has others, too."""
+
+    process: int = 0
+    """That of its leader; 0: not known. Copies of a cluster reach the same term and index with different rows."""
 
     @property
     def state(self) -> tuple[Any, ...]:
@@ -109,6 +113,7 @@ class RegionBackup(msgspec.Struct, frozen=True):
             self.term,
             self.index,
             self.keys,
+            self.process,
         )
 
 

@@ -34,6 +34,8 @@ class EarlierBackups:
         self._is_checked = dict.fromkeys(known_chunks(storage) - doomed, False)
         self.damaged: set[str] = set()
         """Digests of the chunks that were needed and found damaged."""
+        self.written: set[str] = set()
+        """Digests of those that ``keep`` has written, or has tried to."""
 
     def regions(self, cluster_id: int) -> dict[tuple[object, ...], RegionBackup]:
         """The regions of the newest readable backup of the cluster, by their state."""
@@ -49,7 +51,7 @@ class EarlierBackups:
                 self._warn(f"{error}. This backup does not reuse it; delete that file, unless a newer version wrote it")
                 continue
             if manifest.cluster_id == cluster_id and manifest.families == [*DATA_CFS]:
-                return {region.state: region for region in manifest.regions}
+                return {region.state: region for region in manifest.regions if region.process}
         return {}
 
     def has(self, digest: str) -> bool:
@@ -63,9 +65,9 @@ class EarlierBackups:
 
     def _is_usable(self, digest: str) -> bool:
         try:
-            if not self._storage.finds_damage:
+            if not isinstance(self._storage, Ageing) or self._storage.renew(chunk_name(digest)):
                 read_rows(self._storage, digest)
-            return not isinstance(self._storage, Ageing) or self._storage.renew(chunk_name(digest))
+                return True
         except BackupDamaged:
             self.damaged.add(digest)
         except StorageError:
@@ -84,6 +86,7 @@ class EarlierBackups:
         """Write a chunk unless the storage has it. Returns how many bytes were written."""
         if self.has(digest):
             return 0
+        self.written.add(digest)
         packed = pack_chunk(data)
         self._storage.put(chunk_name(digest), packed)
         self._is_checked[digest] = True

@@ -7,7 +7,8 @@ environment, ~/.aws, or the machine's role.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -16,6 +17,9 @@ from flaredb.backup.storage import FileMissing, StorageError, retried
 from flaredb.model.errors import ConfigError
 
 CONNECTIONS_MAX = 16
+ATTEMPTS = ((3.0, 1), (10.0, 1), (60.0, 6))
+"""How long a connection may be silent, and how often a request is tried so. Growing times serve a slow server too."""
+
 REUSE_S_MAX = 7 * 86_400
 """Older objects are written again, because not every server tells that a lifecycle rule will delete them."""
 
@@ -26,10 +30,9 @@ REUSE_EXPIRING_S_MAX = 3_600
 class S3Storage:
     """Objects below a prefix of a bucket."""
 
-    finds_damage = True
-
-    def __init__(self, client: Any, bucket: str, prefix: str) -> None:
-        self._client = client
+    def __init__(self, clients: Sequence[Any], bucket: str, prefix: str) -> None:
+        """A request that fails is repeated with the next of ``clients``."""
+        self._clients = clients
         self._bucket = bucket
         self._prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
         self._written_s: dict[str, float] = {}
@@ -47,44 +50,44 @@ class S3Storage:
             from botocore.exceptions import BotoCoreError
         except ImportError as error:
             raise ConfigError("backups to S3 need boto3: pip install boto3") from error
-        retries = {"max_attempts": 7, "mode": "standard"}
+        configs = (
+            Config(
+                connect_timeout=silent_s,
+                read_timeout=silent_s,
+                retries={"total_max_attempts": count, "mode": "standard"},
+                max_pool_connections=CONNECTIONS_MAX,
+            )
+            for silent_s, count in ATTEMPTS
+        )
         try:
-            client = boto3.client("s3", config=Config(retries=retries, max_pool_connections=CONNECTIONS_MAX))
+            clients = [boto3.client("s3", config=config) for config in configs]
         except (BotoCoreError, ValueError) as error:
             raise ConfigError(f"{url}: {error}") from error
-        return cls(client, place.netloc, place.path)
+        return cls(clients, place.netloc, place.path)
 
     def put(self, name: str, data: bytes) -> None:
         self._call("put_object", name, Body=data)
 
     def get(self, name: str) -> bytes:
-        from botocore.exceptions import BotoCoreError
-        from urllib3.exceptions import HTTPError
-
-        try:  # botocore repeats requests, but not the reading of a response's body
-            data: bytes = retried(
-                lambda: self._call("get_object", name)["Body"].read(),
-                lambda error: isinstance(error, BotoCoreError | HTTPError),
-            )
-        except (BotoCoreError, HTTPError) as error:
-            raise StorageError(f"s3://{self._bucket}/{self._prefix}{name} broke off: {error}") from error
+        key = self._prefix + name
+        data: bytes = self._request(key, lambda client: client.get_object(Bucket=self._bucket, Key=key)["Body"].read())
         return data
 
     def names(self, prefix: str) -> Iterator[str]:
-        from botocore.exceptions import BotoCoreError, ClientError
-
-        pages = self._client.get_paginator("list_objects_v2")
-        try:
-            for page in pages.paginate(Bucket=self._bucket, Prefix=self._prefix + prefix):
-                if page.get("IsTruncated") and not page.get("NextContinuationToken"):
-                    raise StorageError(f"s3://{self._bucket}/{self._prefix}{prefix} cannot be listed to its end")
-                for item in page.get("Contents", ()):
-                    name = item["Key"].removeprefix(self._prefix)
-                    if "LastModified" in item and name.startswith(CHUNKS):
-                        self._written_s[name] = item["LastModified"].timestamp()
-                    yield name
-        except (BotoCoreError, ClientError) as error:
-            raise StorageError(f"s3://{self._bucket}/{self._prefix}{prefix} cannot be listed: {error}") from error
+        asked = {"Bucket": self._bucket, "Prefix": self._prefix + prefix}
+        failure = f"{self._prefix}{prefix} cannot be listed"
+        while True:
+            page = self._request(failure, lambda client: client.list_objects_v2(**asked), StorageError)
+            for item in page.get("Contents", ()):
+                name = item["Key"].removeprefix(self._prefix)
+                if "LastModified" in item and name.startswith(CHUNKS):
+                    self._written_s[name] = item["LastModified"].timestamp()
+                yield name
+            if not page.get("IsTruncated"):
+                return
+            if page.get("NextContinuationToken") in (None, "", asked.get("ContinuationToken")):
+                raise StorageError(f"s3://{self._bucket}/{failure} to its end")
+            asked["ContinuationToken"] = page["NextContinuationToken"]
 
     def delete(self, name: str) -> None:
         self._call("delete_object", name)
@@ -96,12 +99,25 @@ class S3Storage:
         return age_s <= REUSE_S_MAX and "Expiration" not in self._call("head_object", name)
 
     def _call(self, operation: str, name: str, **arguments: Any) -> Any:
-        from botocore.exceptions import BotoCoreError, ClientError
-
         key = self._prefix + name
-        try:
-            return getattr(self._client, operation)(Bucket=self._bucket, Key=key, **arguments)
-        except (BotoCoreError, ClientError) as error:
-            code = error.response.get("Error", {}).get("Code") if isinstance(error, ClientError) else ""
-            kind = FileMissing if code in ("NoSuchKey", "404") else StorageError
-            raise kind(f"s3://{self._bucket}/{key}: {error}") from error
+        return self._request(key, lambda client: getattr(client, operation)(Bucket=self._bucket, Key=key, **arguments))
+
+    def _request(self, subject: str, send: Callable[[Any], Any], missing: type[StorageError] = FileMissing) -> Any:
+        from botocore.exceptions import BotoCoreError, ClientError, IncompleteReadError, ResponseStreamingError
+        from urllib3.exceptions import HTTPError
+
+        def broke_off(error: Exception) -> bool:
+            """botocore repeats requests, but not the reading of a response's body."""
+            return isinstance(error, IncompleteReadError | ResponseStreamingError | HTTPError)
+
+        for client in self._clients:
+            try:
+                return retried(partial(send, client), broke_off) if client is self._clients[-1] else send(client)
+            except (BotoCoreError, ClientError, HTTPError) as error:
+                code = error.response.get("Error", {}).get("Code") if isinstance(error, ClientError) else ""
+                is_missing = code in ("NoSuchKey", "404")
+                if is_missing or client is self._clients[-1]:
+                    raise (missing if is_missing else StorageError)(
+                        f"s3://{self._bucket}/{subject}: {error}"
+                    ) from error
+        raise AssertionError("the last client returns or raises")

@@ -8,9 +8,12 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Protocol, TypeVar, runtime_checkable
 
+from flaredb.engine.ballast import file_system
+from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.errors import ConfigError, FlareDBError
 
 RETRY_PAUSES_S = (0.1, 0.5, 1.0, 2.0, 4.0)
@@ -28,6 +31,14 @@ TRANSIENT = frozenset(
 )
 """Errors of network directories that may pass."""
 
+OWNERS = "owners/"
+"""See ownership.py."""
+
+RESERVE_SHARES = {"chunks": 1.25, "log": 0.75}
+"""How much of a store's reserve the files of a folder leave free, because a store may share the disk (ADR 65).
+
+A backup stops before that store refuses writes, and the log after it. Pruning can always write its markers."""
+
 T = TypeVar("T")
 
 
@@ -39,14 +50,15 @@ class FileMissing(StorageError):
     """The place answers that it has no such file. Any other StorageError says nothing about the file."""
 
 
+class LocationFull(StorageError):
+    """The disk of the backups has no space to spare."""
+
+
 class Storage(Protocol):
     """Named files, each written at once and never changed. Methods block and may be called from several threads.
 
     Errors of all methods: StorageError.
     """
-
-    finds_damage: bool
-    """The storage itself checks what it keeps, so a new backup need not read the chunks that it uses again."""
 
     def put(self, name: str, data: bytes) -> None:
         """Write a file. It appears only when it is complete and durable."""
@@ -100,13 +112,27 @@ def open_storage(place: str) -> Storage:
 class DirectoryStorage:
     """Files below a directory, which is created with the first of them. Only their owner can read them."""
 
-    finds_damage = False
-
     def __init__(self, root: Path) -> None:
         self._root = root
 
     def put(self, name: str, data: bytes) -> None:
-        self._do(name, "written", lambda path: _write(path, data))
+        self._do(name, "written", lambda path: self._put(path, data, RESERVE_SHARES.get(name.partition("/")[0], 0)))
+
+    def _put(self, path: Path, data: bytes, reserve_share: float) -> None:
+        missing = [*takewhile(lambda directory: not directory.exists(), path.parents)]
+        existing = path.parents[len(missing)]
+        if reserve_share:
+            _check_space(existing, len(data), reserve_share)
+        owner = None
+        if os.geteuid() == 0:
+            owner = (self._root / OWNERS if (self._root / OWNERS).exists() else existing).stat()
+        for directory in reversed(missing):
+            with suppress(FileExistsError):
+                directory.mkdir(mode=0o700 if directory == path.parent else 0o777)
+                _give(directory, owner)
+        _write(path, data, owner)
+        for new in (path, *missing):
+            _sync_directory(new.parent)
 
     def get(self, name: str) -> bytes:
         return self._do(name, "read", Path.read_bytes)
@@ -128,7 +154,8 @@ class DirectoryStorage:
         try:
             return retried(lambda: operation(path), lambda error: getattr(error, "errno", None) in TRANSIENT)
         except OSError as error:
-            kind = FileMissing if isinstance(error, FileNotFoundError) else StorageError
+            kinds = {errno.ENOENT: FileMissing, errno.ENOSPC: LocationFull, errno.EDQUOT: LocationFull}
+            kind = kinds.get(error.errno or 0, StorageError)
             raise kind(f"{path} cannot be {done}: {error.strerror or error}{_advice(error)}") from error
 
 
@@ -152,12 +179,25 @@ def _files(directory: Path) -> Iterator[Path]:
                 yield from _files(Path(entry.path)) if entry.is_dir() else [Path(entry.path)]
 
 
-def _write(path: Path, data: bytes) -> None:
-    created = [directory for directory in path.parents if not directory.exists()]
-    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+def _check_space(directory: Path, size_bytes: int, reserve_share: float) -> None:
+    disk = file_system(directory)
+    kept_bytes = int(reserve_share * RocksOptions().kept_bytes(disk.capacity, disk.capacity))
+    if disk.free - size_bytes < kept_bytes:
+        raise OSError(errno.ENOSPC, f"its disk is full, but for the {kept_bytes >> 20} MiB that backups leave free")
+
+
+def _give(path: str | Path, owner: os.stat_result | None) -> None:
+    """What root writes belongs to the user of the location, who could not read or prune it otherwise."""
+    if owner is not None and owner.st_uid:
+        with suppress(OSError):  # where root may not, it has no more rights than that user has given to all
+            os.lchown(path, owner.st_uid, owner.st_gid)
+
+
+def _write(path: Path, data: bytes, owner: os.stat_result | None) -> None:
     handle, unfinished = tempfile.mkstemp(prefix=".part-", dir=path.parent)
     try:
         with os.fdopen(handle, "wb") as file:
+            _give(unfinished, owner)
             file.write(data)
             file.flush()
             os.fsync(file.fileno())
@@ -166,8 +206,6 @@ def _write(path: Path, data: bytes) -> None:
         with suppress(OSError):
             os.unlink(unfinished)
         raise
-    for new in (path, *created):
-        _sync_directory(new.parent)
 
 
 def _sync_directory(path: Path) -> None:

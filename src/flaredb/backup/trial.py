@@ -1,4 +1,4 @@
-"""Tries whether backups can be kept at a place: ``python -m flaredb.backup.trial PLACE``.
+"""Tries whether backups can be kept at a place: ``python -m flaredb.backup.trial PLACE [CLUSTER TIMELINE]``.
 
 PD runs this before it takes over a new place, in a process of its own, because a place may not answer for long.
 """
@@ -8,24 +8,33 @@ from __future__ import annotations
 import sys
 
 from flaredb.backup.manifest import backup_ids, new_id
+from flaredb.backup.ownership import OwnedStorage
 from flaredb.backup.storage import open_storage
 from flaredb.model.errors import FlareDBError
 from flaredb.parent import end_with_parent
+from flaredb.wire.pd_states import BackupWriter
 
 
-def try_place(place: str) -> None:
-    """Do once what backups do there: list, write, read and delete. Errors: ConfigError, StorageError."""
+def try_place(place: str, cluster_id: int = 0, timeline: str = "") -> bool:
+    """Create and claim the location, and do once what backups do there: list, write, read and delete.
+
+    Returns True if it has no backups. Errors: ConfigError, StorageError.
+    """
     storage = open_storage(place)
-    backup_ids(storage)
+    if cluster_id:
+        storage = OwnedStorage(storage, place, BackupWriter(cluster_id, timeline))
+    is_empty = not backup_ids(storage)
     name = f"trials/{new_id()}"
     storage.put(name, b"")
     storage.get(name)
     storage.delete(name)
+    return is_empty
 
 
 if __name__ == "__main__":
     end_with_parent()
     try:
-        try_place(sys.argv[1])
+        place, cluster, timeline = [*sys.argv, "0", ""][1:4]
+        sys.stdout.write("empty" if try_place(place, int(cluster), timeline) else "")
     except FlareDBError as error:
         sys.exit(str(error))

@@ -119,6 +119,36 @@ def keep_newest(
     return old
 
 
+def keep_last_good(
+    storage: Storage, source: tuple[int, str, str], count: int, warn: Callable[[str], None] = lambda _text: None
+) -> list[str]:
+    """``keep_newest`` without a new backup: the newest one of ``source`` that proves to be whole stays in any case.
+
+    ``source``: the cluster's id, and the range as in a manifest. Errors: StorageError.
+    """
+    listed = _manifests(storage, _fresh_ids(storage), lambda _text: None)
+    alike = sorted((bool(each.rows), each.timestamp, each.id) for each in listed if _source(each) == source)
+    for *_, backup_id in reversed(alike) if len(alike) > count else ():
+        if not verify(storage, manifest := read_manifest(storage, backup_id)):
+            return keep_newest(storage, manifest, count, warn)
+    discard_chunks(storage, known_chunks(storage), warn)  # those of backups that were killed
+    return []
+
+
+def discard_chunks(storage: Storage, digests: set[str], warn: Callable[[str], None]) -> None:
+    """Delete those of these chunks that no backup uses. ``warn`` is told if that has to wait for a later pruning."""
+    unused, seen_ids = set(digests), set()
+    try:
+        for manifest in _manifests(storage, _fresh_ids(storage) if unused else (), lambda _text: None):
+            seen_ids.add(manifest.id)
+            unused -= {chunk.sha256 for chunk in all_chunks(manifest)}
+        obstacle = _delete_chunks(storage, unused, seen_ids)
+    except StorageError as error:
+        obstacle = str(error)
+    if obstacle:
+        warn(f"the chunks of an unfinished backup stay until the next pruning: {obstacle}")
+
+
 def _delete_chunks(storage: Storage, unused: set[str], seen_ids: set[str]) -> str:
     """Delete chunks that the backups ``seen_ids`` do not use, unless others do. Returns what prevents it, or ""."""
     if not unused:

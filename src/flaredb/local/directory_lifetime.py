@@ -45,6 +45,7 @@ class Lifetime:
         self._locks = locks
         self.is_unused = False
         """True once the last user has gone."""
+        self.stop_s = STOP_S
         self._stop: Callable[[], object] | None = None
         self._stop_at_s = math.inf
         self._helpers: dict[str, object] = {}
@@ -120,8 +121,10 @@ class Lifetime:
             with contextlib.suppress(OSError), open(layout.LOG, "ab") as log:  # by name: it may have been removed
                 _say(log.fileno(), f"the servers stop: {reason}")
         self._stop()
-        for _ in range(round(STOP_S / LOOK_S)):
+        waited_s = 0.0
+        while waited_s < self.stop_s:
             _pause(LOOK_S)
+            waited_s += LOOK_S
             self._check(self._data)
         os._exit(1)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from flaredb.client.directory import layout
 from flaredb.local.certificates import LocalCertificates
+from flaredb.local.directory_backups import DirectoryBackups
 from flaredb.local.directory_lifetime import Lifetime
 from flaredb.local.directory_upkeep import DirectoryUpkeep
 from flaredb.local.ports import HOST
@@ -48,6 +49,8 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
         pd = PdNode(settings, is_started_by_clients=True)
         started.push_async_callback(pd.stop)
         await pd.start()
+        backups = DirectoryBackups(pd)
+        await backups.prepare()
         store = StoreNode(_store_settings(pd.address))
         store.shutdown_grace_s = GRACE_S
         started.push_async_callback(store.stop)
@@ -58,10 +61,14 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
             layout.write_marker(Path())
         upkeep = DirectoryUpkeep(pd, store)
         started.push_async_callback(upkeep.stop)
+        backups.start()
+        started.push_async_callback(backups.stop)
         store.after_each_sync(lifetime.check_store)
         lifetime.serve(pd.address, lambda: loop.call_soon_threadsafe(stop.set))
         keep_code()  # while the first user connects
         await stop.wait()
+        lifetime.stop_s += backups.finish_s
+        await backups.finish(lifetime.is_unused)
         if lifetime.is_unused:  # else users wait for the next start, or still write to a directory that was moved
             await upkeep.finish()
     return 0

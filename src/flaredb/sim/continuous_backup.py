@@ -70,8 +70,6 @@ class _Row(NamedTuple):
 class _Files:
     """A Storage in memory."""
 
-    finds_damage = True
-
     def __init__(self) -> None:
         self._files: dict[str, bytes] = {}
         self.fails: Callable[[], bool] = lambda: False

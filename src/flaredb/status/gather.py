@@ -123,12 +123,12 @@ def facts_of(
         replace_after_s=schedule.replace_after_s,
         pd_members=tuple(map(member_of, pd.health())),
         of_first_release=_of_first_release(pd, [store for store in listed if store.id in held]),
+        holds=pd.holds(),  # first: it waits for the log of a directory that was closed
         backups=_backups(pd, now_s, clocks.time_s),
         wrong_clocks=clocks.wrong,
         timestamps_ahead_s=clocks.timestamps_ahead_s,
         halted=schedule.is_halted,
         gc_holders=pd.gc_holders() if any(item.is_full or item.space for item in listed) else (),
-        holds=pd.holds(),
     )
 
 

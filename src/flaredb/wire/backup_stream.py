@@ -58,6 +58,8 @@ class Held(msgspec.Struct, tag="held", frozen=True):
     """Writes are held, everything in the logs is applied, and the view is open."""
 
     led: list[Led]
+    process: int = 0
+    """A random number of the store's process; 0 before 0.5."""
 
 
 class Released(msgspec.Struct, tag="released", frozen=True):

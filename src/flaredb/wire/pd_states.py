@@ -80,6 +80,29 @@ class LogReport(msgspec.Struct, frozen=True):
     """With ``error``: the start_ts of the transaction whose lock the log waits for; 0: there is none."""
 
 
+class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
+    """Which copy of a cluster this is, and where its backups must be found (ADR 90). 0.4 ignores it."""
+
+    timeline: str = ""
+    """Empty unless the cluster has been a database directory."""
+
+    used_place: str = ""
+
+
+class BackupWriter(msgspec.Struct, frozen=True):
+    """What PD tells a process that writes backups. All but the first two fields are about PD's own location."""
+
+    cluster_id: int = 0
+    timeline: str = ""
+    has_used_place: bool = False
+    log: str = ""
+    claimed_ts: int = 0
+    """See LogRecord."""
+
+    window_since: int = 0
+    """The oldest timestamp that the continuous backup must keep; 0: all."""
+
+
 class ServiceClaim(msgspec.Struct, array_like=True, frozen=True):
     """A GC barrier: the timestamp that it protects, and when it expires, in unix seconds; 0: never."""
 

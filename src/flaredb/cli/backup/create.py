@@ -8,16 +8,20 @@ import click
 
 from flaredb import __version__
 from flaredb.backup.create import Options, Told, create_backup
-from flaredb.backup.manifest import Manifest
-from flaredb.backup.storage import Storage, StorageError, open_storage
-from flaredb.backup.upkeep import keep_newest
+from flaredb.backup.log_upkeep import LogUpkeep, Pace
+from flaredb.backup.manifest import Manifest, backup_ids, known_chunks
+from flaredb.backup.storage import LocationFull, Storage, StorageError, open_storage
+from flaredb.backup.upkeep import keep_last_good, keep_newest
 from flaredb.cli.backup.gaps import read_gaps
+from flaredb.cli.backup.location import owned
 from flaredb.cli.backup.running import bounds_of, run_with_pd, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.progress import Progress
 from flaredb.model.units import parse_size_bytes
 from flaredb.parent import end_with_parent
+from flaredb.rpc.backup import BackupFailed
+from flaredb.rpc.pd import PdClient
 from flaredb.status.pd_http import PdRefused, PdUnreachable
 
 
@@ -50,21 +54,40 @@ def create(
     low, high = bounds_of(bounds)
     if base_of and (low or high):
         raise click.UsageError("the base of a continuous backup is of all data")
-    storage = open_storage(place)
+    location = open_storage(place)
+    rate_bytes = parse_size_bytes(rate) if rate else 0
+    cluster_id, leader = run_with_pd(session, _cluster_and_leader)
+    storage, writer = owned(location, place, session.pd, leader)
+    backup_ids(storage)  # a location that has vanished, or is another's, fails here
+    prune_before = partial(_prune_before, storage, (cluster_id, low.hex(), high.hex()), writer.window_since)
+    gone: list[str] = []
     with Progress("backed up", "row") as progress:
 
         def tell(told: Told) -> None:
             progress.tell(told.rows, size=shown_size(told.size_bytes))  # long values are copied after their rows
 
-        rate_bytes = parse_size_bytes(rate) if rate else 0
         options = Options(
             low, high, rate_bytes, __version__, tell, warn, partial(read_gaps, session.pd), base_of, extra
         )
-        manifest: Manifest = run_with_pd(session, lambda pd: create_backup(pd, storage, options))
+        attempt = partial(run_with_pd, session, lambda pd: create_backup(pd, storage, options))
+        try:
+            manifest: Manifest = attempt()
+        except LocationFull:
+            if keep is None:
+                raise
+            chunks = known_chunks(storage)
+            gone = prune_before(max(1, keep - 1))  # what the new backup would displace
+            if known_chunks(storage) >= chunks:
+                raise
+            manifest = attempt()
+        except (BackupFailed, StorageError):
+            if keep is not None:
+                prune_before(keep)
+            raise
         summary = progress.summary(manifest.rows)
     if not low and not high:
         _tell_pd(session, manifest.timestamp)
-    gone = _prune(storage, manifest, keep) if keep is not None else []
+    gone += _prune(storage, manifest, keep) if keep is not None else []
     raw = {
         "id": manifest.id,
         "rows": manifest.rows,
@@ -75,6 +98,24 @@ def create(
     }
     sentence = f"{manifest.id}: {summary}, {shown_size(manifest.size_bytes)}; writes waited for {manifest.held_ms} ms"
     session.show(raw, sentence + (f"; deleted {', '.join(gone)}" if gone else ""))
+
+
+async def _cluster_and_leader(pd: PdClient) -> tuple[int, str]:
+    return pd.cluster_id, await pd.leader()
+
+
+def _prune_before(storage: Storage, source: tuple[int, str, str], window_since: int, keep: int) -> list[str]:
+    """Prune although the backup has failed."""
+    try:
+        if window_since:
+            LogUpkeep(storage, Pace()).prune(source[0], window_since)
+        gone = keep_last_good(storage, source, keep, warn)
+    except StorageError as error:
+        warn(f"deleting old backups has stopped: {error}")
+        return []
+    if gone:
+        warn(f"deleted the old backups {', '.join(gone)}")
+    return gone
 
 
 def _prune(storage: Storage, manifest: Manifest, keep: int) -> list[str]:

@@ -1,12 +1,18 @@
-"""PD's process for a continuous backup: ``python -m flaredb.cli.backup.follow PLACE PD WINDOW_MS [ranges]``."""
+"""PD's process for a continuous backup: ``python -m flaredb.cli.backup.follow PLACE PD WINDOW_MS [ranges]``.
+
+It takes orders on its standard input, one in a line: ``flush`` and ``finish``, after which it exits. See Follower.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import io
 import os
 import signal
 import sys
+import threading
 from collections.abc import Callable
+from dataclasses import replace
 from typing import TypeVar
 
 import msgspec
@@ -14,6 +20,7 @@ import msgspec
 from flaredb.backup.follower import Follower
 from flaredb.backup.log_upkeep import Pace
 from flaredb.backup.storage import StorageError, open_storage
+from flaredb.cli.backup.location import owned
 from flaredb.client.aio_client import Client
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AnyOf, Group, Plan
@@ -27,6 +34,9 @@ T = TypeVar("T")
 
 WATCH_WAIT_MS = 60_000
 """Longer than a follower rests in an idle cluster: the end of a wait costs a question to every region."""
+
+BUCKET_IDLE_MS = 30_000
+"""Requests to a bucket cost money. This is half of the time after which the log counts as late."""
 
 
 class ThreadHost:
@@ -54,8 +64,23 @@ class ThreadHost:
 
 async def follow(place: str, address: str, pace: Pace, with_ranges: bool) -> None:
     """Never returns. Errors: ConfigError."""
+    storage, _ = owned(open_storage(place), place, Pd(address), address)
+    pace = replace(pace, idle_ms=BUCKET_IDLE_MS) if place.startswith("s3://") else pace
     async with Client(address, options=ClientOptions(watch_wait_ms=WATCH_WAIT_MS)) as client:
-        follower = Follower(txn_core(client._core), open_storage(place), ThreadHost(Pd(address)), pace, with_ranges)
+        follower = Follower(txn_core(client._core), storage, ThreadHost(Pd(address)), pace, with_ranges)
+        loop = asyncio.get_running_loop()
+
+        async def finish() -> None:
+            await client._run(follower.finish())
+            os._exit(0)
+
+        def obey() -> None:
+            for order in io.FileIO(0, closefd=False):  # a buffer's lock would be held when the interpreter exits
+                if order == b"finish\n":
+                    asyncio.run_coroutine_threadsafe(finish(), loop).result()
+                loop.call_soon_threadsafe(follower.flush)
+
+        threading.Thread(target=obey, name="orders", daemon=True).start()
         await client._run(follower.run())
 
 

@@ -17,16 +17,16 @@ RETRY_PAUSE_S = 0.5
 
 def read_gaps(pd: Pd, leader: str) -> list[VersionGap]:
     """Errors: PdUnreachable, PdRefused."""
-    return [VersionGap(*gap) for gap in _ask(pd, leader, lambda members: members.get(PAGE)) or ()]
+    return [VersionGap(*gap) for gap in ask_members(pd, leader, lambda members: members.get(PAGE)) or ()]
 
 
 def set_gaps(pd: Pd, leader: str, start: bytes, end: bytes, gaps: list[VersionGap]) -> bool:
     """Replace the gaps of a range. False if this PD keeps none. Errors: PdUnreachable, PdRefused."""
     body = {"start_key": start.hex(), "end_key": end.hex(), "gaps": gaps}
-    return _ask(pd, leader, lambda members: members.post(PAGE, body)) is not None
+    return ask_members(pd, leader, lambda members: members.post(PAGE, body)) is not None
 
 
-def _ask(pd: Pd, leader: str, request: Callable[[Pd], Any]) -> Any:
+def ask_members(pd: Pd, leader: str, request: Callable[[Pd], Any]) -> Any:
     """The response, through restarts and elections; None if PD lacks the page."""
     members = Pd(",".join(dict.fromkeys((leader, *pd.addresses))), tls=pd.tls)
     deadline_s = time.monotonic() + PD_AWAY_MS_MAX / 1000

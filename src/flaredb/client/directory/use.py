@@ -38,7 +38,7 @@ START_S = 120.0
 NOTICE_S = 10.0
 """Within this time, servers notice that their certificates are gone. Those of FlareDB 0.3 never do."""
 
-STOP_S = 30.0
+STOP_S = 80.0
 RETRY_S_MIN, RETRY_S_MAX = 1.0, 30.0
 """Pause before servers that could not be started are tried again."""
 

@@ -40,14 +40,22 @@ class BackupLog:
         """Why it does not get on; "": it does."""
         self.lock_ts = 0
         """See LogReport."""
+        self.is_followed = False
+        """A follower has reported to this leader."""
 
     @property
     def saved_ts(self) -> int:
         """The last timestamp that a log can restore; 0: none."""
         return max(self.record.saved_ts, self.record.earlier_ts)
 
+    def forget(self) -> None:
+        """Have the next follower begin a new log."""
+        self.record, self.running, self.error, self.lock_ts = LogRecord(), "", "", 0
+        self._state.put(BACKUP_LOG_KEY, self.record)
+
     def take(self, report: LogReport) -> LogRecord:
         """Save a follower's report."""
+        self.is_followed = True
         record = after_report(self.record, report)
         if record != self.record:
             self.record = record

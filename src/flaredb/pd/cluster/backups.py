@@ -7,8 +7,8 @@ from collections.abc import Callable
 from flaredb.model.timestamps import LOGICAL_BITS, Offset
 from flaredb.pd.cluster.backup_log import BackupLog
 from flaredb.pd.cluster.live_settings import LiveSettings
-from flaredb.pd.cluster.state import BACKUP_KEY, PdState
-from flaredb.wire.pd_states import BackupRecord
+from flaredb.pd.cluster.state import BACKUP_KEY, TIMELINE_KEY, PdState
+from flaredb.wire.pd_states import BackupRecord, BackupWriter, LogRecord, LogReport, TimelineRecord
 
 RETRY_MS = 10 * 60_000
 """Time after a failure until the next attempt, if no backup is due earlier."""
@@ -35,6 +35,24 @@ class BackupSchedule:
         self._offset = offset
         self._newest = state.read(BACKUP_KEY, BackupRecord) or BackupRecord()
         self.log = BackupLog(state)
+        self._own = state.read(TIMELINE_KEY, TimelineRecord) or TimelineRecord()
+
+    @property
+    def timeline(self) -> str:
+        """See TimelineRecord."""
+        return self._own.timeline
+
+    @property
+    def has_used_place(self) -> bool:
+        """Whether the location must exist. A leader of 0.4 has saved only how its backups ended."""
+        newest = self.newest
+        return self.place == self._own.used_place or bool(newest.ended_at_ms and (newest.log or not newest.error))
+
+    def writer(self, cluster_id: int, wall_ms: int) -> BackupWriter:
+        """What a process needs to know to write backups."""
+        record = self.log.record
+        since = max(0, self._offset().physical_ms(wall_ms - self.window_ms)) << LOGICAL_BITS if self.window_ms else 0
+        return BackupWriter(cluster_id, self.timeline, self.has_used_place, record.log, record.claimed_ts, since)
 
     @property
     def window_ms(self) -> int:
@@ -83,5 +101,36 @@ class BackupSchedule:
 
     def end(self, place: str, error: str, wall_ms: int, log: str = "") -> None:
         """Save that a backup has ended now."""
-        self._newest = BackupRecord(place, wall_ms, error[:ERROR_CHARACTERS_MAX], log)
-        self._state.put(BACKUP_KEY, self._newest)
+        self._save_newest(BackupRecord(place, wall_ms, error[:ERROR_CHARACTERS_MAX], log))
+
+    def take(self, report: LogReport) -> LogRecord:
+        """Save a follower's report."""
+        if report.log:
+            self._save_own(self.timeline, self.place)
+        return self.log.take(report)
+
+    def set_timeline(self, timeline: str) -> None:
+        """Save it."""
+        self._save_own(timeline, self._own.used_place)
+
+    def confirm_place(self) -> None:
+        """Save that the location exists. A backup that has failed is repeated at once."""
+        self._save_own(self.timeline, self.place)
+        if self.newest.error:
+            self._save_newest(BackupRecord())
+
+    def forget(self) -> None:
+        """Count on no backup and no log that was made so far."""
+        self._save_newest(BackupRecord())
+        self.log.forget()
+
+    def _save_newest(self, newest: BackupRecord) -> None:
+        if self.has_used_place:
+            self._save_own(self.timeline, self.place)
+        self._newest = newest
+        self._state.put(BACKUP_KEY, newest)
+
+    def _save_own(self, timeline: str, used_place: str) -> None:
+        if (own := TimelineRecord(timeline, used_place)) != self._own:
+            self._own = own
+            self._state.put(TIMELINE_KEY, own)

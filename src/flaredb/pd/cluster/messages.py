@@ -351,6 +351,21 @@ class EndBackup:
 
 
 @dataclass(frozen=True, slots=True)
+class SetTimeline:
+    """Name the files of a database directory. If they were others before, this is a copy. Answer: None."""
+
+    timeline: str
+
+
+@dataclass(frozen=True, slots=True)
+class ConfirmPlace:
+    """An operator has set backup-place, and the location has passed its trial. Answer: None."""
+
+    place: str
+    is_empty: bool
+
+
+@dataclass(frozen=True, slots=True)
 class ReportLog:
     """How far a follower of the continuous backup has come. Answer: LogRecord."""
 
@@ -428,6 +443,8 @@ Call = (
     | GetVersionGaps
     | SetVersionGaps
     | EndBackup
+    | SetTimeline
+    | ConfirmPlace
     | ReportLog
     | AskBatchSplit
     | ReportBatchSplit

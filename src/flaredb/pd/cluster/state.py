@@ -4,6 +4,7 @@
     10 01                  initial layout; present from the first store's registration to the first regions
     10 02                  how the newest backup ended that PD has begun by itself
     10 02 01               how far the continuous backup has come
+    10 02 02               the timeline, and the backup location that is in use
     10 03                  versions that restores have removed
     10 04 hash:u64be       a bound that merges spare
     10 05                  present once a store has held a transactional value that expires
@@ -41,6 +42,7 @@ IDENT_KEY = b"\x10"
 LAYOUT_KEY = b"\x10\x01"
 BACKUP_KEY = b"\x10\x02"
 BACKUP_LOG_KEY = b"\x10\x02\x01"
+TIMELINE_KEY = b"\x10\x02\x02"
 VERSION_GAPS_KEY = b"\x10\x03"
 _BOUND_PREFIX, _BOUNDS_END = b"\x10\x04", b"\x10\x05"
 EXPIRING_KEY = b"\x10\x05"

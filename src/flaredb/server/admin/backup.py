@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from itertools import chain
 from typing import Any
 from zlib import crc32
@@ -117,7 +119,9 @@ class BackupSession:
         for led in state.led:
             self._readers[led.region.start_key] = open_rows(self._engine, led.region)
         self._led = {led.region.id: led for led in state.led}
-        return Held([Led(encode_region(led.region), led.term, led.index) for led in state.led])
+        return Held(
+            [Led(encode_region(led.region), led.term, led.index) for led in state.led], _process_number(os.getpid())
+        )
 
     async def _release(self) -> Answer:
         """Let writes go on. Then a quorum of every region confirms that this store still leads it.
@@ -219,3 +223,8 @@ def _pages(reader: RangeReader, cf: str, start: bytes, end: bytes) -> Iterator[l
         if page[0][0] < start or (end and page[-1][0] >= end):
             page = [row for row in page if start <= row[0] and (not end or row[0] < end)]
         yield page
+
+
+@cache
+def _process_number(_pid: int) -> int:
+    return 1 + int.from_bytes(os.urandom(6))

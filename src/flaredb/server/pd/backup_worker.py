@@ -14,6 +14,10 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from pathlib import Path
+from typing import Literal
+
+from msgspec.structs import replace
 
 from flaredb.model.errors import ConfigError
 from flaredb.model.features import Feature, Features
@@ -26,7 +30,7 @@ from flaredb.server.observe.logs import log_event
 from flaredb.server.pd.loop import LeadershipLost, PdLoop
 from flaredb.server.rights.at_pd import KNOWS_LOGGED_RANGES
 from flaredb.server.store.loop import monotonic_ms
-from flaredb.wire.pd_states import LogReport
+from flaredb.wire.pd_states import BackupWriter, LogReport
 
 LOOK_SECONDS = 1.0
 """Between two looks whether a backup is due, or whether the one under way is still wanted."""
@@ -51,12 +55,15 @@ log = logging.getLogger(__name__)
 class BackupWorker:
     """Looks regularly whether a backup is due, and watches the process that makes it."""
 
-    def __init__(self, loop: PdLoop, address: str, tls: Tls) -> None:
+    def __init__(self, loop: PdLoop, address: str, tls: Tls, data_path: str) -> None:
         """``address`` is where clients reach this member."""
         self._loop = loop
         self._address = address
         self._tls = tls
+        self._data_path = Path(data_path).absolute()
+        self._follower: asyncio.subprocess.Process | None = None
         self._background = Background(log)
+        self._backing_up = asyncio.Lock()
         self.began_at_s = 0.0
         """When the backup under way began, in unix seconds; 0: there is none."""
 
@@ -69,18 +76,47 @@ class BackupWorker:
         """End a backup under way. It does not count."""
         await self._background.stop()
 
-    async def try_place(self, place: str) -> str:
-        """Why backups cannot be kept at ``place``; "" if they can."""
-        try:
-            ScheduleConfig(backup_place=place).validate()
-        except ConfigError as error:
-            return str(error)
+    def writer(self) -> BackupWriter:
+        """What processes that write backups are told. Errors: LeadershipLost."""
+        core = self._loop.core
+        writer = core.backups.writer(self._loop.cluster_id, core.time.at(monotonic_ms()))
+        place = Path(core.backups.place)
+        # Each member has such a folder of its own (docs/deploy.md), on a volume that is evidently mounted.
+        is_local = place.parent == self._data_path.parent and len(self._loop.member.members()) > 1
+        is_new = is_local and place.name not in os.listdir(place.parent)
+        return replace(writer, has_used_place=False) if is_new else writer
+
+    async def try_place(self, place: str) -> bool:
+        """Create and claim a location. True if it has no backups. Errors: ConfigError if they cannot be kept there."""
+        ScheduleConfig(backup_place=place).validate()
         deadline_s = time.monotonic() + TRIAL_SECONDS_MAX
-        ended = await self._run_process(["flaredb.backup.trial", place], lambda: time.monotonic() < deadline_s)
+        command = ["flaredb.backup.trial", place, str(self._loop.cluster_id), self._loop.core.backups.timeline]
+        ended = await self._run_process(command, lambda: time.monotonic() < deadline_s)
         if ended is None:
-            return f"{place} did not answer within {TRIAL_SECONDS_MAX:g} s"
-        status, _, errors = ended
-        return _reason(status, errors) if status else ""
+            raise ConfigError(f"{place} did not answer within {TRIAL_SECONDS_MAX:g} s")
+        status, output, errors = ended
+        if status:
+            raise ConfigError(_reason(status, errors))
+        return output == "empty"
+
+    @property
+    def is_following(self) -> bool:
+        """Whether a follower's process runs."""
+        return self._follower is not None and self._follower.returncode is None
+
+    def tell_follower(self, order: Literal["flush", "finish"]) -> None:
+        """See cli/backup/follow.py. Does nothing unless one runs."""
+        if self._follower and self._follower.stdin and not self._follower.stdin.is_closing():
+            self._follower.stdin.write(f"{order}\n".encode())
+
+    async def back_up_if_due(self, rate_bytes: int = 0) -> None:
+        """Make the backup that is due, after the one under way. ``rate_bytes`` applies unless backup-rate is set."""
+        async with self._backing_up:
+            schedule, now_ms = self._loop.core.backups, self._loop.core.time.at(monotonic_ms())
+            next_ms = schedule.next_ms(now_ms)
+            if next_ms is not None and next_ms <= now_ms:
+                is_extra = (schedule.scheduled_ms(now_ms) or 0) > now_ms
+                await self._back_up(schedule.place, schedule.running_log, is_extra, rate_bytes)
 
     async def _run(self) -> None:
         looks = log_looks = 0
@@ -88,20 +124,17 @@ class BackupWorker:
             await asyncio.sleep(LOOK_SECONDS)
             looks = looks + 1 if self._loop.serves else 0
             if looks >= SETTLED_LOOKS and self._loop.core.bootstrapped_at_ms is not None:
-                now_ms = self._loop.core.time.at(monotonic_ms())
                 schedule = self._loop.core.backups
                 log_looks = log_looks + 1 if schedule.window_ms and not schedule.running_log else 0
-                next_ms = schedule.next_ms(now_ms)
-                if next_ms is not None and next_ms <= now_ms and not 0 < log_looks < LOG_LOOKS:
-                    is_extra = (schedule.scheduled_ms(now_ms) or 0) > now_ms
-                    await self._back_up(schedule.place, schedule.running_log, is_extra)
+                if not 0 < log_looks < LOG_LOOKS:
+                    await self.back_up_if_due()
 
     async def _follow(self) -> None:
         """Keep a follower running while one is wanted. That of the former leader may still run, which does no harm."""
         while True:
-            await asyncio.sleep(FOLLOW_LOOK_SECONDS)
             if wanted := self._wanted_log():
                 await self._run_follower(*wanted)
+            await asyncio.sleep(FOLLOW_LOOK_SECONDS)
 
     def _wanted_log(self) -> tuple[str, int, bool] | None:
         """The place, the window, and whether range deletes are stored as ranges."""
@@ -131,14 +164,15 @@ class BackupWorker:
 
         self._loop.core.backups.log.running = ""
         command = ["flaredb.cli.backup.follow", place, self._address, str(window_ms), *["ranges"] * with_ranges]
-        if ended := await self._run_process(command, is_wanted):
+        ended = await self._run_process(command, is_wanted, is_follower=True)
+        if ended and ended[0]:
             error = _reason(ended[0], ended[2])
             log_event(log, logging.ERROR, "the continuous backup failed", error=error)
             with suppress(LeadershipLost):
                 await self._loop.call(ReportLog(LogReport(error=error)))
             await asyncio.sleep(FOLLOW_AGAIN_SECONDS)
 
-    async def _back_up(self, place: str, base_of: str, is_extra: bool) -> None:
+    async def _back_up(self, place: str, base_of: str, is_extra: bool, rate_bytes: int) -> None:
         """Make a backup, and save how it ended unless it is not wanted any more."""
         settings = self._loop.core.scheduling.view.config
         command = ["flaredb", "backup", "create", place, "--pd", self._address]
@@ -146,8 +180,8 @@ class BackupWorker:
             command += ["--base-of", base_of, *(["--extra"] if is_extra else [])]
         if settings.backup_keep:
             command += ["--keep", str(settings.backup_keep)]
-        if settings.backup_rate_bytes:
-            command += ["--rate", str(settings.backup_rate_bytes)]
+        if rate_bytes := settings.backup_rate_bytes or rate_bytes:
+            command += ["--rate", str(rate_bytes)]
         self.began_at_s = time.time()
         try:
             ended = await self._run_process(
@@ -170,7 +204,7 @@ class BackupWorker:
             await self._loop.call(EndBackup(place, error, base_of))
 
     async def _run_process(
-        self, command: Sequence[str], is_wanted: Callable[[], bool]
+        self, command: Sequence[str], is_wanted: Callable[[], bool], is_follower: bool = False
     ) -> tuple[int, str, list[str]] | None:
         """Run a module of FlareDB's. Returns its exit status, its output and its lines of errors.
 
@@ -189,13 +223,14 @@ class BackupWorker:
             process = await asyncio.create_subprocess_exec(
                 sys.executable,
                 *("-P", "-m", *command),
-                stdin=asyncio.subprocess.DEVNULL,
+                stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.PIPE,
                 env=environment,
                 pass_fds=[parent_fd],
             )
-            ending = asyncio.ensure_future(process.communicate())
+            self._follower = process if is_follower else self._follower
+            ending = asyncio.ensure_future(_output_of(process))
             try:
                 while not ending.done() and is_wanted():
                     await asyncio.wait([ending], timeout=LOOK_SECONDS)
@@ -209,6 +244,14 @@ class BackupWorker:
         output, errors = (text.decode(errors="replace").strip() for text in ending.result())
         lines = [line.removeprefix("flaredb: ") for line in errors.splitlines() if not line.endswith(" so far")]
         return process.returncode or 0, output, lines
+
+
+async def _output_of(process: asyncio.subprocess.Process) -> tuple[bytes, bytes]:
+    """Unlike ``communicate``, it leaves the standard input open."""
+    assert process.stdout is not None
+    assert process.stderr is not None
+    output, errors, _ = await asyncio.gather(process.stdout.read(), process.stderr.read(), process.wait())
+    return output, errors
 
 
 async def _end(process: asyncio.subprocess.Process, ending: asyncio.Future[tuple[bytes, bytes]]) -> None:

@@ -190,11 +190,12 @@ class PdNode:
         self._members.start()
         self._policies.start(settings.data_path)
         self.gc_worker.start()
-        self._backups.start()
+        if not self._config.is_started_by_clients:  # a directory first finds out whether it is a copy
+            self.backup_worker.start()
         reclaimer = Reclaimer(engine, self.loop.submit)  # on a full disk nothing else compacts
         reclaimer.start()
         self._closers.append(reclaimer.stop)
-        self._closers += [self.gc_worker.stop, self._backups.stop]
+        self._closers += [self.gc_worker.stop, self.backup_worker.stop]
         while await self.loop.wait_for_leader(LEADER_LOOK_SECONDS) is None:
             log_event(log, logging.WARNING, NO_LEADER)
         write_ready_file(settings.ready_file, address=self.address)
@@ -209,7 +210,7 @@ class PdNode:
         self.gc_worker = GcWorker(self.loop, partial(finish_old_txns, self.address, security.outgoing))
         service = self.service = PdService(self.loop, self.gc_worker.wake, security.outgoing)
         self._policies = PolicyService(self.loop)
-        self._backups = BackupWorker(self.loop, self.address, security.outgoing)
+        self.backup_worker = BackupWorker(self.loop, self.address, security.outgoing, settings.data_path)
         self._api = PdApi(
             self.loop,
             service.orders,
@@ -219,7 +220,7 @@ class PdNode:
             started_at_s=int(time.time()),
             foreign_cluster=lambda: service.foreign.recent,
             tls=security.tls,
-            backups=self._backups,
+            backups=self.backup_worker,
         )
         health = HealthService("pdpb.PD")
         coroutines = Coroutines()

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import asdict
+
 from flaredb import __version__
 from flaredb.model.address import Address
 from flaredb.pd.core import PdCore
@@ -140,6 +142,7 @@ class PdApi:
             "saved_until": self.core.logged_until_ms / 1_000,
             "log_error": schedule.log.error if schedule.window_ms else "",
             "log_lacks_base": bool(schedule.window_ms) and not schedule.log.record.saved_ts,
+            "writer": asdict(self._backups.writer()) if self._backups else {},
         }
 
     def holds(self) -> list[Hold]:
@@ -156,9 +159,9 @@ class PdApi:
             "timestamps_ahead_seconds": offset.at(time_ms) / 1_000 if offset.is_large else 0,
         }
 
-    async def try_backup_place(self, place: str) -> str:
-        """Why backups cannot be kept at ``place``; "" if they can."""
-        return await self._backups.try_place(place) if self._backups else ""
+    async def try_backup_place(self, place: str) -> bool:
+        """See BackupWorker.try_place."""
+        return await self._backups.try_place(place) if self._backups else False
 
     def metrics(self) -> str:
         """Prometheus text."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 
 from aiohttp import web
@@ -15,6 +16,8 @@ from flaredb.security.tls import Tls
 from flaredb.server.pd.gc_worker import end_txn
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, refusal
 from flaredb.server.pd.pages.api import PdApi
+
+FIRST_SEGMENT_LOOKS, LOOK_S = 100, 0.05
 
 
 class HoldPages:
@@ -31,7 +34,12 @@ class HoldPages:
         yield web.delete(f"{API}/holds/{{name:.+}}", self.end)
 
     async def show(self, _request: web.Request) -> web.Response:
-        """All holds."""
+        """All holds. A log is not late because a directory was closed, so its follower gets a moment to begin."""
+        for _ in range(FIRST_SEGMENT_LOOKS):
+            backups = self._api.core.backups
+            if not (backups.timeline and backups.window_ms) or backups.running_log or backups.log.error:
+                break
+            await asyncio.sleep(LOOK_S)
         return json_answer([hold._asdict() for hold in self._api.holds()])
 
     async def end(self, request: web.Request) -> web.Response:

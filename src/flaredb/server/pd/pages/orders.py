@@ -7,7 +7,9 @@ from collections.abc import Iterator
 
 from aiohttp import web
 
+from flaredb.model.errors import ConfigError
 from flaredb.model.ids import RegionId, StoreId
+from flaredb.pd.cluster.messages import ConfirmPlace
 from flaredb.pd.cluster.schedule_messages import (
     AddOperator,
     AddScheduler,
@@ -220,11 +222,15 @@ class ConfigPages:
         body = await bodies.read_object(request)
         if not body:
             raise BadRequest('name what to change, such as {"region-schedule-limit": 8}')
-        for name, value in body.items():
-            if value and name.replace("_", "-").endswith("backup-place"):
-                if reason := await self._api.try_backup_place(str(value)):
-                    raise BadRequest(reason)
-        await self._ask(SetScheduleConfig(tuple(body.items())))
+        places = [
+            str(value) for name, value in body.items() if value and name.replace("_", "-").endswith("backup-place")
+        ]
+        try:
+            tried = [ConfirmPlace(place, await self._api.try_backup_place(place)) for place in places]
+        except ConfigError as error:
+            raise BadRequest(str(error)) from error
+        for call in (SetScheduleConfig(tuple(body.items())), *tried):
+            await self._ask(call)
         return json_answer("The config is updated.")
 
 

@@ -1,0 +1,107 @@
+"""A backup location knows whose history it holds (ADR 90).
+
+owners/CLUSTER      JSON: the timeline of that cluster which may write here
+
+Only writers look at this file, so a restore needs none.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+
+import msgspec
+
+from flaredb.backup.manifest import BackupDamaged, backup_ids, read_manifest
+from flaredb.backup.segments import LOGS, list_segments
+from flaredb.backup.storage import OWNERS, Ageing, DirectoryStorage, FileMissing, Storage, StorageError
+from flaredb.wire.pd_states import BackupWriter
+
+OWNER_FORMAT = 1
+BUCKET_CHECK_S = 60.0
+"""How long a check of a bucket is valid. A directory is checked at every change: it may have been unmounted."""
+
+
+class _Owner(msgspec.Struct, frozen=True):
+    format: int
+    timeline: str
+
+
+class OwnedStorage:
+    """A Storage that fails with StorageError if the location has vanished, or belongs to a copy of the writer."""
+
+    def __init__(self, storage: Storage, place: str, writer: BackupWriter) -> None:
+        self._storage, self._place, self._writer = storage, place, writer
+        self._name = f"{OWNERS}{writer.cluster_id}"
+        self._valid_s = 0.0 if isinstance(storage, DirectoryStorage) else BUCKET_CHECK_S
+        self._checked_s: float | None = None
+
+    def put(self, name: str, data: bytes) -> None:
+        self._check(self._valid_s)
+        self._storage.put(name, data)
+
+    def get(self, name: str) -> bytes:
+        return self._storage.get(name)
+
+    def names(self, prefix: str) -> Iterator[str]:
+        found = [*self._storage.names(prefix)]
+        self._check(self._valid_s if found else 0.0)
+        return iter(found)
+
+    def delete(self, name: str) -> None:
+        self._check(self._valid_s)
+        self._storage.delete(name)
+
+    def renew(self, name: str) -> bool:
+        return not isinstance(self._storage, Ageing) or self._storage.renew(name)
+
+    def _check(self, valid_s: float) -> None:
+        now_s = time.monotonic()
+        if self._checked_s is not None and now_s - self._checked_s < valid_s:
+            return
+        try:
+            data = self._storage.get(self._name)
+        except FileMissing:
+            self._adopt()
+            data = self._storage.get(self._name)  # a copy may have done the same
+        file = f"{self._place.rstrip('/')}/{self._name}"
+        try:
+            owner = msgspec.json.decode(data, type=_Owner)
+        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+            raise StorageError(f"{file} is damaged: delete it, and the next backup writes it again") from error
+        if owner.format != OWNER_FORMAT:
+            raise StorageError(f"{file} has format {owner.format}, which only a later version reads")
+        if owner.timeline != self._writer.timeline:
+            raise self._of_a_copy(f"delete {file}")
+        self._checked_s = now_s
+
+    def _adopt(self) -> None:
+        """The location is new, or 0.4 has written it, or an operator or a lifecycle rule has deleted the file."""
+        writer, was_seen = self._writer, self._checked_s is not None
+        is_being_removed = was_seen and not self._valid_s
+        if is_being_removed or ((was_seen or writer.has_used_place) and not self._has_backups()):
+            raise StorageError(
+                f"the backups in {self._place} are gone: mount their volume, which all members of PD must share, or "
+                "set backup-place again to begin anew"
+            )
+        if writer.timeline and writer.log and not was_seen:
+            if any(each.until > writer.claimed_ts for each in list_segments(self._storage, writer.log)):
+                raise self._of_a_copy("set backup-place again")
+        self._storage.put(self._name, msgspec.json.encode(_Owner(OWNER_FORMAT, writer.timeline)) + b"\n")
+
+    def _has_backups(self) -> bool:
+        cluster_id = self._writer.cluster_id
+        for backup_id in reversed(backup_ids(self._storage)):
+            with suppress(BackupDamaged, FileMissing):
+                if read_manifest(self._storage, backup_id).cluster_id == cluster_id:
+                    return True
+        return self._checked_s is None and any(
+            name.startswith(f"{LOGS}{cluster_id}-") for name in self._storage.names(LOGS)
+        )
+
+    def _of_a_copy(self, cure: str) -> StorageError:
+        return StorageError(
+            f"{self._place} holds the backups of another copy of this database: choose another location, or, if this "
+            f"copy replaces the other for good, {cure}"
+        )

@@ -1,0 +1,129 @@
+"""Keeps the backups of a directory whole, although its servers run briefly and pause for long (ADR 90)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from contextlib import suppress
+
+from flaredb.client.directory import layout
+from flaredb.local.directory_timeline import timeline_of
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.pd.cluster.messages import DeleteGcBarrier, EndBackup, PdError, SetGcBarrier, SetTimeline
+from flaredb.rpc.background import Background
+from flaredb.server.observe.logs import log_event
+from flaredb.server.pd.node import PdNode
+
+BARRIER = b"continuous-backup"
+BARRIER_S = 3_600
+"""Of one run. A server waits as long for a log that fails."""
+
+FLUSH_S = 45.0
+BACKUP_S = 10.0
+"""The longest that a stop waits for a log that gets on, and then for a backup and for pruning."""
+
+SILENT_S = 5.0
+FAILING_S = 1.2
+"""How long a stop waits for a log that does not get on, and for one that reports an error: enough for one retry."""
+
+FULL_RATE_BYTES = 1 << 40
+LOOK_S = 0.01
+BARRIER_LOOK_S = 0.25
+UNFINISHED = "the servers stopped before it was complete; keep the database open until it is"
+
+log = logging.getLogger(__name__)
+
+
+class DirectoryBackups:
+    """Runs PD's backup worker from the start of the servers to their stop."""
+
+    def __init__(self, pd: PdNode) -> None:
+        self._loop, self._worker = pd.loop, pd.backup_worker
+        self._schedule = pd.loop.core.backups
+        self._background = Background(log)
+        self._has_barrier = False
+
+    async def prepare(self) -> None:
+        """Find out whether this is a copy, and keep the versions that the log lacks. Call it before any collection."""
+        schedule = self._schedule
+        if (timeline := timeline_of(layout.PD, schedule.timeline)) != schedule.timeline:
+            if schedule.timeline:
+                await self._loop.call(DeleteGcBarrier(BARRIER))
+            await self._loop.call(SetTimeline(timeline))
+        if schedule.window_ms and (ts := schedule.log.record.written_ts):
+            pause_s = max(0, int(time.time()) - self._loop.core.time.time_ms // 1_000)  # PD may not believe it yet
+            with suppress(PdError):  # they are gone
+                await self._loop.call(SetGcBarrier(BARRIER, ts, pause_s + BARRIER_S, "the continuous backup"))
+                self._has_barrier = True
+
+    def start(self) -> None:
+        """Pre: the store serves."""
+        self._worker.start()
+        self._background.run("barrier of the backup", self._watch_barrier())
+
+    @property
+    def finish_s(self) -> float:
+        """About the longest that ``finish`` takes."""
+        return FLUSH_S + BACKUP_S if self._schedule.place else 0.0
+
+    async def finish(self, is_unused: bool) -> None:
+        """Bring the log up to date. If no user waits, also make a backup that is due, and prune."""
+        schedule = self._schedule
+        if not await self._flush(FLUSH_S if is_unused else SILENT_S):
+            reason = schedule.log.error or "it took too long"
+            log_event(log, logging.WARNING, "the last commits are not backed up yet", reason=reason)
+        elif schedule.place and is_unused:
+            try:
+                await asyncio.wait_for(self._back_up_and_prune(), BACKUP_S)
+            except TimeoutError:
+                now_ms = self._loop.core.time.time_ms
+                if (schedule.next_ms(now_ms) or 0) <= now_ms:  # so that not every short run tries it
+                    log_event(log, logging.ERROR, "a backup failed", error=UNFINISHED)
+                    await self._loop.call(EndBackup(schedule.place, UNFINISHED, schedule.running_log))
+        await self.stop()
+        await self._release_barrier()
+
+    async def stop(self) -> None:
+        """End the worker's processes, while the store still serves."""
+        await self._background.stop()
+        await self._worker.stop()
+
+    async def _flush(self, limit_s: float) -> bool:
+        """Wait until the log has reached the present. False if it does not get on."""
+        schedule, goal_ts = self._schedule, self._loop.core.tso.physical_ms + 1 << LOGICAL_BITS
+        seen_ts, moved_s = -1, time.monotonic()
+        end_s = moved_s + limit_s
+        while schedule.window_ms and (ts := schedule.log.record.written_ts) < goal_ts:
+            if not schedule.log.is_followed:  # its process still starts
+                moved_s = time.monotonic()
+            elif ts != seen_ts:
+                seen_ts, moved_s = ts, time.monotonic()
+                self._worker.tell_follower("flush")
+            if time.monotonic() > min(end_s, moved_s + (FAILING_S if schedule.log.error else SILENT_S)):
+                return False
+            await asyncio.sleep(LOOK_S)
+        return True
+
+    async def _back_up_and_prune(self) -> None:
+        before = self._schedule.newest
+        await self._worker.back_up_if_due(FULL_RATE_BYTES)
+        if self._schedule.newest != before:
+            await self._flush(BACKUP_S)  # a base counts once the log has passed it
+        self._worker.tell_follower("finish")
+        while self._worker.is_following:
+            await asyncio.sleep(LOOK_S)
+
+    async def _watch_barrier(self) -> None:
+        while self._has_barrier:
+            await asyncio.sleep(BARRIER_LOOK_S)
+            await self._release_barrier()
+
+    async def _release_barrier(self) -> None:
+        """A follower that runs has a barrier of its own. A log that fails is given up once the window has passed it."""
+        schedule = self._schedule
+        behind_ms = self._loop.core.tso.physical_ms - (schedule.log.record.written_ts >> LOGICAL_BITS)
+        is_given_up = schedule.log.error and behind_ms > max(schedule.window_ms, 1_000 * BARRIER_S)
+        if self._has_barrier and (schedule.running_log or not schedule.window_ms or is_given_up):
+            self._has_barrier = False
+            await self._loop.call(DeleteGcBarrier(BARRIER))

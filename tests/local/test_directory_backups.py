@@ -1,0 +1,89 @@
+"""The backups of a directory that short programs use, and that is copied."""
+
+import json
+import shutil
+import time
+
+import pytest
+
+from flaredb.backup.manifest import find_backup
+from flaredb.backup.segments import list_segments
+from flaredb.backup.storage import DirectoryStorage
+from flaredb.backup.windows import find_windows
+from flaredb.local.waiting import wait_until
+from tests.backup.logs import add_segments, all_changes
+from tests.cli.rig import run
+from tests.local.directories import opened, wrapped_python
+from tests.patience import HANG_S
+
+pytestmark = [pytest.mark.process, pytest.mark.thorough]
+
+A_DAY_LATER = """
+import time
+time.time_ns = lambda true=time.time_ns: true() + 86_400 * 10**9
+time.time = lambda: time.time_ns() / 1e9
+"""
+
+
+def command(directory, *words):
+    return run(*map(str, words), "--db", str(directory))
+
+
+def put(directory, value):
+    with opened(directory) as db:
+        db.put(b"key", value)
+
+
+def test_short_runs_outages_pauses_and_copies_leave_one_whole_window(tmp_path, monkeypatch):
+    shop, place = tmp_path / "shop", tmp_path / "safe"
+    storage = DirectoryStorage(place)
+
+    def logged():
+        (window,) = find_windows(storage)
+        return [change[3] for change in all_changes(storage, window)]
+
+    with opened(shop):
+        for setting in (("backup-window", "7d"), ("backup-place", place)):
+            assert command(shop, "ctl", "config", "set", *setting).code == 0
+        assert wait_until(lambda: find_windows(storage), HANG_S)
+    old_log = f"{find_backup(storage, '').cluster_id}-1"
+    add_segments(storage, 1, 3, log=old_log)
+    put(shop, b"short")
+    assert logged() == [b"short"]
+    assert not list_segments(storage, old_log), "a short run prunes"
+
+    files = [*storage.names("")]
+    with opened(copy := shutil.copytree(shop, tmp_path / "copy")) as db:
+        db.put(b"key", b"of the copy")
+        assert wait_until(lambda: "another copy" in command(copy, "status").out, HANG_S)
+        assert "would lose everything" in json.loads(command(copy, "status", "-o", "json").out)["backups"]["sentence"]
+        assert "another copy" in command(copy, "backup", "create", place).err
+        assert "another copy" in command(copy, "ctl", "config", "set", "backup-place", place).err
+    assert [*storage.names("")] == files
+
+    away = place.rename(tmp_path / "away")
+    with opened(shop) as db:
+        db.put(b"key", b"overwritten")
+        db.put(b"key", b"in the outage")
+    assert not place.exists()
+    away.rename(place)
+    (tmp_path / "sitecustomize.py").write_text(A_DAY_LATER)
+    python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
+    monkeypatch.setenv("FLAREDB_PYTHON", python)
+    put(shop.rename(tmp_path / "moved"), b"after the pause")
+    assert (find_windows(storage)[0].until >> 18) / 1_000 > time.time() + 80_000
+    assert logged() == [b"short", b"overwritten", b"in the outage", b"after the pause"]
+
+
+def test_copies_at_the_same_log_index_share_no_rows(tmp_path):
+    first, second, place = tmp_path / "first", tmp_path / "second", tmp_path / "safe"
+    put(first, b"common")
+    shutil.copytree(first, second)
+    regions = []
+    for directory in (first, second):
+        with opened(directory) as db:
+            db.put(b"key", directory.name.encode())
+            assert command(directory, "backup", "create", place).code == 0
+        regions += find_backup(DirectoryStorage(place), "").regions
+        shutil.rmtree(place / "owners")
+    assert regions[0].chunks != regions[1].chunks
