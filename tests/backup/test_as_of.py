@@ -8,10 +8,11 @@ from random import Random
 
 import pytest
 
-from flaredb.backup.as_of import rows_as_of, shown_time, timestamp_of
+from flaredb.backup.as_of import rows_as_of, shown_time
 from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import Manifest
 from flaredb.backup.restore import CannotRestore, _check_as_of
+from flaredb.backup.times import timestamp_of
 from flaredb.model.commands import DATA_CFS, PUT, TXN_CFS
 from flaredb.model.timestamps import Offset
 from flaredb.model.version_gaps import VersionGap

@@ -4,13 +4,13 @@
 
 import json
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from random import Random
 
 import pytest
 
 import flaredb
 from flaredb.backup import last_changes
-from flaredb.backup.as_of import timestamp_of
 from flaredb.backup.choice import Moment, choose, span_of
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.last_changes import LastChanges
@@ -18,6 +18,7 @@ from flaredb.backup.manifest import Manifest, find_backup, write_manifest
 from flaredb.backup.restore import CannotRestore
 from flaredb.backup.segments import Segment, list_segments, write_segment
 from flaredb.backup.storage import DirectoryStorage, StorageError
+from flaredb.backup.times import timestamp_of
 from flaredb.backup.windows import find_windows
 from flaredb.errors import WatchLostError
 from flaredb.local.waiting import wait_until
@@ -28,6 +29,7 @@ from tests.backup.shop import CENTURY_S, LONG, ORDERS, RAW
 from tests.backup.test_expiring import db, with_times  # noqa: F401
 from tests.backup.test_restore import PREFIX, cluster, old, rewrite, shop  # noqa: F401
 from tests.cli.rig import run
+from tests.integration.test_backup import damage
 from tests.patience import HANG_S
 
 process = pytest.mark.process
@@ -87,6 +89,45 @@ def test_each_moment_equals_its_snapshot(shop, db, tmp_path):
     shop.wipe()
     told = json.loads(shop.backup("restore", tmp_path, "--as-of", "latest", "-o", "json"))
     assert (with_times(shop), shop.db.get(b"plain"), told["timestamp"]) == (moments[2][1], b"base", log.until)
+
+
+@process
+def test_a_time_means_the_same_as_for_a_snapshot(shop, db, tmp_path):
+    log = Log(shop, db, tmp_path)
+    with db.transaction() as txn:
+        txn.put(b"price", b"wrong")
+    began = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=txn.commit_ts >> LOGICAL_BITS)
+    assert wait_until(lambda: shop.now_ts() > txn.commit_ts + (2 << LOGICAL_BITS), HANG_S)
+    log.save()
+    for microseconds in (0, 1, 500, 999):
+        moment = began + timedelta(microseconds=microseconds)
+        with db.snapshot(at=moment) as snapshot:
+            assert choose(log.storage, Moment("time", timestamp_of(str(moment)))).as_of == snapshot.ts
+
+
+@process
+def test_latest_has_the_newest_raw_data_and_verify_reads_all_that_it_needs(shop, db, tmp_path):
+    db.put(b"order/1", b"base")
+    shop.db.put_many({b"kept": b"base", b"deleted": b"base"})
+    log = Log(shop, db, tmp_path)
+    db.put(b"order/2", b"logged")
+    shop.db.put(b"kept", b"newer")
+    shop.db.delete(b"deleted")
+    shop.backup("create", tmp_path)
+    db.put(b"order/3", b"logged")
+    ts, pairs = log.save()
+    shop.backup("create", tmp_path, "--prefix", "none/")
+    shop.wipe()
+    shop.backup("restore", tmp_path, "--as-of", "latest")
+    assert (with_times(shop), dict(shop.db.scan())) == (pairs, {b"kept": b"newer"})
+    shop.backup("verify", tmp_path)
+    for file in [*tmp_path.glob("chunks/*/*"), *tmp_path.glob("backups/*")]:
+        whole = file.read_bytes()
+        damage(file)
+        assert file.name in shop.backup("verify", tmp_path, code=65)
+        file.write_bytes(whole)
+    damage(max(tmp_path.glob("backups/*")))
+    assert choose(log.storage, Moment("timestamp", ts)).as_of == ts
 
 
 @process

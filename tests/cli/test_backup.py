@@ -34,7 +34,7 @@ def place(tmp_path: Path) -> str:
 def restore(place: str, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Ran]:
     """Runs ``flaredb backup restore PLACE`` up to where it would ask the cluster."""
 
-    def run_with_pd(*_: Any) -> Told:
+    def run_with_pd(*_: Any, **_options) -> Told:
         return Told(3, 9)
 
     monkeypatch.setattr("flaredb.cli.backup.restore.run_with_pd", run_with_pd)

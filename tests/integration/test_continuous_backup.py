@@ -55,6 +55,8 @@ def test_it_goes_on_through_a_failover_and_takes_a_base_after_a_restore(tmp_path
         assert "of raw data" in backups["sentence"]
 
         flaredb(cluster, "backup", "restore", place, "--prefix", "old", "--replace")
+        assert saved().since == find_windows(storage)[0].since, "the restore of a part is in the log"
+        flaredb(cluster, "backup", "restore", place, "--replace")
         last = saved()
         assert find_windows(storage)[0].until < last.since
         flaredb(cluster, "backup", "verify", place)

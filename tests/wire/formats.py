@@ -25,6 +25,7 @@ from flaredb.model.commands import PUT, TXN_LATEST
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
+from flaredb.model.restores import Restore
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster import state as pd_keys
 from flaredb.pd_member import members as member_keys
@@ -306,6 +307,7 @@ def pd_directory() -> dict[str, Sample]:
         "gc": (dump_record(gc), partial(load_record, kind=pd_states.GcRecord)),
         "schedule": (dump_record(schedule), partial(load_record, kind=pd_states.ScheduleRecord)),
         "time": (dump_record(full(pd_states.TsoRecord(8, 7, 6, 5))), partial(load_record, kind=pd_states.TsoRecord)),
+        "restores": (dump_record([Restore("61", "62", False, "b", "7f")]), partial(load_record, kind=list[Restore])),
         "bound": (dump_record(5_000), partial(load_record, kind=int)),
         "store": (pd_states.encode_store(store), pd_states.decode_store),
         **{f"key of {name}": (key, None) for name, key in own_keys.items()},

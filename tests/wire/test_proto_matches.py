@@ -86,6 +86,7 @@ OWN = {
     "pdpb.RegionHeartbeatResponse 1001 merge_into metapb.Region",
     "pdpb.Timestamp 1001 offset_ms int64",
     "pdpb.Timestamp 1002 offset_since_ms int64",
+    "pdpb.Timestamp 1003 is_restored bool",
     "pdpb.StoreHeartbeatRequest 1001 clock bytes",
     "pdpb.StoreHeartbeatResponse 1001 clock bytes",
     "pdpb.TsoResponse 1001 signed_ts bytes",

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Iterator
-from datetime import UTC, datetime, timedelta
 from heapq import merge
 from itertools import groupby
 from operator import itemgetter
@@ -36,15 +35,6 @@ from flaredb.txn.rows import (
 from flaredb.wire.snapshots import Rows
 
 Row = tuple[bytes, bytes]
-
-
-def timestamp_of(text: str) -> int:
-    """The last timestamp of a moment such as 2026-12-24T18:30:00Z. Errors: ValueError; without an offset, too."""
-    moment = datetime.fromisoformat(text)
-    if moment.tzinfo is None:
-        raise ValueError("the time zone is missing: add Z for UTC, or an offset such as +01:00")
-    unix_ms = (moment - datetime.fromtimestamp(0, UTC)) // timedelta(milliseconds=1)
-    return (unix_ms + 1 << LOGICAL_BITS) - 1
 
 
 def shown_time(timestamp: int, offset: Offset = NO_OFFSET) -> str:

@@ -8,12 +8,13 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Literal, NamedTuple
 
-from flaredb.backup.manifest import BackupDamaged, Manifest, backup_ids, find_backup, read_manifest
+from flaredb.backup.manifest import BackupDamaged, Manifest, find_backup, read_manifest
+from flaredb.backup.plan import RestorePlan, read_plan
 from flaredb.backup.replay import Replay
 from flaredb.backup.restore import CannotRestore
 from flaredb.backup.segments import list_segments, read_content
 from flaredb.backup.storage import FileMissing, Storage
-from flaredb.backup.windows import Window, find_windows, offset_of, unbroken
+from flaredb.backup.windows import Window, offset_of, unbroken
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, SMALL_OFFSET_MS, Offset
 
 OVERLAP_MS_MAX = 60_000
@@ -33,11 +34,12 @@ class Moment(NamedTuple):
 
 
 class Choice(NamedTuple):
-    """What to restore from. ``as_of`` and ``replay`` are those of restore.Options."""
+    """What to restore from. The other fields are those of restore.Options."""
 
     manifest: Manifest
     as_of: int = 0
     replay: Replay | None = None
+    raw: Manifest | None = None
 
 
 def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster_id: int = 0) -> Choice:
@@ -45,14 +47,20 @@ def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster
 
     Errors: CannotRestore, BackupDamaged, StorageError.
     """
-    newest = _newest(storage, backup_id, cluster_id)
     if moment is None:
-        return Choice(newest)
-    windows = [each for each in find_windows(storage) if cluster_id in (0, each.cluster_id)]
+        return Choice(_newest(storage, backup_id, cluster_id))
+    plan = read_plan(storage)
+    windows = [each for each in plan.windows if cluster_id in (0, each.cluster_id)]
+    try:
+        newest = _newest(storage, backup_id, cluster_id)
+    except BackupDamaged:
+        if backup_id or moment.kind == "latest" or not windows:
+            raise
+        newest = plan.backups[windows[-1].bases[-1].id]  # no window needs the damaged one
     if backup_id:
         windows = [each._replace(bases=[base]) for each in windows for base in each.bases if base.id == backup_id]
     if moment.kind == "latest":
-        return _latest(storage, windows, newest, backup_id, cluster_id)
+        return _latest(storage, plan, windows, newest, backup_id, cluster_id)
     found = [choice for window in windows if (choice := _in_window(storage, window, moment))]
     try:
         alone = Choice(newest, moment.timestamp(newest.timestamp_offset))
@@ -65,7 +73,7 @@ def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster
         if not windows or (_has_versions(newest, alone.as_of) and (backup_id or is_later)):
             found.insert(0, alone)
     if not found:
-        raise CannotRestore(_outside(storage, windows, moment, cluster_id))
+        raise CannotRestore(_outside(storage, plan, windows, moment, cluster_id))
     _check_one_cluster([each.manifest.cluster_id for each in found], "that moment")
     _check_no_copy([each.replay.window for each in found if each.replay])
     return found[-1]
@@ -93,23 +101,17 @@ def exact_time(ts: int, offset: Offset, margin_ms: int = 0) -> str:
 def _newest(storage: Storage, backup_id: str, cluster_id: int) -> Manifest:
     if not cluster_id:
         return find_backup(storage, backup_id)
-    manifests = [find_backup(storage, backup_id)] if backup_id else _manifests(storage)
+    manifests = [find_backup(storage, backup_id)] if backup_id else read_plan(storage).backups.values()
     if not (own := [each for each in manifests if each.cluster_id == cluster_id]):
         raise CannotRestore(f'no such backup is of cluster {cluster_id}: see "flaredb backup list"')
     return max(own, key=lambda each: each.timestamp)
 
 
-def _manifests(storage: Storage) -> list[Manifest]:
-    found = []
-    for backup_id in backup_ids(storage):
-        with suppress(BackupDamaged, FileMissing):
-            found.append(read_manifest(storage, backup_id))
-    return found
-
-
-def _latest(storage: Storage, windows: Sequence[Window], newest: Manifest, backup_id: str, cluster_id: int) -> Choice:
-    """The end of the last window, unless a backup of all data is newer."""
-    whole = [newest] if backup_id else [each for each in _manifests(storage) if not each.start_key + each.end_key]
+def _latest(
+    storage: Storage, plan: RestorePlan, windows: Sequence[Window], newest: Manifest, backup_id: str, cluster_id: int
+) -> Choice:
+    """The end of the last window, unless a backup of all data is newer. Raw data is that of the newest."""
+    whole = [newest] if backup_id else [*plan.newest_of_all_data().values()]
     whole = [each for each in whole if cluster_id in (0, each.cluster_id)] or [newest]
     last = max(whole, key=lambda each: each.timestamp)
     _check_one_cluster([last.cluster_id, *(each.cluster_id for each in windows or whole)], "a latest moment")
@@ -120,7 +122,7 @@ def _latest(storage: Storage, windows: Sequence[Window], newest: Manifest, backu
     if last.versions_until > window.until:
         return Choice(last)
     replay = Replay(window, window.base_for(window.until), window.until, _last_offset(storage, window))
-    return Choice(read_manifest(storage, replay.base.id), 0, replay)
+    return Choice(plan.backups[replay.base.id], 0, replay, last)
 
 
 def _in_window(storage: Storage, window: Window, moment: Moment) -> Choice | None:
@@ -193,7 +195,7 @@ def _check_no_copy(windows: Sequence[Window]) -> None:
             )
 
 
-def _outside(storage: Storage, windows: Sequence[Window], moment: Moment, cluster_id: int) -> str:
+def _outside(storage: Storage, plan: RestorePlan, windows: Sequence[Window], moment: Moment, cluster_id: int) -> str:
     """Names the nearest moments that can be restored."""
     wanted = exact_time(moment.ts, NO_OFFSET)
     spans = [span_of(storage, window) for window in windows]
@@ -201,7 +203,7 @@ def _outside(storage: Storage, windows: Sequence[Window], moment: Moment, cluste
     after = min((since for since, _ in spans if since >= wanted), default="")
     nearest = " and ".join(filter(None, (before, after))) or " and ".join(spans[-1])
     text = f"the continuous backup does not have {wanted}, so nothing was changed. The nearest that it has: {nearest}"
-    for manifest in reversed(_manifests(storage)):
+    for manifest in reversed(plan.backups.values()):
         with suppress(ValueError):
             ts = moment.timestamp(manifest.timestamp_offset)
             is_whole = not any(gap.since <= ts <= gap.until for gap in manifest.version_gaps)

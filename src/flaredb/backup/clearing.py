@@ -37,7 +37,7 @@ async def has_txn_values(rows: ClusterRows, start: bytes, end: bytes) -> bool:
         lock = decode_lock(value)
         if lock.op == Op.PUT and not is_expired(lock.start_ts, lock.ttl, now_ts):
             return True
-    async with await _client(rows.pd) as db, db.snapshot() as snapshot:
+    async with await client_of(rows.pd) as db, db.snapshot() as snapshot:
         async for _ in snapshot.scan(start or None, end or None, limit=1):
             return True
     return False
@@ -48,7 +48,7 @@ async def check_takes_data(rows: ClusterRows, start: bytes, end: bytes) -> None:
 
     Errors: DiskFullError. A region that refuses the question itself, for example for lack of rights, passes.
     """
-    async with await _client(rows.pd) as db:
+    async with await client_of(rows.pd) as db:
         async for key in rows.first_keys(start, rows_range(TXN_LOCK, start, end)[1]):
             with suppress(LimitError, RequestRefusedError):
                 await db.compare_and_swap(key or b"\x00", os.urandom(32), b"-")
@@ -56,12 +56,13 @@ async def check_takes_data(rows: ClusterRows, start: bytes, end: bytes) -> None:
 
 async def delete_txn_rows(rows: ClusterRows, start: bytes, end: bytes) -> None:
     """Delete all versions and locks of [start, end), after finishing the transactions that its records decide."""
-    async with await _client(rows.pd) as db:
+    async with await client_of(rows.pd) as db:
         await finish_dependent_locks(db, start, end, timeout=PATIENCE_S)
         await rows.delete(TXN_CFS, *rows_range(TXN_LOCK, start, end))
 
 
-async def _client(pd: PdClient) -> Client:
+async def client_of(pd: PdClient) -> Client:
+    """A patient client of the same cluster, with the same certificate."""
     await pd.min_ts()  # finds PD's current leader
     files = pd.tls.files
     return Client(await pd.leader(), ca=files.ca, cert=files.cert, key=files.key, timeout=PATIENCE_S)

@@ -7,7 +7,7 @@ key is written once, however often it has changed.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from heapq import merge
 from itertools import groupby
@@ -15,7 +15,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from flaredb.backup.last_changes import LastChanges
-from flaredb.backup.outcomes import Outcomes, holds
+from flaredb.backup.outcomes import Outcomes, Section, holds
 from flaredb.backup.segments import Change
 from flaredb.backup.selection import Selection, Write
 from flaredb.backup.storage import Storage
@@ -54,11 +54,20 @@ class Replay(NamedTuple):
 
 @dataclass(slots=True)
 class Replayed(Selection):
-    """A selection whose transactional keys are those that had a value at ``ts``. Raw ones are the base's."""
+    """A selection whose transactional keys are those that had a value at ``ts``."""
 
     ts: int = 0
     changes: LastChanges = field(default_factory=LastChanges)
     """Those between the base and ``ts``."""
+
+    raw_sections: Sequence[Section] | None = None
+    """Where the raw keys are, if not in the base."""
+
+    def raw_keys(self, wall_ms: int) -> Iterator[Write]:
+        """See Selection."""
+        raw = Selection(self.sections if self.raw_sections is None else self.raw_sections, self.start, self.end)
+        yield from raw.raw_keys(wall_ms)
+        self.expired += raw.expired
 
     def txn_keys(self, outcomes: Outcomes, as_of: int = 0, now_ts: int = 0) -> Iterator[Write]:
         """See Selection. Pre: ``as_of`` is ``ts`` or 0."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import chain
@@ -14,25 +14,28 @@ from typing import Literal
 from msgspec import structs
 
 from flaredb.backup.as_of import shown_time
-from flaredb.backup.clearing import check_takes_data, delete_txn_rows, family_with_rows, has_txn_values
+from flaredb.backup.clearing import check_takes_data, client_of, delete_txn_rows, family_with_rows, has_txn_values
 from flaredb.backup.cluster_rows import ClusterRows
+from flaredb.backup.committing import Committer
 from flaredb.backup.contents import is_key
 from flaredb.backup.gaps import gaps_after_restore, gaps_in, shown_gap
 from flaredb.backup.last_changes import LastChanges
 from flaredb.backup.live_rows import KINDS, RAW, TRANSACTIONAL, has_live_row, known_outcomes, other_backup, regions_of
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, read_chunk
-from flaredb.backup.markers import BackupMarker
 from flaredb.backup.new_prefix import NewPrefix
 from flaredb.backup.outcomes import Inquiry, Outcomes, Row, WrittenKeys
 from flaredb.backup.replay import Replay, Replayed
+from flaredb.backup.restore_marker import RestoreMarker
 from flaredb.backup.sections import stored_sections
 from flaredb.backup.selection import Selection, Write, batches
-from flaredb.backup.storage import Storage, StorageError
+from flaredb.backup.storage import Storage
 from flaredb.client.core.errors import DiskFullError
+from flaredb.client.database.aio_database import Database
 from flaredb.model.commands import CLIENT_CFS, DATA_CFS, PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
 from flaredb.model.features import Feature, Features
 from flaredb.model.keys import format_key, format_range, rows_range
+from flaredb.model.restores import Restore
 from flaredb.model.timestamps import LOGICAL_BITS, SMALL_OFFSET_MS
 from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.pd import PdClient
@@ -42,6 +45,9 @@ from flaredb.txn.view import MemoryRows
 
 RAW_CFS = tuple(cf for cf in range(len(DATA_CFS)) if cf not in TXN_CFS)
 WRITES_AT_ONCE = 8
+COMMITS_AT_ONCE = 2
+"""The continuous backup waits for their locks."""
+
 PAGE_RECORDS = 256
 AHEAD_S_MAX = 60.0
 """Timestamps that are further ahead of the clock do not tell the time of a commit."""
@@ -94,6 +100,15 @@ class Options:
     new_prefix: NewPrefix | None = None
     """The range is that of a prefix, and is written under another one."""
 
+    raw: Manifest | None = None
+    """With ``replay``: a newer backup of all data, whose raw data is restored instead of the base's."""
+
+    note: Callable[[str, Restore, bool], list[Restore]] = lambda *_: []
+    """Called like ``set_gaps`` before the first change, and with True at the end. Returns the restores it replaces."""
+
+    is_logged: Callable[[str], bool] = lambda _leader: False
+    """Called likewise: whether the cluster has a continuous backup."""
+
     def target(self, start: bytes, end: bytes) -> tuple[bytes, bytes]:
         """Where the keys of [start, end) are written."""
         return self.new_prefix.range_of(start, end) if self.new_prefix else (start, end)
@@ -128,49 +143,65 @@ async def _restore(pd: PdClient, storage: Storage, manifest: Manifest, changes: 
     regions = regions_of(manifest, start, end)
     chunks = [chunk for region in regions for chunk in region.chunks]
     sections = stored_sections(storage, regions, bytes.fromhex(manifest.start_key))
-    selection = Replayed(sections, start, end, 0, replay.ts, changes) if replay else Selection(sections, start, end)
+    selection = Selection(sections, start, end)
+    if replay:
+        raw_regions = regions_of(options.raw or manifest, start, end)
+        selection = Replayed(sections, start, end, 0, replay.ts, changes, stored_sections(storage, raw_regions, b""))
+        chunks = [chunk for chunk in chunks if not _is_raw(chunk)]
+        chunks += [chunk for region in raw_regions for chunk in region.chunks if _is_raw(chunk) and not options.as_of]
     target = options.target(start, end)
-    marker = BackupMarker(storage)
-    try:
-        with suppress(StorageError):  # the place may be read-only
-            if not (await asyncio.to_thread(marker.set)).isdisjoint(chunk.sha256 for chunk in chunks):
-                await asyncio.to_thread(_check_kept, storage, manifest)
+    async with RestoreMarker(storage) as marker:
+        for each in filter(None, (manifest, options.raw)):
+            await asyncio.to_thread(_check_kept, storage, each)
         if replay:
             await asyncio.to_thread(_read_log, storage, manifest, replay, selection, changes)
         if expires := changes.expires or any(chunk.expires for chunk in chunks):
             await _check_stores(pd)
-        async with ClusterRows(pd) as rows:
+        async with ClusterRows(pd) as rows, AsyncExitStack() as stack:
             outcomes = await _find_outcomes(rows, storage, manifest, selection, options)
             stamp_ms = await pd.min_ts() >> LOGICAL_BITS
             cluster_ms = pd.offset.unix_ms(stamp_ms)
             now_ms = min(time.time_ns() // 1_000_000, cluster_ms)  # one clock may be wrong
             await _check_live_rows(rows, storage, manifest, selection, outcomes, options, cluster_ms)
             await asyncio.to_thread(_check_new_keys, manifest, selection, outcomes, options, now_ms)
-            versions = await _prepare(rows, storage, manifest, chunks, changes, *target, options)
+            brings_txn_rows = not changes.is_empty or not all(map(_is_raw, chunks))
+            await _prepare(rows, storage, manifest, chunks, brings_txn_rows, *target, options)
+            committer = None
+            if any(target) and await asyncio.to_thread(options.is_logged, await pd.leader()):
+                committer = Committer(Database(await stack.enter_async_context(await client_of(pd))), rows)
             early_ms = stamp_ms - cluster_ms - manifest.timestamp_offset.ms
             if early_ms > SMALL_OFFSET_MS and expires:
                 options.warn(
                     f"timestamps are {early_ms // 1_000} s further ahead of the clock than when the backup was made: "
                     "the backup's transactional values expire that much earlier"
                 )
+            moment = shown_time(options.as_of or manifest.timestamp, manifest.timestamp_offset)
+            has_raw = not options.as_of and any(map(_is_raw, chunks))
+            record = Restore(target[0].hex(), target[1].hex(), has_raw, f"the backup as of {moment}", marker.id)
+            marker.replaces(await asyncio.to_thread(options.note, await pd.leader(), record, False))
             try:
+                versions = await _clear(rows, committer, brings_txn_rows, *target, options)
                 if not options.new_prefix:
                     await _split_like(pd, manifest, start, end)
                 now_ts = await pd.min_ts()
                 keys = _keys(selection, outcomes, options.as_of, now_ms, now_ts)
                 if options.new_prefix:
                     keys = options.new_prefix.moved(keys, options.as_of or manifest.timestamp)
-                told = await _write_all(rows, batches(keys), now_ts, options.on_progress)
-            except Exception:
+                told = await _write_all(rows, committer, batches(keys), now_ts, options.on_progress)
+            except BaseException:
                 options.warn(_incomplete(*target, options.replaces))
                 raise
             if versions != "untouched":
                 is_foreign = versions == "replaced" and manifest.cluster_id != pd.cluster_id
                 await _note_gaps(pd, None if is_foreign or replay or options.new_prefix else manifest, *target, options)
-    finally:
-        await asyncio.to_thread(marker.remove, lambda _text: None)
+            record = record._replace(has_raw=not options.as_of)
+            marker.replaces(await asyncio.to_thread(options.note, await pd.leader(), record, True))
     told.expired = selection.expired
     return told
+
+
+def _is_raw(chunk: Chunk) -> bool:
+    return DATA_CFS.index(chunk.family) in RAW_CFS
 
 
 def _keys(selection: Selection, outcomes: Outcomes, as_of: int, now_ms: int, now_ts: int) -> Iterator[Write]:
@@ -268,27 +299,35 @@ async def _prepare(
     storage: Storage,
     manifest: Manifest,
     chunks: Sequence[Chunk],
-    changes: LastChanges,
+    brings_txn_rows: bool,
     start: bytes,
     end: bytes,
     options: Options,
-) -> Literal["untouched", "added", "replaced"]:
-    """Check all that can refuse the restore, and only then empty the range. Errors: CannotRestore, BackupDamaged.
-
-    Returns what the restore does to the range's transactional versions.
-    """
-    brings_txn_rows = not changes.is_empty or any(DATA_CFS.index(chunk.family) in TXN_CFS for chunk in chunks)
+) -> None:
+    """Check all that can refuse the restore. Errors: CannotRestore, BackupDamaged."""
     if options.replaces or (brings_txn_rows and await family_with_rows(rows, TXN_CFS, start, end) is not None):
         if not options.replaces:
             await _check_empty(rows, start, end, options.as_of)
         for chunk in chunks:
             await asyncio.to_thread(read_chunk, storage, chunk)
     await _check_space(rows, start, end)
-    has_txn_rows = await family_with_rows(rows, TXN_CFS, start, end) is not None
     if not options.replaces:
         await _check_empty(rows, start, end, options.as_of)  # last, because reading the chunks may have taken long
     if brings_txn_rows:
         await _catch_up(rows.pd, manifest.timestamp, options)
+
+
+async def _clear(
+    rows: ClusterRows, committer: Committer | None, brings_txn_rows: bool, start: bytes, end: bytes, options: Options
+) -> Literal["untouched", "added", "replaced"]:
+    """Empty the range. Returns what the restore does to its old transactional versions."""
+    if options.replaces and not options.as_of:
+        await rows.delete(RAW_CFS, start, end)
+    if committer:
+        if options.replaces:
+            await committer.delete(start, end)
+        return "untouched"
+    has_txn_rows = await family_with_rows(rows, TXN_CFS, start, end) is not None
     deletes = has_txn_rows and (options.replaces or brings_txn_rows)
     if (deletes or brings_txn_rows) and not await _note_gaps(rows.pd, None, start, end, options):
         options.warn(
@@ -296,8 +335,6 @@ async def _prepare(
         )
     if deletes:
         await delete_txn_rows(rows, start, end)
-    if options.replaces and not options.as_of:
-        await rows.delete(RAW_CFS, start, end)
     return "replaced" if deletes else "added" if brings_txn_rows else "untouched"
 
 
@@ -428,7 +465,7 @@ async def _check_empty(rows: ClusterRows, start: bytes, end: bytes, as_of: int) 
         kind = "of transactions" if cf is None else f"column family {DATA_CFS[cf]}"
         raise CannotRestore(
             f"{format_range(start, end)} already has rows ({kind}): restore to an empty range with --into-prefix or "
-            "--db, or delete those rows with --replace"
+            "--db, or delete those rows with --replace, which also repeats an unfinished restore"
         )
 
 
@@ -441,15 +478,19 @@ async def _split_like(pd: PdClient, manifest: Manifest, start: bytes, end: bytes
 
 
 async def _write_all(
-    rows: ClusterRows, waiting: Iterator[list[Write]], now_ts: int, on_progress: Callable[[Told], None]
+    rows: ClusterRows,
+    committer: Committer | None,
+    waiting: Iterator[list[Write]],
+    now_ts: int,
+    on_progress: Callable[[Told], None],
 ) -> Told:
     told = Told()
-    room = asyncio.Semaphore(WRITES_AT_ONCE)
+    room = asyncio.Semaphore(COMMITS_AT_ONCE if committer else WRITES_AT_ONCE)
 
     async def write_batch(batch: list[Write]) -> None:
         try:
-            for write in batch:
-                await rows.write(write)
+            for write in [[*chain(*batch)]] if committer else batch:
+                await (committer.write(write, now_ts) if committer else rows.write(write))
                 told.rows += sum(is_key(cf, value, now_ts) for cf, _, value in write)
                 told.size_bytes += sum(len(key) + len(value) for _, key, value in write)
         finally:

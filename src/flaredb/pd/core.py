@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 from flaredb.engine.base import EngineError
 from flaredb.model.clocks import ClusterClock
 from flaredb.model.ids import ClusterId
+from flaredb.model.restores import Restore
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.backups import BackupSchedule
 from flaredb.pd.cluster.config import PdConfig
@@ -164,6 +165,11 @@ class PdCore:
     def backups(self) -> BackupSchedule:
         """When PD makes the next backup, and how the newest ended."""
         return self._handlers.backups
+
+    @property
+    def unfinished_restores(self) -> list[Restore]:
+        """Those that are running, or were interrupted."""
+        return self._handlers.restores.unfinished
 
     @property
     def waits_for(self) -> str:

@@ -54,6 +54,7 @@ from flaredb.pd.cluster.messages import (
     GetVersionGaps,
     IsBootstrapped,
     Note,
+    NoteRestore,
     PdError,
     PdErrorKind,
     PutClusterConfig,
@@ -78,6 +79,7 @@ from flaredb.pd.cluster.messages import (
 )
 from flaredb.pd.cluster.policies import PdPolicies
 from flaredb.pd.cluster.region_tree import RegionTree, StaleRegion, TreeChange
+from flaredb.pd.cluster.restores import Restores
 from flaredb.pd.cluster.state import CLUSTER_KEY, EXPIRING_KEY, IDENT_KEY, LAYOUT_KEY, PdState
 from flaredb.pd.cluster.stores import Stores, version_on_disk
 from flaredb.pd.cluster.timekeeping import TIMESTAMP_LAG_MS, Timekeeper
@@ -151,6 +153,7 @@ class Handlers:
         last_ms = self.tso.offset.unix_ms(self.tso.physical_ms) or self.bootstrapped_at_ms or 0
         self.time = Timekeeper(clock, self.stores, self.gc, last_ms, config.is_started_by_clients)
         self.version_gaps = VersionGaps(state)
+        self.restores = Restores(state)
         self.policies = PdPolicies(state)
         self.backups = BackupSchedule(state, self.settings, lambda: self.tso.offset)
         self.notes: list[Note] = []
@@ -237,6 +240,7 @@ class Handlers:
                 request.service_id, request.ttl_s, request.safe_point, self.time.time_ms, request.holder
             ),
             RaiseTimestamps: self._raise_timestamps,
+            NoteRestore: self.restores.note,
             GetVersionGaps: lambda _request: self.version_gaps.all,
             SetVersionGaps: lambda request: self.version_gaps.set(request, self.gc.safe_point),
             ChangePolicy: lambda call: self.policies.change(call, self.time.time_ms),
@@ -301,7 +305,7 @@ class Handlers:
 
     def _take_timestamps(self, request: TakeTimestamps) -> Timestamps:
         # In an idle cluster the safe point passes the newest timestamp. A clock that is behind must not lead below it.
-        return self.tso.take(request.count, self.gc.readable_from_ms, request.asked_us)
+        return self.tso.take(request.count, self.gc.readable_from_ms, request.asked_us, self.restores.is_restored)
 
     def _raise_timestamps(self, request: RaiseTimestamps) -> None:
         # The leap expires values, so only a cluster that has never had any takes over a backup's offset of any size.

@@ -7,12 +7,14 @@ from datetime import timedelta
 from types import TracebackType
 
 from flaredb.client.clock import now_s
+from flaredb.client.database.sync_database import Database
 from flaredb.recipes.arguments import seconds_of
 from flaredb.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
 from flaredb.recipes.line import Line
 from flaredb.recipes.threads import Event, caller_id, is_set_within, whole
+from flaredb.recipes.tokens import least_token
 
 
 class Lock:
@@ -85,9 +87,13 @@ class Lock:
         lease = Lease(self._db, self._key, self._ttl, self._name)
 
         def attempt() -> int | None:
+            client = self._db._client if isinstance(self._db, Database) else self._db
+            least = self._db._run(least_token(client._core, client is self._db))
             if not lease.take():
                 return None
             token = self._db.increment(self._key + b"/token", idempotent=True)
+            if token < least:
+                token = self._db.maximum(self._key + b"/token", least)
             # Still the holder, so nobody else was between taking the lease and the number: numbers follow the order.
             if not lease.renew():
                 return None

@@ -52,3 +52,18 @@ def log_note(facts: BackupFacts) -> str:
 def backup_note(facts: BackupFacts) -> str:
     """Why PD's backups fail; "" if they do not."""
     return f"The last backup to {facts.place} failed: {facts.error.rstrip('.')}." if facts.error else ""
+
+
+def restore_troubles(facts: BackupFacts) -> list[str]:
+    """For the verdict's sentence."""
+    number = len(facts.unfinished_restores)
+    return [f"{number} restores are unfinished" if number > 1 else "a restore is unfinished"] if number else []
+
+
+def restore_notes(facts: BackupFacts) -> list[str]:
+    """What to do about each unfinished restore."""
+    return [
+        f"The restore of {each} is unfinished, so rows may be missing. If it is no longer running, repeat it with "
+        '--replace, or give it up with "flaredb backup abandon".'
+        for each in facts.unfinished_restores
+    ]

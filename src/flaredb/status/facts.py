@@ -151,6 +151,8 @@ class BackupFacts:
 
     log_error: str = ""
     log_lacks_base: bool = False
+    unfinished_restores: tuple[str, ...] = ()
+    """The keys and the source of each."""
 
 
 @dataclass(frozen=True, slots=True)

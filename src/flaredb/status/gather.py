@@ -278,6 +278,7 @@ def _backups(pd: Pd, now_s: float, cluster_s: float) -> BackupFacts:
         database_loss_s=max(0.0, cluster_s - saved_s) if saved_s else None,
         log_error=found.log_error,
         log_lacks_base=found.log_lacks_base,
+        unfinished_restores=tuple(f"{each.shown_range} from {each.source}" for each in found.restores),
     )
 
 

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from flaredb.model.cluster import SLOW_SCORE_MIN
 from flaredb.model.holds import Hold
+from flaredb.model.restores import Restore
 from flaredb.model.units import parse_duration_ms, parse_size_bytes
 from flaredb.status.facts import WrongClock
 
@@ -326,12 +327,14 @@ class Backups(NamedTuple):
     saved_until_s: float = 0.0
     log_error: str = ""
     log_lacks_base: bool = False
+    restores: tuple[Restore, ...] = ()
 
 
 def decode_backups(raw: Json) -> Backups:
     """The answer to /backups."""
     log = [raw[name] for name in ("window_seconds", "saved_until", "log_error", "log_lacks_base") if name in raw]
-    return Backups(raw["place"], raw["newest_at"], raw["next_at"], raw["running_since"], raw["error"], *log)
+    found = Backups(raw["place"], raw["newest_at"], raw["next_at"], raw["running_since"], raw["error"], *log)
+    return found._replace(restores=tuple(Restore(*each) for each in raw.get("restores", ())))
 
 
 class Clocks(NamedTuple):

@@ -9,7 +9,7 @@ from enum import IntEnum
 from flaredb.model.holds import BACKUP
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.pd_errors import NO_LEADER
-from flaredb.status.backups import backup_note, backup_sentence, log_note
+from flaredb.status.backups import backup_note, backup_sentence, log_note, restore_notes, restore_troubles
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import Survival, survival
@@ -288,6 +288,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
         troubles.append(f"{count(len(absent), 'member')} of PD {'does' if len(absent) == 1 else 'do'} not answer")
     troubles += clock_troubles(facts.wrong_clocks)
     troubles += late_work(facts.holds)
+    troubles += restore_troubles(facts.backups)
     if troubles:
         serve = (
             ""
@@ -501,5 +502,6 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
         yield f"Stores run different versions: {', '.join(sorted(versions))}."
     is_log_held = any(hold.work == BACKUP and is_named(hold) for hold in facts.holds)
     yield from filter(None, (backup_note(facts.backups), "" if is_log_held else log_note(facts.backups)))
+    yield from restore_notes(facts.backups)
     yield from hold_notes(facts.holds)
     yield from zone_notes(facts, gone)

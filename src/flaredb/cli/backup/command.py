@@ -19,6 +19,7 @@ _HERE = "flaredb.cli.backup"
         "show": (f"{_HERE}.look:show", "show the time, range and size of a backup"),
         "verify": (f"{_HERE}.look:verify", "read a backup and verify its checksums"),
         "restore": (f"{_HERE}.restore:restore", "write a backup into a cluster"),
+        "abandon": (f"{_HERE}.abandon:abandon", "give up a restore that was interrupted"),
     },
 )
 @click.pass_context

@@ -1,4 +1,4 @@
-"""Reads and writes PD's list of version gaps. A PD of version 0.2 has none."""
+"""Reads and writes what PD knows of restores: version gaps from version 0.3 on, and unfinished ones from 0.5 on."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from http import HTTPStatus
 from typing import Any
 
 from flaredb.cli.backup.running import PD_AWAY_MS_MAX
+from flaredb.model.restores import Restore
 from flaredb.model.version_gaps import VersionGap
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 
@@ -24,6 +25,20 @@ def set_gaps(pd: Pd, leader: str, start: bytes, end: bytes, gaps: list[VersionGa
     """Replace the gaps of a range. False if this PD keeps none. Errors: PdUnreachable, PdRefused."""
     body = {"start_key": start.hex(), "end_key": end.hex(), "gaps": gaps}
     return ask_members(pd, leader, lambda members: members.post(PAGE, body)) is not None
+
+
+def note_restore(pd: Pd, leader: str, restore: Restore, is_over: bool) -> list[Restore]:
+    """Returns the unfinished ones that it covers, which PD forgets. Errors: PdUnreachable, PdRefused."""
+    body = {"restore": restore, "is_over": is_over}
+    return [
+        Restore(*each)
+        for each in ask_members(pd, leader, lambda members: members.post("/backups/restores", body)) or ()
+    ]
+
+
+def is_logged(pd: Pd, leader: str) -> bool:
+    """True if the cluster has a continuous backup. Errors: PdUnreachable, PdRefused."""
+    return bool(ask_members(pd, leader, lambda members: members.backups().window_s))
 
 
 def ask_members(pd: Pd, leader: str, request: Callable[[Pd], Any]) -> Any:

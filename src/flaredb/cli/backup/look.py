@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from flaredb.backup.as_of import shown_time
 from flaredb.backup.choice import span_of
 from flaredb.backup.gaps import shown_gap
-from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup, read_manifest
-from flaredb.backup.storage import FileMissing, open_storage
+from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup
+from flaredb.backup.plan import read_plan
+from flaredb.backup.storage import Storage, open_storage
 from flaredb.backup.upkeep import verify as verify_backup
 from flaredb.backup.upkeep import verify_logs
-from flaredb.backup.windows import base_of, find_windows
+from flaredb.backup.windows import base_of
 from flaredb.cli.backup.running import shown_range, shown_size
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.progress import Progress
@@ -26,7 +29,8 @@ from flaredb.cli.output import Column, Facts, Table, chosen
 def list_backups(session: Session, place: str) -> None:
     """List the backups in PLACE, oldest first, and the periods that "restore --as-of" can restore."""
     storage = open_storage(place)
-    spans = [(window, span_of(storage, window)) for window in find_windows(storage)]
+    plan = read_plan(storage)
+    spans = [(window, span_of(storage, window)) for window in plan.windows]
     span_by_id = {base.id: span for window, span in spans for base in window.bases}
     table = Table(
         [
@@ -39,15 +43,12 @@ def list_backups(session: Session, place: str) -> None:
         ]
     )
     raw = []
-    for backup_id in backup_ids(storage):
-        try:
-            manifest = read_manifest(storage, backup_id)
-        except FileMissing:
-            continue  # pruned meanwhile
-        except BackupDamaged as error:
-            table.rows.append([backup_id, str(error), "", "", "", ""])
-            raw.append({"id": backup_id, "damage": str(error)})
+    for backup_id in sorted(plan.backups | plan.damaged):
+        if damage := plan.damaged.get(backup_id):
+            table.rows.append([backup_id, damage, "", "", "", ""])
+            raw.append({"id": backup_id, "damage": damage})
             continue
+        manifest = plan.backups[backup_id]
         table.rows.append(
             [
                 backup_id,
@@ -132,11 +133,14 @@ def _summary(manifest: Manifest) -> dict[str, Any]:
 def verify(session: Session, place: str, backup_id: str) -> None:
     """Verify the checksums of a backup, by default the newest. Needs no cluster. Exit status 65 if it is damaged.
 
-    It also verifies the continuous backup: all of it, or with ID the part after that backup.
+    Without ID it also verifies everything that "restore --as-of" offers: the log and the base backups of all windows,
+    and the newest backup of all data. With ID it verifies the log after that backup.
     """
     storage = open_storage(place)
     manifest = find_backup(storage, backup_id)
-    rows = 0
+    plan = None if backup_id else read_plan(storage)
+    others = [each for each in plan.needed() if each.id != manifest.id] if plan else []
+    rows, seen = 0, set[str]()
 
     def tell(chunk: Chunk) -> None:
         nonlocal rows
@@ -144,14 +148,27 @@ def verify(session: Session, place: str, backup_id: str) -> None:
         progress.tell(rows)
 
     with Progress("verified", "row", 0) as progress:
-        wrong = verify_backup(storage, manifest, tell)
-    if wrong:
-        find_backup(storage, manifest.id)  # one that was pruned meanwhile is not damaged
-        more = f", and {len(wrong) - 1} more chunks" if len(wrong) > 1 else ""
-        raise BackupDamaged(f"backup {manifest.id} is damaged: {wrong[0]}{more}")
-    if not backup_id or manifest.log:
-        wrong = verify_logs(storage, manifest.log, base_of(manifest).since) if backup_id else verify_logs(storage)
+        for each in (manifest, *others):
+            _verify_chunks(storage, each, seen, tell)
+    find_backup(storage, manifest.id)
+    wrong = []
+    if plan and plan.has_log:  # a damaged manifest may be that of a base
+        wrong = [*plan.damaged.values(), *verify_logs(storage)]
+    elif manifest.log:
+        wrong = verify_logs(storage, manifest.log, base_of(manifest).since)
     if wrong:
         more = f", and {len(wrong) - 1} more files" if len(wrong) > 1 else ""
         raise BackupDamaged(f"backup {manifest.id} is whole, but the continuous backup is damaged: {wrong[0]}{more}")
-    session.show(_summary(manifest), f"{manifest.id} is whole: {progress.summary(manifest.rows)}")
+    also = f"; also whole: {', '.join(each.id for each in others)}" if others else ""
+    session.show(_summary(manifest), f"{manifest.id} is whole: {progress.summary(manifest.rows)}{also}")
+
+
+def _verify_chunks(storage: Storage, manifest: Manifest, seen: set[str], tell: Callable[[Chunk], None]) -> None:
+    """``seen``: the chunks that are known to be whole. Errors: BackupDamaged, unless it was pruned meanwhile."""
+    new = [replace(each, chunks=[one for one in each.chunks if one.sha256 not in seen]) for each in manifest.regions]
+    wrong = verify_backup(storage, replace(manifest, regions=new), tell)
+    if not wrong:
+        seen.update(chunk.sha256 for region in new for chunk in region.chunks)
+    elif manifest.id in backup_ids(storage):
+        more = f", and {len(wrong) - 1} more chunks" if len(wrong) > 1 else ""
+        raise BackupDamaged(f"backup {manifest.id} is damaged: {wrong[0]}{more}")

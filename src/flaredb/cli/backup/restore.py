@@ -9,7 +9,6 @@ from typing import Any, Literal
 
 import click
 
-from flaredb.backup.as_of import timestamp_of
 from flaredb.backup.choice import Choice, Moment, choose, ends_at_hole, exact_time, span_of
 from flaredb.backup.live_rows import KINDS, other_backup
 from flaredb.backup.manifest import BackupDamaged, Manifest
@@ -17,8 +16,9 @@ from flaredb.backup.new_prefix import NewPrefix
 from flaredb.backup.outcomes import holds
 from flaredb.backup.restore import CannotRestore, Options, Told, restore_backup
 from flaredb.backup.storage import Storage, open_storage
+from flaredb.backup.times import timestamp_of
 from flaredb.backup.windows import find_windows
-from flaredb.cli.backup.gaps import set_gaps
+from flaredb.cli.backup.gaps import is_logged, note_restore, set_gaps
 from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
@@ -48,7 +48,9 @@ class _Moment(click.ParamType[Moment]):
                 raise ValueError("it is out of range")
         except ValueError as error:
             self.fail(
-                f'{value!r} is not a time such as 2026-12-24T18:30:00Z, timestamp or "latest": {error}', param, ctx
+                f'{value!r} is not a time such as 2026-12-24T18:30:00Z or "3h ago", timestamp or "latest": {error}',
+                param,
+                ctx,
             )
         return Moment("time", ts)
 
@@ -61,7 +63,7 @@ class _Moment(click.ParamType[Moment]):
     "--as-of",
     metavar="TIME",
     type=_Moment(),
-    help="restore the database as it was at this time, such as 2026-12-24T18:30:00Z or a snapshot's timestamp; "
+    help='restore the database as it was at this time, such as "2026-12-24 18:30 UTC", "3h ago" or a timestamp; '
     "latest: the newest state of the database and of raw data",
 )
 @click.option("--into-prefix", type=PREFIX, metavar="KEY", help="write the keys with this in place of their --prefix")
@@ -94,12 +96,12 @@ def restore(
     --as-of restores the database as it was at any moment in a window of the continuous backup ("backup list" shows
     them), or in the gc-life-time before a periodic backup (10 minutes by default; see "backup show"). It leaves raw
     data alone, because only periodic backups have that. "--as-of latest" restores both: the database as of the end
-    of the last window, and raw data from that window's newest backup.
+    of the last window, and raw data from the newest backup of all data.
     """
     low, high = bounds_of(bounds)
     new_prefix = _new_prefix(low, high, into_prefix, replace)
     storage = open_storage(place)
-    manifest, as_of_ts, replay = choice = choose(storage, as_of, backup_id, cluster or 0)
+    manifest, as_of_ts, replay, raw_source = choice = choose(storage, as_of, backup_id, cluster or 0)
     if as_of is None and not backup_id:
         _tell_of_window(storage, manifest)
     if replay and not as_of_ts and ends_at_hole(storage, replay.window):
@@ -126,8 +128,11 @@ def restore(
             partial(set_gaps, session.pd),
             replay,
             new_prefix,
+            raw_source,
+            partial(note_restore, session.pd),
+            partial(is_logged, session.pd),
         )
-        told: Told = run_with_pd(session, lambda pd: restore_backup(pd, storage, manifest, options))
+        told: Told = run_with_pd(session, lambda pd: restore_backup(pd, storage, manifest, options), tidies_up=True)
         summary = progress.summary(told.rows)
     raw = {"id": manifest.id, "rows": told.rows, "bytes": told.size_bytes, "seconds": round(progress.took_s, 3)}
     sentence = f"{manifest.id}: {summary}, {shown_size(told.size_bytes)}"
@@ -143,11 +148,11 @@ def restore(
 
 def _kinds(choice: Choice) -> str:
     """Of which moment each kind of data is."""
-    manifest, as_of, replay = choice
+    manifest, as_of, replay, raw_source = choice
     if not replay and not as_of:
         return f"all data is as of {manifest.created_at}"
     moment = exact_time(replay.ts, replay.offset) if replay else exact_time(as_of, manifest.timestamp_offset)
-    raw = "was left alone" if as_of else f"is as of {manifest.created_at}"
+    raw = "was left alone" if as_of else f"is as of {(raw_source or manifest).created_at}"
     return f"the database is as of {moment}; raw data is only in periodic backups, and {raw}"
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import signal
+import threading
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -21,10 +23,17 @@ PD_AWAY_MS_MAX = 60_000
 """How long a backup or restore under way waits for PD to restart or to elect a leader."""
 
 
-def run_with_pd(session: Session, work: Callable[[PdClient], Coroutine[Any, Any, Any]]) -> Any:
-    """Run a coroutine with a client of the session's PD. Errors: those of ``work``; PdError."""
+def run_with_pd(session: Session, work: Callable[[PdClient], Coroutine[Any, Any, Any]], tidies_up: bool = False) -> Any:
+    """Run a coroutine with a client of the session's PD. Errors: those of ``work``; PdError.
+
+    ``tidies_up``: SIGTERM cancels the work, as Ctrl-C does, before it ends the process.
+    """
+    before = signal.getsignal(signal.SIGTERM)
 
     async def run() -> Any:
+        is_main = threading.current_thread() is threading.main_thread()
+        if tidies_up and is_main and before == signal.SIG_DFL and (task := asyncio.current_task()):
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
         pd = PdClient(session.pd.addresses, PdClientTimes(retry_window_ms=PD_AWAY_MS_MAX), tls=session.pd.tls)
         try:
             await pd.connect(CONNECT_MS)
@@ -34,6 +43,8 @@ def run_with_pd(session: Session, work: Callable[[PdClient], Coroutine[Any, Any,
 
     try:
         return asyncio.run(run())
+    except asyncio.CancelledError:
+        raise SystemExit(128 + signal.SIGTERM) from None
     except ExceptionGroup as group:
         # Several tasks may fail by one cause; the first says enough.
         known = group.subgroup(FlareDBError)

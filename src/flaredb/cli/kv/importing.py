@@ -155,9 +155,23 @@ async def import_(
             if key_field is None
             else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
         )
-        return (_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix) for entry in entries)
+        settled = (_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix) for entry in entries)
+        return settled if dry_run else _noting_tokens(call.session, settled)
 
     return await import_file(name, encoding, read, Writing(call, dry_run, skip, TablePairs(call, if_absent), if_absent))
+
+
+def _noting_tokens(session: Session, entries: Iterator[Entry]) -> Iterator[Entry]:
+    """Copying the counter of a lock back counts as a restore, so that its tokens go on growing (recipes/tokens.py)."""
+    for entry in entries:
+        if is_counter := entry.key.endswith(b"/token") and entry.value.isdigit():
+            try:
+                session.pd.post("/backups/restores", {"restore": None})
+            except FlareDBError as error:
+                _tell(f"if a key that ends in /token is that of a lock, its fencing tokens may go back: {error}")
+        yield entry
+        if is_counter:
+            yield from entries
 
 
 def chosen_format(name: str, form: str | None, delimiter: str | None) -> str:

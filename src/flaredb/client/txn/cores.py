@@ -25,6 +25,7 @@ class SyncTxnCore(TxnCore):
     barrier = loop_local("barrier", Barrier)
     commits = loop_local("commits", int)
     offset = loop_local("offset", lambda: lambda: NO_OFFSET)
+    is_restored = loop_local("is_restored", lambda: lambda: False)
 
 
 def timestamp_at(at: datetime | int | None) -> Moment | int | None:

@@ -42,6 +42,7 @@ class TxnPerformer:
         self._links = links
         self._timestamps = Timestamps(pd)
         self._core.offset = lambda: pd.offset
+        self._core.is_restored = lambda: pd.is_restored
         self._core.latches = LocalLatches(self._core.now_ms)
         self._lookups = _TxnLookups(pd, self._core, self._core.now_ms)
         self._tasks: set[asyncio.Task[None]] = set()

@@ -17,6 +17,7 @@ from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import NO_PROCESS, NodeState, RegionHeartbeat, StoreMeta, StoreProcess, StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region
+from flaredb.model.restores import Restore
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.schedule_messages import SchedulingCall, SendOrder
@@ -341,6 +342,14 @@ class SetVersionGaps:
 
 
 @dataclass(frozen=True, slots=True)
+class NoteRestore:
+    """A restore begins or is over. Without one: rows were copied back. Answer: the list of Restore that it covers."""
+
+    restore: Restore | None
+    is_over: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class EndBackup:
     """A backup that PD has begun by itself has ended; ``error`` says why it failed, if it did. Answer: None."""
 
@@ -442,6 +451,7 @@ Call = (
     | ExchangePolicies
     | GetVersionGaps
     | SetVersionGaps
+    | NoteRestore
     | EndBackup
     | SetTimeline
     | ConfirmPlace
@@ -488,6 +498,7 @@ class Timestamps:
     logical: int
     count: int
     offset: Offset = NO_OFFSET
+    is_restored: bool = False
 
 
 @dataclass(frozen=True, slots=True)

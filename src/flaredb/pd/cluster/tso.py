@@ -94,7 +94,7 @@ class TimestampOracle:
         self._move_to(max(physical_ms, self._time_ms))
         self.advance(self._now_ms, self._wall_ms, is_confirmed=True)
 
-    def take(self, count: int, floor_ms: int = 0, asked_us: int = 0) -> Timestamps:
+    def take(self, count: int, floor_ms: int = 0, asked_us: int = 0, is_restored: bool = False) -> Timestamps:
         """Issue ``count`` timestamps of one millisecond, not below ``floor_ms``. Pre: ``wait_ms`` is 0.
 
         Errors: PdError INVALID_VALUE for a count that does not fit a millisecond.
@@ -111,7 +111,7 @@ class TimestampOracle:
             lowest = min(asked_us % 1_000 << MICROSECOND_BITS, TIMESTAMPS_PER_MS - count)
             self._next_logical = max(self._next_logical, lowest)
         self._next_logical += count
-        return Timestamps(physical_ms, self._next_logical - 1, count, self.offset)
+        return Timestamps(physical_ms, self._next_logical - 1, count, self.offset, is_restored)
 
     def _move_to(self, physical_ms: int) -> None:
         self._seen = self._issued = physical_ms, self._now_ms

@@ -7,12 +7,14 @@ from datetime import timedelta
 from types import TracebackType
 
 from flaredb.client.clock import now_s
+from flaredb.client.database.aio_database import Database
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
 from flaredb.recipes.aio.line import Line
 from flaredb.recipes.aio.tasks import Event, caller_id, is_set_within, whole
 from flaredb.recipes.arguments import seconds_of
 from flaredb.recipes.errors import LeaseLostError
+from flaredb.recipes.tokens import least_token
 
 
 class Lock:
@@ -85,9 +87,13 @@ class Lock:
         lease = Lease(self._db, self._key, self._ttl, self._name)
 
         async def attempt() -> int | None:
+            client = self._db._client if isinstance(self._db, Database) else self._db
+            least = await self._db._run(least_token(client._core, client is self._db))
             if not await lease.take():
                 return None
             token = await self._db.increment(self._key + b"/token", idempotent=True)
+            if token < least:
+                token = await self._db.maximum(self._key + b"/token", least)
             # Still the holder, so nobody else was between taking the lease and the number: numbers follow the order.
             if not await lease.renew():
                 return None

@@ -104,5 +104,7 @@ class TimestampStream:
 def put_timestamp(into: pdpb_pb2.Timestamp, stamp: Timestamps) -> None:
     """Fill in the last of these timestamps."""
     into.physical, into.logical = stamp.physical_ms, stamp.logical
+    if stamp.is_restored:
+        into.is_restored = True
     if stamp.offset.ms:
         into.offset_ms, into.offset_since_ms = stamp.offset

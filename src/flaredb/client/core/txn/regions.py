@@ -68,6 +68,8 @@ class TxnCore(Core):
         """Commits under way."""
         self.offset: Callable[[], Offset] = lambda: NO_OFFSET
         """Returns how far timestamps are ahead of the clock, as PD said with the last one."""
+        self.is_restored: Callable[[], bool] = lambda: False
+        """Returns whether a backup was ever restored into the cluster, likewise."""
 
     def learn(self, found: list[RegionRoute]) -> None:
         """Put regions into the cache. Leave out those that hold no key of a transaction."""

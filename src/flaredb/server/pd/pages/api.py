@@ -143,6 +143,7 @@ class PdApi:
             "log_error": schedule.log.error if schedule.window_ms else "",
             "log_lacks_base": bool(schedule.window_ms) and not schedule.log.record.saved_ts,
             "writer": asdict(self._backups.writer()) if self._backups else {},
+            "restores": self.core.unfinished_restores,
         }
 
     def holds(self) -> list[Hold]:

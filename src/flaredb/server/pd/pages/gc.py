@@ -16,6 +16,7 @@ from flaredb.pd.cluster.messages import (
     GcState,
     GetGcState,
     GetVersionGaps,
+    NoteRestore,
     RaiseTimestamps,
     ReportBackup,
     ReportLog,
@@ -40,6 +41,7 @@ class GcPages:
         yield web.post(f"{API}/backups", self.report_backup)
         yield web.post(f"{API}/backups/log", self.report_log)
         yield web.post(f"{API}/backups/restore", self.prepare_restore)
+        yield web.post(f"{API}/backups/restores", self.note_restore)
         yield web.get(f"{API}/backups/gaps", self.gaps)
         yield web.post(f"{API}/backups/gaps", self.set_gaps)
 
@@ -94,6 +96,18 @@ class GcPages:
         await self._ask(RaiseTimestamps(bodies.id_in(body, "timestamp"), offset_ms))
         return json_answer("Timestamps are above the backup's.")
 
+    async def note_restore(self, request: web.Request) -> web.Response:
+        """Take note that a restore begins or is over: {"restore": ["61", "62", ...], "is_over": false}. Not in PD."""
+        try:
+            call = msgspec.convert(await bodies.read_object(request), NoteRestore)
+        except msgspec.ValidationError as error:
+            raise bodies.BadRequest(str(error)) from error
+        if call.restore:
+            _check_keys(*call.restore[:2])
+            if not re.fullmatch("[ -~]{0,200}", call.restore.source + call.restore.marker):
+                raise bodies.BadRequest("write the source and the marker in at most 200 printable ASCII characters")
+        return json_answer(await self._ask(call))
+
     async def gaps(self, _request: web.Request) -> web.Response:
         """The versions that restores have removed: [[start_key, end_key, since, until], ...]. Not in PD."""
         return json_answer(await self._ask(GetVersionGaps()))
@@ -104,9 +118,7 @@ class GcPages:
             call = msgspec.convert(await bodies.read_object(request), SetVersionGaps)
         except msgspec.ValidationError as error:
             raise bodies.BadRequest(str(error)) from error
-        keys = (call.start_key, call.end_key, *(key for gap in call.gaps for key in gap[:2]))
-        if not all(re.fullmatch("(?:[0-9a-f]{2})*", key) for key in keys):
-            raise bodies.BadRequest("write keys in lower-case hexadecimal")
+        _check_keys(call.start_key, call.end_key, *(key for gap in call.gaps for key in gap[:2]))
         if not all(0 <= timestamp < 2**64 for gap in call.gaps for timestamp in gap[2:]):
             raise bodies.BadRequest("write timestamps as unsigned 64-bit numbers")
         await self._ask(call)
@@ -115,3 +127,8 @@ class GcPages:
     async def resolved(self, _request: web.Request) -> web.Response:
         """Up to which timestamp followers can serve reads: none, as in a PD that does not collect it."""
         return json_answer({"min_resolved_ts": 0, "is_real_time": False, "persist_interval": "0s"})
+
+
+def _check_keys(*keys: str) -> None:
+    if not all(re.fullmatch("(?:[0-9a-f]{2})*", key) for key in keys):
+        raise bodies.BadRequest("write keys in lower-case hexadecimal")

@@ -1,0 +1,35 @@
+"""What PD records of a restore, from before its first change until its end (ADR 91)."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from flaredb.model.keys import format_range
+
+
+class Restore(NamedTuple):
+    """These users' keys may have only a part of a backup."""
+
+    start_key: str
+    end_key: str
+    """Both in lower-case hexadecimal, which sorts as the keys do. Empty: no bound."""
+
+    has_raw: bool = True
+    """False: it concerns only the database."""
+
+    source: str = ""
+    """What is restored, for people."""
+
+    marker: str = ""
+    """Identifies its markers in the backup location."""
+
+    @property
+    def shown_range(self) -> str:
+        """Its keys, for people."""
+        start, end = bytes.fromhex(self.start_key), bytes.fromhex(self.end_key)
+        return format_range(start, end) if start or end else "all keys"
+
+    def covers(self, other: Restore) -> bool:
+        """True if it replaces everything that the other may have changed."""
+        reaches = not self.end_key or "" < other.end_key <= self.end_key
+        return self.start_key <= other.start_key and reaches and self.has_raw >= other.has_raw
