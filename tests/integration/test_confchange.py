@@ -184,7 +184,7 @@ def test_a_peer_removed_while_it_sleeps_is_destroyed_when_it_wakes(
     cluster.client().put(b"b", b"2")
     cluster.resume(asleep)
     wait_gone(cluster, asleep, region_id)
-    cluster.kill(asleep)
+    cluster.stop_store(asleep)  # a kill could come before the sync, and bring the replica back for a while
     cluster.restart(asleep)
     assert holds(cluster, asleep) == []
     assert everything(cluster) == {b"a": b"1", b"b": b"2"}

@@ -90,7 +90,7 @@ async def test_a_directory_is_browsed_with_the_keyboard(browser: Browser, tmp_pa
         await tab_to(browser, "All keys")
         await browser.until("document.querySelector('#tables a')")
         await tab_to(browser, "issues")
-        await browser.until("document.querySelector('#keys th').textContent == 'project'")
+        await browser.until("document.querySelector('#keys th')?.textContent == 'project'")
         slugs = "[...document.querySelectorAll('#keys td:nth-child(3)')].map(cell => cell.textContent)"
         assert await browser.run(slugs) == [MARKUP, "null"]
         assert await browser.run("[document.images.length, document.documentElement.scrollWidth]") == [0, 390]
