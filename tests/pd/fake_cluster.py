@@ -49,6 +49,7 @@ class FakeStore:
     labels: tuple[tuple[str, str], ...] = ()
     alive: bool = True
     died_at_ms: int = 0
+    declines_to_lead: bool = False
     fields: dict[str, Any] = field(default_factory=dict)
     """Of its heartbeat."""
 
@@ -238,7 +239,7 @@ class FakeCluster:
                 target = made.region.peer(peers[0].id)
                 assert target is not None
                 assert target.role in (V, INCOMING)
-                if self._alive(target, made):
+                if self._alive(target, made) and not self.stores[target.store_id].declines_to_lead:
                     self._lead(made, target)
             case ChangePeers(changes):
                 self._change(made, changes)

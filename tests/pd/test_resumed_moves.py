@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.model.cluster import StoreState
+from flaredb.model.cluster import StoreHealth, StoreState
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import ChangeKind, ChangePeers, SplitPolicy
 from flaredb.pd.cluster.messages import AskBatchSplit
@@ -15,12 +15,14 @@ from flaredb.pd.cluster.schedule_messages import (
     OperatorStatus,
     RemoveScheduler,
     RemoveStore,
+    SetScheduleConfig,
     TransferPeerOp,
     Why,
 )
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.cluster.state import PdState
-from flaredb.pd.schedule.operator import COPY_TIMEOUTS_MAX
+from flaredb.pd.schedule.operator import COPY_TIMEOUTS_MAX, Priority
+from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.steps import slow_ms
 from flaredb.wire.pd_states import MoveRecord
 from flaredb.wire.records import load_record
@@ -116,13 +118,69 @@ def test_a_move_waits_for_its_target_after_a_restart_of_both() -> None:
     await_end(cluster, {1, 2, 4})
 
 
-def test_the_new_replica_takes_the_place_of_one_that_is_lost_meanwhile() -> None:
-    cluster, _ = moving(max_store_down_time_ms=30_000, enable_joint_consensus=False)
+@pytest.mark.parametrize("joint", [True, False])
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(("source", "lost"), [(3, 2), (1, 2), (3, 3)])
+def test_the_new_replica_takes_the_place_of_one_that_is_lost_meanwhile(
+    source: int, lost: int, restarts: bool, joint: bool
+) -> None:
+    cluster, made = moving(source, max_store_down_time_ms=COPY_MS // 2, enable_joint_consensus=joint)
+    healthy = {peer.id for peer in made.region.peers if peer.store_id != lost}
+    cluster.kill(lost)
+    if restarts:
+        cluster.restart_pd()
+    await_end(cluster, {1, 2, 3, 4} - {lost})
+    assert {peer.id for peer in made.region.peers} == healthy
+
+
+@pytest.mark.parametrize("joint", [True, False])
+def test_the_source_stays_if_another_voter_is_lost_before_the_last_step(joint: bool) -> None:
+    cluster, made = moving(max_store_down_time_ms=10_000, enable_joint_consensus=joint, halt_scheduling=True)
+    cluster.run_until(lambda: made.region.peer_on(StoreId(4)).role == V)
+    healthy = {peer.id for peer in made.region.peers if peer.store_id != 2}
     cluster.kill(2)
     cluster.restart_pd()
     cluster.run(40_000)
-    cluster.run_until(lambda: not cluster.peers_on(2))
+    cluster.ask(SetScheduleConfig((("halt-scheduling", False),)))
     await_end(cluster, {1, 3, 4})
+    assert {peer.id for peer in made.region.peers} == healthy
+
+
+def moving_with_its_leader(**settings: object) -> tuple[FakeCluster, FakeRegion]:
+    """As a move by load: store 4 is to lead in place of store 1, but declines."""
+    cluster, made = three_and_a_spare(**settings)
+    view, wanted = cluster.core.scheduling.view, dict.fromkeys((2, 3, 4), V)
+    view.controller.add(planned(view, view.regions.by_id(made.region.id), "move", wanted, Priority.BALANCE, leader=4))
+    cluster.stores[4].declines_to_lead = True
+    cluster.run_until(lambda: made.catches_up_at)
+    return cluster, made
+
+
+@pytest.mark.parametrize("joint", [True, False])
+@pytest.mark.parametrize("after_ms", [0, COPY_MS + 3_000], ids=["copying", "transferring"])
+def test_a_move_ends_with_another_leader_if_its_own_becomes_slow(after_ms: int, joint: bool) -> None:
+    cluster, _ = moving_with_its_leader(enable_joint_consensus=joint)
+    cluster.run(after_ms)
+    cluster.stores[4].fields["health"] = StoreHealth(is_slow=True)
+    await_end(cluster, {2, 3, 4})
+    assert ("move", "timeout") not in cluster.core.scheduling.controller.events
+
+
+def test_a_copy_is_not_discarded_because_the_voter_that_was_to_lead_is_slow() -> None:
+    cluster, _ = moving(1)
+    cluster.stores[2].declines_to_lead = True
+    cluster.stores[2].fields["health"] = StoreHealth(is_slow=True)
+    await_end(cluster, {2, 3, 4})
+
+
+@pytest.mark.parametrize("lags", [False, True])
+def test_a_resumed_move_does_not_wait_for_ever_for_its_leader(lags: bool) -> None:
+    cluster, made = moving_with_its_leader()
+    cluster.run(COPY_MS + 3_000)
+    if lags:
+        made.catches_up_at[made.region.peer_on(StoreId(4)).id] = 10**9
+    cluster.restart_pd()
+    await_end(cluster, {2, 3, 4})
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -140,6 +198,19 @@ def test_a_cancelled_move_is_not_resumed() -> None:
     cluster, made = moving()
     cluster.ask(CancelOperator(made.region.id))
     cluster.restart_pd()
+    await_end(cluster, {1, 2, 3})
+
+
+def test_a_move_that_waits_without_an_operator_is_shown_and_can_be_cancelled() -> None:
+    cluster, made = moving()
+    cluster.kill(4)
+    cluster.restart_pd()
+    for ms in (0, 3_000):
+        cluster.run(ms)
+        shown = cluster.ask(GetOperator(made.region.id))
+        assert (shown.desc, shown.status) == ("admin-move-peer", OperatorStatus.RUNNING)
+    assert cluster.ask(CancelOperator(made.region.id)).status == OperatorStatus.CANCEL
+    cluster.revive(4)
     await_end(cluster, {1, 2, 3})
 
 
@@ -162,6 +233,14 @@ def test_a_copy_gets_more_time_while_its_store_receives(receives: int, timeouts:
     assert operator.status == OperatorStatus.TIMEOUT
     assert round((cluster.now_ms - began_ms) / slow_ms(SIZE_MIB)) == timeouts
     await_end(cluster, {1, 2, 3})
+
+
+def test_a_region_with_a_silent_store_is_not_called_healthy_before_its_leader_tells() -> None:
+    cluster, made = three_and_a_spare()
+    cluster.down_after_ms = 10**9
+    cluster.kill(2)
+    cluster.run(40_000)
+    assert "its replica on store 2 does not respond" in cluster.ask(Why(region_id=made.region.id))
 
 
 def test_a_move_as_0_5_saves_it_is_read() -> None:

@@ -40,6 +40,7 @@ def test_a_slow_store_only_gives_unless_most_are_slow():
     assert not refusal(LEADER_SOURCE + REGION_SOURCE, rig.view, store)
     for other in rig.stores:
         slow_down(other)
+    rig.view.start_step(rig.view.now_ms)
     assert not refusal(LEADER_TARGET + REGION_TARGET, rig.view, store)
     assert "slow" in refusal(BALANCE_TARGET, rig.view, store)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ from flaredb.cli.ctl.waiting import Clock, CtlFailed, DrainProgress, _Lines, ord
 from flaredb.model.cluster import StoreState
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.pd.cluster.schedule_messages import GetOperator, OperatorStatus, Why
+from flaredb.status.pd_answers import Replica
 from flaredb.status.pd_http import Pd, PdUnreachable
 from tests.cli.ctl.ctl_rig import CtlRig
 from tests.server.scheduling_fake import operator
@@ -155,6 +157,18 @@ async def test_an_operator_that_does_not_succeed(ctl: CtlRig) -> None:
         await ended(ctl, NONE, operator(2), failed)
     with pytest.raises(CtlFailed, match="still in progress after 1m00s; check it with operator check 2"):
         await ended(ctl, NONE, operator(2))
+
+
+@pytest.mark.parametrize("last", [NONE, operator(2, desc="admin-move-peer", status=OperatorStatus.SUCCESS)])
+async def test_the_region_shows_the_result_of_a_move_that_has_lost_its_operator(
+    ctl: CtlRig, monkeypatch: pytest.MonkeyPatch, last: Any
+) -> None:
+    peers = [Replica(store_id, store_id, "Voter") for store_id in (2, 4, 1)]
+    monkeypatch.setattr(Pd, "region", lambda *_: SimpleNamespace(peers=peers))
+    with pytest.raises(CtlFailed, match="no longer knows" if last is NONE else "given up or changed"):
+        await ended(ctl, NONE, operator(2), last)
+    peers.pop()
+    assert await ended(ctl, NONE, operator(2), last) == "region 2: transfer-peer is done"
 
 
 async def test_the_command_waits_for_an_operator(ctl: CtlRig) -> None:

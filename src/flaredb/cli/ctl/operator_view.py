@@ -44,7 +44,7 @@ def operator_facts(text: str) -> Facts | str:
         *([("reason", reason)] if reason else []),
         ("kind", view.kind),
         ("does", view.brief),
-        ("created", view.created),
+        ("created", view.created if view.steps else ""),  # one that waits has no plan yet
         ("steps done", view.progress),
     ]
     running = status == "RUNNING"

@@ -55,13 +55,27 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
     before = _if_known(lambda: pd.get(path))
     pd.post("/operators", body)
     end_s = clock.now_s() + timeout_s
+    first, done = None, f"region {region_id}: {body['name']} is done"
     while True:
         text = _asked_again(lambda: _if_known(lambda: pd.get(path)), clock)
+        if text is None and first is not None:
+            if not _is_placed(pd, body, clock):
+                raise CtlFailed(
+                    f"region {region_id}: PD no longer knows of {body['name']}, as after a restart; check the result "
+                    f"with region {region_id}"
+                )
+            return done
         if text is None or text == before:
             return f"region {region_id}: there was nothing to do"
-        status, _, reason = status_of(text)
+        status, line, reason = status_of(text)
+        operator = line.partition("startAt:")[0]
+        first = first or operator
         if status == "SUCCESS":
-            return f"region {region_id}: {body['name']} is done"
+            # A later operator has finished the move, or has cleaned up after it. Balance begins only after its end.
+            is_successor = operator != first and not operator.startswith("balance-")
+            if is_successor and body["name"] == "transfer-peer" and not _is_placed(pd, body, clock):
+                raise CtlFailed(f"region {region_id}: transfer-peer was given up or changed; see operator history")
+            return done
         if status != "RUNNING":
             why = f": {reason}" if reason else ""
             raise CtlFailed(f"region {region_id}: {body['name']} ended as {status.lower() or text}{why}")
@@ -71,6 +85,15 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
                 f"with operator check {region_id}"
             )
         clock.pause(POLL_S / 5)
+
+
+def _is_placed(pd: Pd, body: dict[str, Any], clock: Clock) -> bool:
+    """True if the order is for a new voter, and the region's voters are as it asks."""
+    if body["name"] not in ("transfer-peer", "add-peer"):
+        return False
+    region = _asked_again(lambda: _if_known(lambda: pd.region(body["region_id"])), clock)
+    voters = {peer.store_id for peer in region.peers if peer.role == "Voter"} if region else set()
+    return body.get("to_store_id", body.get("store_id")) in voters and body.get("from_store_id") not in voters
 
 
 @dataclass(slots=True)

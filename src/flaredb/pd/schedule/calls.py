@@ -8,7 +8,7 @@ from typing import Any
 
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.errors import ConfigError
-from flaredb.model.ids import StoreId
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.labels import ZONE_LABEL
 from flaredb.model.region import RegionEpoch
 from flaredb.pd.cluster.messages import Note, PdError, PdErrorKind
@@ -44,6 +44,7 @@ from flaredb.pd.cluster.schedule_messages import (
 from flaredb.pd.cluster.settings import UNLIMITED_PER_MINUTE, parsed, shown
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule import admin
+from flaredb.pd.schedule.checkers.learner import unfinished_move
 from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.pd.schedule.labels import label
 from flaredb.pd.schedule.operator import Influence
@@ -121,7 +122,9 @@ class ScheduleCalls:
         controller = self._scheduling.controller
         operator = controller.running(region_id)
         if operator is None and self._scheduling.scatterer.is_waiting(region_id):
-            return self._waiting_scatter(request)
+            return self._waiting(region_id, SCATTER_DESC, "waits for its turn", "admin")
+        if operator is None and (move := self._interrupted_move(region_id)):
+            return move
         operator = operator or controller.last_ended(region_id)
         if operator is None:
             raise PdError(
@@ -129,14 +132,18 @@ class ScheduleCalls:
             )
         return operator.view(self._view.now_ms)
 
-    def _waiting_scatter(self, request: GetOperator) -> OperatorView:
-        """Show a queued scatter as a running operator, so that clients that poll for its end go on waiting."""
-        record = self._view.regions.by_id(request.region_id)
+    def _interrupted_move(self, region_id: RegionId) -> OperatorView | None:
+        record = self._view.regions.by_id(region_id)
+        move = unfinished_move(self._view, record) if record else None
+        if move is None:
+            return None
+        return self._waiting(region_id, move.desc, "waits to be resumed", ",".join(move.kinds).lower())
+
+    def _waiting(self, region_id: RegionId, desc: str, brief: str, kind: str) -> OperatorView:
+        """Show work that waits as a running operator, so that clients that poll for its end go on waiting."""
+        record = self._view.regions.by_id(region_id)
         epoch = record.region.epoch if record else RegionEpoch()
-        running = OperatorStatus.RUNNING
-        return OperatorView(
-            request.region_id, SCATTER_DESC, "waits for its turn", "admin", running, "", epoch, (), (), 0, 0, 0, 0, 0
-        )
+        return OperatorView(region_id, desc, brief, kind, OperatorStatus.RUNNING, "", epoch, (), (), 0, 0, 0, 0, 0)
 
     def _list_operators(self, request: ListOperators) -> tuple[OperatorView, ...]:
         controller = self._scheduling.controller
@@ -151,7 +158,11 @@ class ScheduleCalls:
         return admin.start(self._view, self._scheduling.scatterer, request.spec).view(self._view.now_ms)
 
     def _cancel_operator(self, request: CancelOperator) -> OperatorView:
-        operator = self._scheduling.controller.cancel(request.region_id, "it was cancelled by request")
+        reason = "it was cancelled by request"
+        operator = self._scheduling.controller.cancel(request.region_id, reason)
+        if operator is None and (move := self._interrupted_move(request.region_id)):
+            self._view.settings.moves.forget(request.region_id, durably=True)
+            return replace(move, status=OperatorStatus.CANCEL, reason=reason)
         if operator is None:
             raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {request.region_id}: no operator is running")
         return operator.view(self._view.now_ms)

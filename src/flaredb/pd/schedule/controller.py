@@ -29,7 +29,6 @@ from flaredb.pd.schedule.steps import (
     IN_JOINT,
     AddLearner,
     MergeRegion,
-    PromoteLearner,
     RemovePeer,
     TransferLeader,
     must_wait,
@@ -214,25 +213,10 @@ class OperatorController:
             self._saved_moves.forget(region_id, durably=True)
         return operator
 
-    def cancel_adding_to(self, store_id: StoreId, reason: str) -> None:
-        """Cancel the operators with a remaining step that gives the store a replica or a vote."""
-        self._cancel_if(
-            lambda operator: any(
-                isinstance(step, AddLearner | PromoteLearner) and step.at.store_id == store_id
-                for step in operator.steps[operator.current :]
-            ),
-            reason,
-        )
-
-    def cancel_leading_to(self, store_id: StoreId, reason: str) -> None:
-        """Cancel the operators whose current step makes the store lead."""
-        self._cancel_if(
-            lambda operator: isinstance(operator.step, TransferLeader) and operator.step.at.store_id == store_id, reason
-        )
-
-    def _cancel_if(self, is_hopeless: Callable[[Operator], bool], reason: str) -> None:
+    def cancel_outdated(self, reason_of: Callable[[Operator], str]) -> None:
+        """Cancel the operators for which there is a reason. Their moves go on, if they can."""
         for operator in list(self):
-            if is_hopeless(operator):
+            if reason := reason_of(operator):
                 self._end(operator, OperatorStatus.CANCEL, reason)
 
     def _resumes(self, operator: Operator) -> bool:
@@ -312,8 +296,6 @@ class OperatorController:
         elif self._now_ms >= operator.deadline_ms():
             took_s = (self._now_ms - operator.step_since_ms) // 1000
             self._end(operator, OperatorStatus.TIMEOUT, f"the step '{operator.step}' took {took_s} s")
-            if operator.move() is not None:
-                self._saved_moves.forget(operator.region_id)
         elif must_wait(operator.step, record) or self._danger(operator, record, laggards=False):
             operator.resend_at_ms = self._now_ms + operator.step.resend_ms
         else:
@@ -364,6 +346,8 @@ class OperatorController:
         operator.ended_at_ms = max(self._wall_ms, 1)
         self._ended.append(operator)
         self.ended_regions.append(operator.region_id)
+        if status in (OperatorStatus.SUCCESS, OperatorStatus.TIMEOUT) and self._resumes(operator):
+            self._saved_moves.forget(operator.region_id)
         self._review_move(operator.region_id)
         self._count(operator, _EVENTS.get(status, status.name.lower()))
         self._note(operator, f"operator ended: {status.name.lower()}", reason)

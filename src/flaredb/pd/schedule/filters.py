@@ -69,8 +69,10 @@ def is_slow(view: View, store: StoreRecord) -> str:
     """The store reports a slow disk. If most do, there is no better place, and repairs and drains must go on."""
     if not says_slow(view, store):
         return ""
-    slow = [bool(says_slow(view, other)) for other in view.stores if view.is_live(other.meta.id)]
-    return says_slow(view, store) if 2 * sum(slow) <= len(slow) else ""
+    if view.most_are_slow is None:
+        slow = [bool(says_slow(view, other)) for other in view.stores if view.is_live(other.meta.id)]
+        view.most_are_slow = 2 * sum(slow) > len(slow)
+    return "" if view.most_are_slow else says_slow(view, store)
 
 
 def says_slow(_view: View, store: StoreRecord) -> str:

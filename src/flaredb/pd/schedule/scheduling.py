@@ -17,15 +17,18 @@ from flaredb.pd.cluster.messages import Answer, Note
 from flaredb.pd.cluster.region_tree import RegionTree
 from flaredb.pd.cluster.schedule_messages import SendOrder
 from flaredb.pd.cluster.stores import Stores
+from flaredb.pd.schedule.checkers.learner import why_replan
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.filters import is_slow
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
+from flaredb.pd.schedule.operator import Operator
 from flaredb.pd.schedule.patrol import Patrol
 from flaredb.pd.schedule.scatter import Scatterer
 from flaredb.pd.schedule.schedulers.registry import Schedulers
 from flaredb.pd.schedule.space import review_disks
 from flaredb.pd.schedule.splitter import Splitter
 from flaredb.pd.schedule.startup_wait import StartupWait
+from flaredb.pd.schedule.steps import AddLearner, PromoteLearner, TransferLeader
 from flaredb.pd.schedule.store_keeper import StoreKeeper
 from flaredb.pd.schedule.store_limits import StoreLimits
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
@@ -60,6 +63,7 @@ class Scheduling:
         self.splitter = Splitter(self.view, self._scatter_new)
         self.why = Explainer(self.view, self.startup_wait, self.keeper, self.schedulers, self.leader_placer)
         self._wall_ms = 0
+        self._slow: set[StoreId] = set()
         self._parts = (
             self._tend_stores,
             self._run_requests,
@@ -146,10 +150,14 @@ class Scheduling:
             self.leader_placer.check_stores()
             if self.startup_wait.is_over() and review_disks(view):
                 self.patrol.wake()
-        if self.keeper.next_due_ms <= view.now_ms and self.keeper.run(knows_regions=self.startup_wait.is_over()):
-            self._give_up_lost_targets()
-            self.patrol.wake()
-            self.schedulers.wake()
+            has_changed = self.keeper.run(knows_regions=self.startup_wait.is_over())
+            were_slow, self._slow = self._slow, {store.meta.id for store in view.stores if is_slow(view, store)}
+            if has_changed or self._slow - were_slow:
+                self._cancel_outdated()
+            if has_changed:
+                self.patrol.wake()
+                self.schedulers.wake()
+            view.examined += len(view.stores.up_ids())
         self._after_ends()
 
     def _run_requests(self) -> None:
@@ -188,14 +196,24 @@ class Scheduling:
             self.leader_placer.wake()
             self.schedulers.wake()
 
-    def _give_up_lost_targets(self) -> None:
+    def _cancel_outdated(self) -> None:
         """Cancel operators that move replicas to stores that are down or leave, or leaders to silent or slow ones."""
-        view = self.view
-        for store in view.stores:
-            reason = f"store {store.meta.id} is {view.stores.state_name(store, view.now_ms)}"
-            if store.meta.state != StoreState.UP or view.stores.is_down(store, view.now_ms):
-                self.controller.cancel_adding_to(store.meta.id, reason)
-            if view.stores.is_disconnected(store, view.now_ms):
-                self.controller.cancel_leading_to(store.meta.id, reason)
-            elif is_slow(view, store):
-                self.controller.cancel_leading_to(store.meta.id, f"the disk of store {store.meta.id} is slow")
+        view, stores = self.view, self.view.stores
+        down = {store.meta.id for store in stores if stores.is_down(store, view.now_ms)}
+        lost = down | {store.meta.id for store in stores if store.meta.state != StoreState.UP}
+
+        def state(store_id: StoreId) -> str:
+            return f"store {store_id} is {stores.state_name(stores.get(store_id), view.now_ms)}"
+
+        def reason_of(operator: Operator) -> str:
+            for step in operator.steps[operator.current :]:
+                if isinstance(step, AddLearner | PromoteLearner) and step.at.store_id in lost:
+                    return state(step.at.store_id)
+            if isinstance(step := operator.step, TransferLeader):
+                if not view.is_live(step.at.store_id):
+                    return state(step.at.store_id)
+                if step.at.store_id in self._slow:
+                    return f"the disk of store {step.at.store_id} is slow"
+            return why_replan(view, operator, down, self._slow)
+
+        self.controller.cancel_outdated(reason_of)

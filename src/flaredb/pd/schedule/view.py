@@ -53,7 +53,8 @@ class View:
     now_ms: int = 0
     disk_weights: dict[StoreId, float] | None = None
     shared_disks: dict[StoreId, list[StoreStats]] | None = None
-    """space.py works these two out once in a step."""
+    most_are_slow: bool | None = None
+    """space.py and filters.py work these three out once in a step."""
 
     examined: int = 0
     """How often a store has been examined as the place of a replica or a leader."""
@@ -66,7 +67,7 @@ class View:
     def start_step(self, now_ms: int) -> None:
         """Set the time, and forget what was worked out about the stores."""
         self.now_ms = now_ms
-        self._split_sizes = self._locations = self.disk_weights = self.shared_disks = None
+        self._split_sizes = self._locations = self.disk_weights = self.shared_disks = self.most_are_slow = None
 
     @property
     def config(self) -> ScheduleConfig:

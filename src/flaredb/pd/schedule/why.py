@@ -129,9 +129,8 @@ class Explainer:
                 f"{name} waits: store {untold[0]} is down, and its replica there is replaced as soon as the region's "
                 f"leader on store {record.leader.store_id} reports it as down, which takes max-peer-down-duration."
             )
-        weak = sorted(
-            {peer.store_id for peer in record.pending_peers} | {down.peer.store_id for down in record.down_peers}
-        )
+        unheard = {peer.store_id for peer in record.region.peers} - self._view.living()
+        weak = sorted({peer.store_id for peer in record.pending_peers} | told | unheard)
         if not weak:
             misplaced = self._placer.why(record)
             return f"{name} has replicas on stores {stores}, {lead}. {misplaced}" if misplaced else text

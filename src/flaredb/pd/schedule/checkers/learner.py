@@ -6,6 +6,8 @@ Learners that people added are left alone.
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import StoreId
 from flaredb.model.region import PeerRole
@@ -13,9 +15,12 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers import oversized, replica
 from flaredb.pd.schedule.checkers.finding import Finding
+from flaredb.pd.schedule.filters import LEADER_TARGET, leader_target_refusal, says_slow
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
+from flaredb.pd.schedule.steps import RemovePeer, TransferLeader
 from flaredb.pd.schedule.view import View, roles
+from flaredb.wire.pd_states import MoveRecord
 
 
 def check(view: View, record: RegionRecord) -> Finding | None:
@@ -43,24 +48,67 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     return None
 
 
-def _resume_move(view: View, record: RegionRecord) -> Finding | None:
-    """Plan the rest of the region's move, unless a store that is to get a replica is down or being removed."""
+def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
+    """The region's move, unless it is over, or a store that is to get a replica is down or being removed."""
     move = view.settings.moves.of(record.region.id)
-    if move is None or not move.is_under_way(record.region):
+    if move is None:
         return None
-    targets = [StoreId(store_id) for store_id in move.added]
-    if any(view.is_down(each) or view.stores.get(each).meta.state != StoreState.UP for each in targets):
+    if record.is_reported and (not move.is_under_way(record.region) or _goal(view, record, move) == roles(record)):
         return None
-    wanted = roles(record) | dict.fromkeys(targets, PeerRole.VOTER)
-    for peer in record.region.peers:
-        # The region may have lost another voter meanwhile. Then the new replica takes the place of that one.
-        is_needed = sum(role == PeerRole.VOTER for role in wanted.values()) <= view.replication.max_replicas
-        if peer.id in move.removed and not (is_needed and peer.role == PeerRole.VOTER):
-            del wanted[peer.store_id]
-    if wanted == roles(record):
+    targets = map(StoreId, move.added)
+    is_lost = any(view.is_down(each) or view.stores.get(each).meta.state != StoreState.UP for each in targets)
+    return None if is_lost else move
+
+
+def why_replan(view: View, operator: Operator, down: Container[StoreId], slow: Container[StoreId]) -> str:
+    """Why the rest of a running move needs other steps, now that stores are down or slow; "" if it does not."""
+    record, move = view.regions.by_id(operator.region_id), view.settings.moves.of(operator.region_id)
+    if record is None or move is None or move.desc != operator.desc:
+        return ""
+    has_lost = any(peer.store_id in down for peer in record.region.peers)
+    for step in operator.steps[operator.current :]:
+        if isinstance(step, TransferLeader) and step.at.store_id in slow:
+            return f"the disk of store {step.at.store_id} is slow"
+        if isinstance(step, RemovePeer) and has_lost and step.at.store_id in _goal(view, record, move):
+            return f"{step.at} is needed, because the store of another replica is down"
+    return ""
+
+
+def _goal(view: View, record: RegionRecord, move: MoveRecord) -> dict[StoreId, PeerRole]:
+    """The replicas after the move. If the region has lost a voter meanwhile, a source stays in its place."""
+    peers = record.region.peers
+    wanted = {peer.store_id: peer.role for peer in peers if peer.id not in move.removed}
+    wanted |= dict.fromkeys(map(StoreId, move.added), PeerRole.VOTER)
+    for source in peers:
+        if source.id not in move.removed or view.is_down(source.store_id):
+            continue
+        voters = [store_id for store_id, role in wanted.items() if role == PeerRole.VOTER]
+        lost = list(filter(view.is_down, voters))
+        can_vote = source.role == PeerRole.VOTER or (lost and view.is_live(source.store_id))
+        if can_vote and len(voters) - len(lost) < view.replication.max_replicas:
+            wanted[source.store_id] = PeerRole.VOTER
+            if len(voters) >= view.replication.max_replicas:
+                del wanted[lost[0]]
+    return wanted
+
+
+def _leader(view: View, record: RegionRecord, move: MoveRecord) -> StoreId | None:
+    """The new store that is to lead, if it still can. The move must end without that, too."""
+    store_id = StoreId(move.leader)
+    if store_id not in move.added or leader_target_refusal(view, store_id, (*LEADER_TARGET, says_slow)):
         return None
-    reason = f"its move to store {', '.join(map(str, targets))} was interrupted"
-    leader = StoreId(move.leader) if move.leader in targets else None
+    peer = record.region.peer_on(store_id)
+    lags = peer is not None and peer.role == PeerRole.VOTER and (record.is_pending(peer.id) or record.is_down(peer.id))
+    return None if lags else store_id
+
+
+def _resume_move(view: View, record: RegionRecord) -> Finding | None:
+    """Plan the rest of the region's move."""
+    move = unfinished_move(view, record)
+    if move is None:
+        return None
+    reason = f"its move to store {', '.join(map(str, move.added))} was interrupted"
+    wanted, leader = _goal(view, record, move), _leader(view, record, move)
     kind = Kind(sum(kind.value for kind in Kind if kind.name in move.kinds))
     try:
         return Finding(planned(view, record, move.desc, wanted, Priority(move.priority), kind, leader), reason)
