@@ -259,4 +259,4 @@ async def test_it_names_the_lock_that_it_waits_for(cluster, tmp_path, monkeypatc
         await scene.until(lambda: scene.error == f"transaction {ts} holds a lock on key b'held'")
         await finish_old_locks(raw, ts)
         await scene.saved()
-        assert not scene.error
+        await scene.until(lambda: not scene.error)
