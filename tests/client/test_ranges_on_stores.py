@@ -192,3 +192,9 @@ def test_a_scan_goes_on_where_the_store_has_stopped(db, reverse, monkeypatch):
         db.put_many({b"2/100/%05d" % number: b"" for number in range(COUNT_ROWS + 2_000)})
         assert list(before.scan(keys_only=True, reverse=reverse)) == sorted(KEYS, reverse=reverse)
     assert any(stops)
+
+
+def test_a_scan_also_goes_on_if_the_store_has_stopped_after_many_rows(db):
+    with db.snapshot() as before:
+        db.put_many({b"2/240/%05d" % number: b"" for number in range(COUNT_ROWS + 2_000)})
+        assert list(before.scan(keys_only=True)) == KEYS

@@ -49,3 +49,7 @@ async def test_rows_of_transactions_are_encoded_alike_unless_there_are_errors_am
 
 def test_many_rows_keep_their_times_of_expiry():
     assert long_rows(PairsAnswer(list(MANY), expiries={MANY[0][0]: 7})) is None
+
+
+def test_many_rows_keep_the_key_at_which_their_scan_has_stopped():
+    assert long_rows(PairsAnswer(list(MANY), rest=b"z")) is None
