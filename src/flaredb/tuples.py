@@ -35,7 +35,7 @@ def pack(key: Key) -> bytes:
     """
     if not isinstance(key, tuple):
         raise TypeError(f"a tuple is needed as the key, not {type(key).__name__}; a tuple of one part is (part,)")
-    return b"".join([_pack_part(part, 0) for part in key])
+    return b"".join(map(pack_part, key))
 
 
 def unpack(data: bytes) -> Key:
@@ -60,6 +60,14 @@ def prefix_range(prefix: Key) -> tuple[bytes, bytes]:
 
 
 # ---------------------------------------------------------------- to bytes
+
+
+def pack_part(part: object) -> bytes:
+    """The same as ``pack((part,))``."""
+    if type(part) is int and 0 <= part < _ALL_BITS:
+        size = (part.bit_length() + 7) // 8
+        return b"%c%b" % (_ZERO + size, part.to_bytes(size))
+    return _pack_part(part, 0)
 
 
 def _pack_part(part: object, depth: int) -> bytes:

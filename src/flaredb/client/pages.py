@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from flaredb.client.core.limits import ClientOptions, check_range, prefix_end
-from flaredb.client.core.results import Row
 
 T = TypeVar("T")
+Keyed = TypeVar("Keyed", bound=tuple[bytes, ...])
 
 _VERSION = b"\x01"
 _HEAD_BYTES = 5
@@ -46,7 +46,7 @@ class PageQuery:
         self._checksum = crc32(b"%d %d %b%b" % (bool(reverse), len(self.low), self.low, self.high))
         self._stem = _common_prefix(self.low, self.high)
 
-    def page(self, rows: list[Row]) -> Page[Row]:
+    def page(self, rows: list[Keyed]) -> Page[Keyed]:
         """The page of the first rows. A row beyond the limit shows that another page follows."""
         return Page(rows[: self._limit], self._cursor(rows[self._limit - 1][0]) if len(rows) > self._limit else None)
 

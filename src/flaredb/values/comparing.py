@@ -56,6 +56,8 @@ def check_same(given: Any, read: Any, refuses: bool = True) -> None:
 
 def conversion(given: Any, read: Any) -> Difference | None:
     """The first part that has only changed its type. Errors: ChangedError for any other difference."""
+    if _are_equal_flat_records(given, read):
+        return None
     first = None
     for difference in differences(given, read):
         if not difference.is_conversion:
@@ -132,6 +134,18 @@ def _in_parts(parts: Iterable[tuple[Any, Any, Any]], path: str, step: str, in_mo
         if given is read or (type(given) in _LEAVES and given == read) or _are_equal_lists(given, read):
             continue
         yield from differences(given, read, path + step.format(name), in_model)
+
+
+def _are_equal_flat_records(given: Any, read: Any) -> bool:
+    """The usual case, in which ``differences`` would find nothing. False says nothing."""
+    kind: Any = type(given)
+    if kind is not type(read) or (names := field_names(kind, True)) is None:
+        return False
+    for name in names:
+        one, other = getattr(given, name, msgspec.UNSET), getattr(read, name, msgspec.UNSET)
+        if not (one is other or (type(one) in _LEAVES and one == other) or _are_equal_lists(one, other)):
+            return False
+    return not (getattr(given, "__pydantic_extra__", None) or getattr(read, "__pydantic_extra__", None))
 
 
 def _are_equal_lists(given: Any, read: Any) -> bool:

@@ -122,9 +122,13 @@ def advance(cursor: Cursor, asked: PageRequest, rows: list[Row], rest: bytes | N
         cursor.finished = True
 
 
-def resize(core: Core, cursor: Cursor, rows: list[Row]) -> None:
-    """Let the next page grow, as far as rows of this size fit into ``page_bytes``."""
+def resize(core: Core, cursor: Cursor, rows: list[Row], wanted: int = 0) -> None:
+    """Let the next page grow, as far as rows of this size fit into ``page_bytes``.
+
+    ``wanted``: the rows up to the scan's limit. If two pages would hold them, the next one has exactly these.
+    """
     row_bytes = max(1, sum(len(key) + len(value) for key, value in rows) // len(rows))
+    grown = cursor.page_rows * GROWTH
     options = core.options
     fitting = max(1, options.page_bytes // row_bytes)
-    cursor.page_rows = min(cursor.page_rows * GROWTH, options.page_rows_max, fitting)
+    cursor.page_rows = min(wanted if 0 < wanted <= grown * GROWTH else grown, options.page_rows_max, fitting)

@@ -5,10 +5,10 @@ Entries follow from a row's JSON and the stored definition alone, so any program
 
 from __future__ import annotations
 
-from contextlib import suppress
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
+from itertools import product
 from typing import Any
 from uuid import UUID
 
@@ -20,7 +20,7 @@ from flaredb.client.core.errors import CodecError, TableError
 from flaredb.client.core.table_keys import COMPLEMENT
 from flaredb.client.core.table_keys import shown_key as shown_key
 from flaredb.client.core.table_keys import values_of as values_of
-from flaredb.tuples import Key, pack
+from flaredb.tuples import pack, pack_part
 from flaredb.values.formats import TIMES
 
 FORMAT = 2
@@ -32,6 +32,10 @@ Row = dict[str, Any]
 TYPES: dict[str, type] = {kind.__name__.lower(): kind for kind in (str, int, float, bool, bytes, UUID, *TIMES, Decimal)}
 """The types of fields in keys, by their stored names. "bytes" are base64 in a row; "utf8" are bytes stored as text."""
 
+_OWN_PARTS = {"str": str, "int": int, "bool": bool}
+"""A value of these types is the same in a row and in a key."""
+
+_UNVERSIONED = msgspec.json.Decoder(dict)
 _VERSIONED = msgspec.json.Decoder(tuple[int, Row])
 
 
@@ -73,6 +77,11 @@ class Column(Struct, frozen=True, omit_defaults=True):
         if self.each and not isinstance(value, list | None):
             raise TypeError(f"the field {self.name} must be a list")
         return [self.part(item) for item in value or ()] if self.each else [self.part(value)]
+
+    def packed(self, row: Row) -> bytes:
+        """The packed part for a row. Pre: not ``each``. Errors: TypeError, ValueError."""
+        value = row.get(self.name)
+        return pack_part(value if type(value) is _OWN_PARTS.get(self.type) else self.parts(row)[0])
 
 
 class Field(Struct, frozen=True, omit_defaults=True):
@@ -179,7 +188,7 @@ class Layout:
 
     def entries_of(self, index: StoredIndex) -> bytes:
         """What the entries of an index begin with."""
-        return self.below("index", index.name, index.version)
+        return _index_stem(self.stem, index.name, index.version)
 
     def parse(self, data: bytes) -> Definition:
         """The definition in a stored value. Errors: TableError."""
@@ -195,27 +204,33 @@ class Layout:
     def versioned_row(self, key: bytes | None, data: bytes) -> tuple[int, Row]:
         """The version of the class that wrote a stored value, and its row. Errors: CodecError."""
         try:
-            return _VERSIONED.decode(data) if data.startswith(b"[") else (1, msgspec.json.decode(data, type=dict))
+            return _VERSIONED.decode(data) if data.startswith(b"[") else (1, _UNVERSIONED.decode(data))
         except ValueError as error:
             raise self.unfit(key, f"does not decode: {error}") from error
 
     def entries(self, index: StoredIndex, key: bytes, row: Row) -> list[bytes]:
         """The stored keys of a row's entries; their value is ``key``. Errors: CodecError."""
         try:
-            found: list[Key] = [()]
+            entry, is_unique = self.entries_of(index), index.unique
             for column in index.columns:
-                parts = column.parts(row)
-                found = [(*begun, part) for begun in found for part in parts]
-            stem = self.entries_of(index)
-            return [stem + pack(each) + (b"" if index.unique and None not in each else key) for each in found]
+                if column.each:
+                    return self._entries_of_items(index, key, row)
+                entry += column.packed(row)
+                is_unique = is_unique and row[column.name] is not None
+            return [entry if is_unique else entry + key]
         except (TypeError, ValueError) as error:
             raise self.unfit(key, f"does not fit the index {index.name!r}: {error}") from None
 
+    def _entries_of_items(self, index: StoredIndex, key: bytes, row: Row) -> list[bytes]:
+        stem, found = self.entries_of(index), product(*[column.parts(row) for column in index.columns])
+        return [stem + pack(each) + (b"" if index.unique and None not in each else key) for each in found]
+
     def entries_if_any(self, index: StoredIndex, key: bytes, row: Row | None) -> list[bytes]:
         """Like entries, for a row that may be older than the index."""
-        with suppress(CodecError):
+        try:
             return [] if row is None else self.entries(index, key, row)
-        return []
+        except CodecError:
+            return []
 
     def unfit(self, key: bytes | None, why: str) -> CodecError:
         """The error for a row that cannot be used. A watch does not know the key, and adds it."""
@@ -236,12 +251,17 @@ def span(stem: bytes) -> tuple[bytes, bytes]:
 
 def key_of(columns: tuple[Column, ...], row: Row) -> bytes:
     """The primary key of a row. Errors: TypeError."""
-    return pack(tuple(column.parts(row)[0] for column in columns))
+    return b"".join([column.packed(row) for column in columns])
 
 
 def described(columns: tuple[Column, ...]) -> str:
     """Names and types. Columns with the same text make the same keys."""
     return f"({', '.join(map(str, columns))})"
+
+
+@lru_cache(maxsize=1024)
+def _index_stem(table_stem: bytes, name: str, version: int) -> bytes:
+    return table_stem + pack(("index", name, version))
 
 
 @lru_cache(maxsize=256)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import nullcontext
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, Generic, TypeVar, overload
 
 from flaredb.client.core.errors import CodecError
@@ -20,8 +20,14 @@ T = TypeVar("T")
 
 Reader = Transaction | Snapshot | UncheckedReads
 OnInvalid = Callable[[CodecError], object]
+Found = tuple[bytes, bytes, bytes]
+"""A stored key in the range of a query, with the primary key and the stored value of its row."""
 
 ROWS_AT_ONCE = 256
+
+
+class _IndexReplacedError(Exception):
+    """The stored index is not the one that a query has assumed."""
 
 
 class Query(Generic[R]):
@@ -77,13 +83,19 @@ class Query(Generic[R]):
     ) -> Page[R]:
         """The next ``limit`` records of a scan. ``after``: the cursor of the query's previous page."""
         wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
-        with self._moment(timeout) as reader:
-            index, low, high = self._range(reader, wanted, timeout)
+
+        def read(index: StoredIndex | None, low: bytes, high: bytes, is_assumed: bool) -> Page[Found]:
             query = PageQuery(low, high, None, reverse, limit, client_of(reader).options)
-            found = self._rows(reader, index, low, high, reverse, limit + 1, timeout, query.last_key(after))
-            rows = list(found)
-        cursor = query.page([(place, data) for place, _, data in rows]).cursor
-        return Page([each for _, key, data in rows[:limit] for each in self._valid(key, data, on_invalid)], cursor)
+            rows = self._rows(reader, index, low, high, reverse, limit + 1, timeout, query.last_key(after), is_assumed)
+            return query.page(list(rows))
+
+        page = None
+        with self._moment(timeout) as reader:
+            if assumed := self._assumed_range(reader, wanted):
+                with suppress(_IndexReplacedError, ValueError):  # the cursor may belong to a newer index
+                    page = read(*assumed, is_assumed=True)
+            page = page or read(*self._range(reader, wanted, timeout), is_assumed=False)
+        return Page([each for _, key, data in page.records for each in self._valid(key, data, on_invalid)], page.cursor)
 
     def count(
         self,
@@ -107,8 +119,32 @@ class Query(Generic[R]):
                 rows += 1
             return rows
 
-    def _moment(self, timeout: float | None) -> Any:
-        return nullcontext(self._source) if isinstance(self._source, Reader) else self._source.snapshot(timeout=timeout)
+    @contextmanager
+    def _moment(self, timeout: float | None) -> Generator[Reader, None, None]:
+        """A snapshot's own ``with`` would cost a synchronous caller two more waits for the I/O thread."""
+        if isinstance(self._source, Reader):
+            yield self._source
+            return
+        snapshot = self._source.snapshot(timeout=timeout)
+        try:
+            yield snapshot
+        finally:
+            snapshot._operations.abandon()
+
+    def _assumed_range(self, reader: Reader, wanted: Bounds) -> tuple[StoredIndex, bytes, bytes] | None:
+        """The range in the index as it was last seen. Not for a transaction, which would depend on a wrong one too."""
+        known = self._declared.confirmed
+        if known is None or self._index is None or wanted.incomparable or not isinstance(reader, Snapshot):
+            return None
+        if (index := known.index(self._index)) is None:
+            return None
+        stem = self._declared.layout.entries_of(index)
+        return index, stem + wanted.low, stem + wanted.high
+
+    def _confirm_index(self, assumed: StoredIndex, definition: bytes | None) -> None:
+        """Errors: _IndexReplacedError; TableError and IndexNotReadyError, as for any query."""
+        if self._declared.ready_index(self._declared.definition(definition), assumed.name) != assumed:
+            raise _IndexReplacedError
 
     def _range(self, reader: Any, wanted: Bounds, timeout: float | None) -> tuple[StoredIndex | None, bytes, bytes]:
         layout = self._declared.layout
@@ -150,8 +186,9 @@ class Query(Generic[R]):
         limit: int | None,
         timeout: float | None,
         after: bytes | None = None,
-    ) -> Iterator[tuple[bytes, bytes, bytes]]:
-        """Iterate over (stored key in the range, primary key, stored row)."""
+        is_assumed: bool = False,
+    ) -> Iterator[Found]:
+        """``is_assumed``: the definition has not been read. It comes with the first rows, and must have ``index``."""
         layout = self._declared.layout
         if index is None:
             rows = reader.scan(low, high, start_after=after, reverse=reverse, limit=limit, timeout=timeout)
@@ -165,16 +202,24 @@ class Query(Generic[R]):
             read = 0
             pairs = reader.scan(low, high, start_after=after, reverse=reverse, limit=size, timeout=timeout)
             for entries in chunks(pairs, ROWS_AT_ONCE):
-                found = reader.get_many([layout.rows + key for _, key in entries], timeout=timeout)
+                names = [layout.rows + key for _, key in entries]
+                found = reader.get_many(names + [layout.definition] * is_assumed, timeout=timeout)
+                if is_assumed:
+                    self._confirm_index(index, found.pop())
+                    is_assumed = False
                 for (entry, key), row in zip(entries, found, strict=True):
                     own = [] if row is None else layout.entries_if_any(index, key, layout.row(key, row))
-                    matching = sorted((each for each in own if low <= each < high), reverse=reverse)
-                    if row is not None and matching and (key not in returned if remembers else matching[0] == entry):
-                        returned.update([key] * remembers)
+                    if own != [entry]:
+                        own = sorted((each for each in own if low <= each < high), reverse=reverse)
+                    if row is not None and own and (key not in returned if remembers else own[0] == entry):
+                        if remembers:
+                            returned.add(key)
                         yield entry, key, row
                         if (limit := limit and limit - 1) == 0:
                             return
                 read, after = read + len(entries), entries[-1][0]
+            if is_assumed:
+                self._confirm_index(index, reader.get(layout.definition, timeout=timeout))
             if not size or read < size:
                 return
             size *= 2

@@ -296,6 +296,8 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         if cursor.expiries is not None:
             cursor.expiries = answer.expiries
         advance(cursor, asked, rows, answer.rest)
-        if rows:
-            resize(core, cursor, rows)
+        # Where the transaction hides rows, nobody knows how many more are needed.
+        limit = None if cursor.left_out or cursor.deleted else cursor.limit
+        if rows and len(rows) != limit:
+            resize(core, cursor, rows, limit - len(rows) if limit else 0)
         return rows

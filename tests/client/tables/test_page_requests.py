@@ -1,0 +1,93 @@
+"""A page assumes the index that it has seen last, and checks that with its rows. A scan asks for no spare rows."""
+
+import pytest
+
+import flaredb
+from flaredb.client.core.steps import AskTimestamp, AskTxnStore
+from flaredb.testing import MemoryDatabase
+from flaredb.testing.memory import MemoryStore
+from flaredb.tuples import pack
+from tests.client.tables.issues import INDEXES, Issue, declare, issue, numbers
+
+
+class Recording(MemoryStore):
+    def __init__(self):
+        super().__init__()
+        self.requests = []
+
+    def _outcome(self, core, step):
+        if isinstance(step, AskTimestamp | AskTxnStore):
+            self.requests.append(getattr(step, "command", step))
+        return super()._outcome(core, step)
+
+
+@pytest.fixture
+def store():
+    return Recording()
+
+
+@pytest.fixture
+def db(store):
+    with MemoryDatabase(store) as db:
+        yield db
+
+
+@pytest.fixture
+def index(db):
+    issues = declare(db)
+    issues.put_many(map(issue, range(60)))
+    return issues.index("by_state")
+
+
+@pytest.mark.parametrize(("project", "found"), [("web", 50), ("none", 0)])
+def test_a_page_takes_three_requests(store, index, project, found):
+    store.requests.clear()
+    assert numbers(index.page(project, limit=50).records) == list(range(found))
+    assert len(store.requests) == 3
+
+
+@pytest.mark.parametrize("has_cursor", [False, True])
+@pytest.mark.parametrize("is_swept", [False, True])
+def test_a_page_notices_that_its_index_was_built_again(db, index, is_swept, has_cursor):
+    other, entries = declare(db), dict(db.scan(prefix=pack(("table", "issues", "index", "by_state"))))
+    other.drop_index("by_state")
+    other.put(issue(60))
+    other.build_indexes()
+    if not is_swept:
+        db.put_many(entries)
+    after = other.index("by_state").page("web", limit=1).cursor if has_cursor else None
+    assert numbers(index.page("web", after=after).records) == list(range(has_cursor, 61))
+
+
+def test_a_page_notices_that_its_index_or_table_was_dropped(db, index):
+    declare(db).drop_index("by_state")
+    with pytest.raises(flaredb.IndexNotReadyError):
+        index.page("web")
+    declare(db).build_indexes()
+    assert len(index.page("web").records) == 60
+    declare(db).drop()
+    assert not index.page("web").records
+
+
+@pytest.mark.parametrize("project", ["web", "none"])
+def test_a_page_notices_a_newer_version_of_the_class(db, index, project):
+    upgrades = {2: {"votes": lambda row: 1}}
+    newer = db.table("issues", Issue, key=("project", "number"), indexes=INDEXES, version=2, upgrades=upgrades)
+    newer.put(issue(1, project="other", slug=None))
+    with pytest.raises(flaredb.TableError, match="a newer program"):
+        index.page(project)
+
+
+def test_a_page_leaves_out_a_row_that_no_longer_has_its_entry(db, index):
+    key = pack(("table", "issues", "row", "web", 1))
+    db.put(key, db.get(key).replace(b"open", b"closed"))
+    assert numbers(index.page(("web", "open"), limit=3).records) == [0, 2, 3]
+
+
+@pytest.mark.parametrize(("limit", "asked"), [(70, [64, 6]), (1000, [64, 936]), (1200, [64, 256, 880])])
+def test_a_scan_asks_for_no_rows_beyond_its_limit(store, db, limit, asked):
+    pairs = [(b"%04d" % number, b"v") for number in range(1300)]
+    db.put_many(pairs)
+    store.requests.clear()
+    assert list(db.scan(limit=limit)) == pairs[:limit]
+    assert [request.limit for request in store.requests[1:]] == asked
