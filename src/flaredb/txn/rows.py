@@ -15,7 +15,7 @@ The kinds that expire have the Unix time in milliseconds, in 8 bytes, before the
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any, NamedTuple
 
 import msgspec
@@ -62,9 +62,12 @@ def decode_key(encoded: bytes) -> bytes:
     return b"".join(_groups[len(encoded)](encoded))[: encoded[-1] - 0xFF]
 
 
-def decode_keys(encoded_keys: Iterable[bytes]) -> list[bytes]:
+def decode_keys(encoded_keys: Collection[bytes]) -> list[bytes]:
     """Like :func:`decode_key`, for many keys."""
-    return [b"".join(_groups[len(encoded)](encoded))[: encoded[-1] - 0xFF] for encoded in encoded_keys]
+    joined = bytearray().join(encoded_keys)
+    del joined[8::_GROUP_BYTES]  # the markers
+    padded, end = bytes(joined), 0
+    return [padded[end : (end := end + len(each) // _GROUP_BYTES * 8) + each[-1] - 0xFF] for each in encoded_keys]
 
 
 def version_key(encoded: bytes, commit_ts: int) -> bytes:

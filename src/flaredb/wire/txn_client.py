@@ -12,9 +12,13 @@ from flaredb.txn.answers import LockInfo, TxnKeyError
 from flaredb.txn.commits import AwaitCommits, ReadCommits
 from flaredb.wire import commit_calls
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
+from flaredb.wire.pb import pair_columns_pb2
 from flaredb.wire.raw_client import RawMethod, extend_context, value_alone
 from flaredb.wire.refusals import refusal_from_pb
 from flaredb.wire.replies import GET_NOT_FOUND
+
+COLUMN_PAIRS_MIN, COLUMN_PAIR_BYTES_MAX = 16, 1024
+"""For fewer or larger pairs, a second parse costs more than it saves."""
 
 # ---------------------------------------------------------------- errors
 
@@ -122,9 +126,21 @@ def _decode_get(data: bytes) -> Any:
     return None if response.not_found else response.value
 
 
+def _plain_pairs(response: Any) -> list[Any] | None:
+    """Many pairs without a protobuf object for each. None if one has more than key and value, or columns have gaps."""
+    if (count := len(response.pairs)) < COLUMN_PAIRS_MIN or len(response.pairs[0].value) > COLUMN_PAIR_BYTES_MAX:
+        return None
+    columns = pair_columns_pb2.Response.FromString(response.SerializeToString()).pairs
+    if columns.errors or columns.expires_ms or len(columns.keys) != count or len(columns.values) not in (0, count):
+        return None
+    return list(zip(columns.keys[:], columns.values[:] or [b""] * count, strict=True))
+
+
 def _pairs_answer(response: Any) -> answers.PairsAnswer:
     if response.HasField("error"):
         return answers.PairsAnswer([], error=key_error_from_pb(response.error))
+    if (plain := _plain_pairs(response)) is not None:
+        return answers.PairsAnswer(plain)
     pairs: list[tuple[bytes, bytes | TxnKeyError]] = []
     expiries: dict[bytes, int] = {}
     for pair in response.pairs:
