@@ -139,7 +139,7 @@ def _in_parts(parts: Iterable[tuple[Any, Any, Any]], path: str, step: str, in_mo
 def _are_equal_flat_records(given: Any, read: Any) -> bool:
     """The usual case, in which ``differences`` would find nothing. False says nothing."""
     kind: Any = type(given)
-    if kind is not type(read) or (names := field_names(kind, True)) is None:
+    if (names := field_names(kind, True)) is None or kind is not type(read):
         return False
     for name in names:
         one, other = getattr(given, name, msgspec.UNSET), getattr(read, name, msgspec.UNSET)
