@@ -299,5 +299,5 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         # Where the transaction hides rows, nobody knows how many more are needed.
         limit = None if cursor.left_out or cursor.deleted else cursor.limit
         if rows and len(rows) != limit:
-            resize(core, cursor, rows, limit - len(rows) if limit else 0)
+            resize(core, cursor, rows, limit - len(rows) if limit and len(rows) >= FIRST_PAGE_ROWS else 0)
         return rows
