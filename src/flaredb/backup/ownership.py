@@ -2,7 +2,7 @@
 
 owners/CLUSTER      JSON: the timeline of that cluster which may write here
 
-Only writers look at this file, so a restore needs none.
+Only backups look at this file, so a restore needs none.
 """
 
 from __future__ import annotations
