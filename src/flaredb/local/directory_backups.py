@@ -49,6 +49,7 @@ class DirectoryBackups:
         schedule = self._schedule
         if (timeline := timeline_of(layout.PD, schedule.timeline)) != schedule.timeline:
             if schedule.timeline:
+                log_event(log, logging.INFO, "the directory is a copy, so the backups of the original do not count")
                 await self._loop.call(DeleteGcBarrier(BARRIER))
             await self._loop.call(SetTimeline(timeline))
         if schedule.window_ms and (ts := schedule.log.record.written_ts):

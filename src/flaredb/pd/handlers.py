@@ -8,7 +8,6 @@ from random import Random
 from typing import Any
 
 import msgspec
-from msgspec import structs
 
 from flaredb.model.clocks import ClusterClock
 from flaredb.model.cluster import NodeState, SplitIds
@@ -35,9 +34,7 @@ from flaredb.pd.cluster.messages import (
     Call,
     ChangePolicy,
     CompareClocks,
-    ConfirmPlace,
     DeleteGcBarrier,
-    EndBackup,
     EndGcBarrier,
     ExchangePolicies,
     FailGc,
@@ -63,12 +60,10 @@ from flaredb.pd.cluster.messages import (
     RaiseTimestamps,
     ReportBackup,
     ReportBatchSplit,
-    ReportLog,
     ReportRegion,
     ReportStore,
     ScanRegions,
     SetGcBarrier,
-    SetTimeline,
     SetVersionGaps,
     StoreOrders,
     StoreView,
@@ -155,7 +150,7 @@ class Handlers:
         self.version_gaps = VersionGaps(state)
         self.restores = Restores(state)
         self.policies = PdPolicies(state)
-        self.backups = BackupSchedule(state, self.settings, lambda: self.tso.offset)
+        self.backups = BackupSchedule(state, self.settings, lambda: self.tso.offset, self.time, self._forget_backup)
         self.notes: list[Note] = []
         """Log lines since the last ``take_notes``."""
 
@@ -248,10 +243,7 @@ class Handlers:
                 call.said, self._now_ms, has_heard_all=self.ids.is_sure
             ),
             ReportBackup: self._report_backup,
-            EndBackup: lambda request: self.backups.end(request.place, request.error, self.time.time_ms, request.log),
-            ReportLog: lambda request: self.backups.take(request.report),
-            SetTimeline: self._set_timeline,
-            ConfirmPlace: self._confirm_place,
+            **self.backups.table(),
             AskBatchSplit: self._ask_batch_split,
             ReportBatchSplit: self._report_batch_split,
             **{kind: self._scheduled(answer) for kind, answer in self._schedule_calls.table().items()},
@@ -595,22 +587,9 @@ class Handlers:
             raise PdError(PdErrorKind.INVALID_VALUE, "the backup is of a moment in the future")
         self._save_cluster(self._cluster.bootstrapped_at_ms, self.tso.offset.unix_ms(at_ms))
 
-    def _set_timeline(self, request: SetTimeline) -> None:
-        if self.backups.timeline not in ("", request.timeline):
-            self._note("the directory is a copy, so the backups of the original do not protect it")
-            self._forget_backups()
-        self.backups.set_timeline(request.timeline)
-
-    def _confirm_place(self, request: ConfirmPlace) -> None:
-        if request.place == self.backups.place:
-            if request.is_empty and self.backups.newest.ended_at_ms:
-                self._forget_backups()
-            self.backups.confirm_place()
-
-    def _forget_backups(self) -> None:
-        self.backups.forget()
+    def _forget_backup(self) -> None:
         if self._cluster is not None:
-            self._cluster = structs.replace(self._cluster, backed_up_at_ms=0)
+            self._cluster = msgspec.structs.replace(self._cluster, backed_up_at_ms=0)
             self._state.put(CLUSTER_KEY, self._cluster)
 
     def _save_max_replicas(self) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 from flaredb.model.timestamps import LOGICAL_BITS, Offset
 from flaredb.pd.cluster.backup_log import BackupLog
 from flaredb.pd.cluster.live_settings import LiveSettings
+from flaredb.pd.cluster.messages import ConfirmPlace, EndBackup, ReportLog, SetTimeline
 from flaredb.pd.cluster.state import BACKUP_KEY, TIMELINE_KEY, PdState
-from flaredb.wire.pd_states import BackupRecord, BackupWriter, LogRecord, LogReport, TimelineRecord
+from flaredb.pd.cluster.timekeeping import Timekeeper
+from flaredb.wire.pd_states import BackupRecord, BackupWriter, LogRecord, TimelineRecord
 
 RETRY_MS = 10 * 60_000
 """Time after a failure until the next attempt, if no backup is due earlier."""
@@ -28,8 +31,16 @@ class BackupSchedule:
     Only a backup that has ended is saved. So when PD's leader changes during one, the next leader makes it anew.
     """
 
-    def __init__(self, state: PdState, settings: LiveSettings, offset: Callable[[], Offset]) -> None:
-        """Errors: StateCorrupted."""
+    def __init__(
+        self,
+        state: PdState,
+        settings: LiveSettings,
+        offset: Callable[[], Offset],
+        time: Timekeeper,
+        on_forget: Callable[[], None],
+    ) -> None:
+        """``on_forget`` is called when the backups so far no longer count. Errors: StateCorrupted."""
+        self._time, self._on_forget = time, on_forget
         self._state = state
         self._settings = settings
         self._offset = offset
@@ -99,28 +110,39 @@ class BackupSchedule:
         regular_ms = ended_ms + interval_ms - (ended_ms - first_ms) % interval_ms
         return min(regular_ms, ended_ms + RETRY_MS) if self.newest.error else regular_ms
 
-    def end(self, place: str, error: str, wall_ms: int, log: str = "") -> None:
-        """Save that a backup has ended now."""
-        self._save_newest(BackupRecord(place, wall_ms, error[:ERROR_CHARACTERS_MAX], log))
+    def table(self) -> dict[type, Callable[[Any], Any]]:
+        """The handlers of its calls."""
+        return {
+            EndBackup: self._end,
+            ReportLog: self._take_report,
+            SetTimeline: self._set_timeline,
+            ConfirmPlace: self._confirm_place,
+        }
 
-    def take(self, report: LogReport) -> LogRecord:
-        """Save a follower's report."""
-        if report.log:
+    def _end(self, call: EndBackup) -> None:
+        self._save_newest(BackupRecord(call.place, self._time.time_ms, call.error[:ERROR_CHARACTERS_MAX], call.log))
+
+    def _take_report(self, call: ReportLog) -> LogRecord:
+        if call.report.log:
             self._save_own(self.timeline, self.place)
-        return self.log.take(report)
+        return self.log.take(call.report)
 
-    def set_timeline(self, timeline: str) -> None:
-        """Save it."""
-        self._save_own(timeline, self._own.used_place)
+    def _set_timeline(self, call: SetTimeline) -> None:
+        if self.timeline not in ("", call.timeline):
+            self._forget()
+        self._save_own(call.timeline, self._own.used_place)
 
-    def confirm_place(self) -> None:
-        """Save that the location exists. A backup that has failed is repeated at once."""
+    def _confirm_place(self, call: ConfirmPlace) -> None:
+        if call.place != self.place:
+            return
         self._save_own(self.timeline, self.place)
-        if self.newest.error:
+        if call.is_empty and self.newest.ended_at_ms:
+            self._forget()
+        elif self.newest.error:  # it is repeated at once
             self._save_newest(BackupRecord())
 
-    def forget(self) -> None:
-        """Count on no backup and no log that was made so far."""
+    def _forget(self) -> None:
+        self._on_forget()
         self._save_newest(BackupRecord())
         self.log.forget()
 
