@@ -27,6 +27,9 @@ def eventually(condition: Callable[[], bool]) -> None:
 class Behaviour:
     """Tests of the calls; a class that inherits it has a fixture ``db``."""
 
+    prefix = b""
+    """That of ``db`` if it is a view. Errors and sizes are those of whole keys."""
+
     def test_a_value_is_what_was_put_last(self, db: Any) -> None:
         assert db.get(b"k") is None
         db.put(b"k", b"1")
@@ -43,7 +46,7 @@ class Behaviour:
         assert list(db.scan()) == [(b"k", b"")]
 
     def test_any_bytes_are_a_key(self, db: Any) -> None:
-        keys = [b"\x00", b"\x00\x00", b"L", b"L\x00", b"\xff" * 3, bytes(range(256)), b"k" * 8192]
+        keys = [b"\x00", b"\x00\x00", b"L", b"L\x00", b"\xff" * 3, bytes(range(256)), b"k" * (8192 - len(self.prefix))]
         db.put_many((key, key[::-1]) for key in keys)
         assert list(db.scan(keys_only=True)) == sorted(keys)
         assert db.get_many(keys) == [key[::-1] for key in keys]
@@ -180,7 +183,7 @@ class Behaviour:
         db.put_many({b"A1": b"x", b"A2": b"yy", b"Z": b""})
         assert (db.count(), db.count(prefix=b"A"), db.count(b"A2", b"Z"), db.count(b"q")) == (3, 2, 1, 0)
         whole, part, rest = db.checksum(), db.checksum(prefix=b"A"), db.checksum(b"B")
-        assert (whole.rows, whole.size_bytes) == (3, 8)
+        assert (whole.rows, whole.size_bytes) == (3, 8 + 3 * len(self.prefix))
         assert whole.checksum == part.checksum ^ rest.checksum
         db.put(b"Z", b"z")
         assert db.checksum().checksum != whole.checksum

@@ -182,7 +182,7 @@ async def test_closing_the_client_does_not_hide_that_a_write_was_sent(outcome, e
     core = Script(route(region(1))).core
     driver, sent = Driver(core, asyncio.get_running_loop()), []
     monkeypatch.setattr(driver.pd, "_cluster_id", 1)
-    monkeypatch.setattr(driver.links, "send", lambda _store, call: sent.append(call))
+    monkeypatch.setattr(driver.links, "send", lambda _store, call, _is_limited: sent.append(call))
     answer = driver.loop.create_future()
     driver.start(Operations(core).put_many({b"a": b"v"}, None, True, None, None), answer)
     await driver.close()

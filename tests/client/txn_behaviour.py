@@ -56,6 +56,9 @@ def locked_out(db: Any, work: Callable[[Any], object], **options: Any) -> LockTi
 class TxnBehaviour:
     """Tests of transactions; a class that inherits it has a fixture ``db``."""
 
+    prefix = b""
+    """That of ``db`` if it is a view. Errors and sizes are those of whole keys."""
+
     def test_all_writes_or_none(self, db: Any) -> None:
         with db.transaction() as txn:
             txn.put(b"a", b"1")
@@ -181,7 +184,7 @@ class TxnBehaviour:
             put(db, {b"k": b"1"})
             txn.put(b"k", value + b"+")
             txn.put(b"other", b"lost")
-        assert error.value.key == b"k"
+        assert error.value.key == self.prefix + b"k"
         assert error.value.retryable
         assert content(db) == {b"k": b"1", b"other": b""}
 
@@ -210,7 +213,7 @@ class TxnBehaviour:
                 txn.insert(key, b"1")
                 with pytest.raises(KeyExistsError) as error:
                     txn.insert(key, b"2")
-                assert error.value.key == key
+                assert error.value.key == self.prefix + key
             with db.transaction(pessimistic=pessimistic) as txn:
                 with pytest.raises(KeyExistsError):
                     txn.insert(key, b"2")
@@ -230,7 +233,7 @@ class TxnBehaviour:
         put(db, {b"k": b"1"})
         with db.transaction(pessimistic=True) as txn:
             assert txn.get_for_update(b"k") == b"1"
-            assert locked_out(db, lambda other: other.get_for_update(b"k"), pessimistic=True).key == b"k"
+            assert locked_out(db, lambda other: other.get_for_update(b"k"), pessimistic=True).key == self.prefix + b"k"
             locked_out(db, lambda other: other.put(b"k", b"other"))
             assert content(db) == {b"k": b"1"}, "reads do not wait"
             txn.put(b"k", b"2")
@@ -247,7 +250,7 @@ class TxnBehaviour:
             assert txn.get_for_update(b"l") == b"2", "a key that it had not read: the newest value"
             with pytest.raises(ConflictError, match="since this one read it") as error:
                 txn.put(b"k", b"1+")
-            assert error.value.key == b"k"
+            assert error.value.key == self.prefix + b"k"
             txn.rollback()
         with db.transaction(pessimistic=True) as txn:
             assert dict(txn.scan()) == {b"k": b"2", b"l": b"2"}

@@ -56,8 +56,11 @@ def test_every_block_is_of_a_kind_that_is_run(document: Path) -> None:
     ids=lambda path: path.name,
 )
 def test_consoles(document: Path, tmp_path: Path) -> None:
+    follow(document, Shell(tmp_path), tmp_path)
+
+
+def follow(document: Path, shell: Shell, tmp_path: Path) -> None:
     """All blocks run in one shell, as a reader would do it who follows the document."""
-    shell = Shell(tmp_path)
     try:
         for block in blocks_of(document):
             if block.kind == "toml":

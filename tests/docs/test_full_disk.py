@@ -17,6 +17,7 @@ from tests.chaos import needs
 from tests.chaos.disks import NEEDS, LoopDisk
 from tests.cli.rig import run
 from tests.docs.blocks import blocks_of
+from tests.docs.confined_shell import ConfinedShell
 from tests.docs.shell import Shell
 from tests.docs.test_blocks import run_block
 from tests.patience import HANG_S
@@ -47,11 +48,12 @@ def write_until_refused(db):
             return
 
 
-def test_a_cluster(tmp_path):
+@pytest.mark.parametrize("is_confined", [False, pytest.param(True, marks=pytest.mark.nightly)])
+def test_a_cluster(tmp_path, monkeypatch, is_confined):
     """Data fills the disks, another program takes the rest, and all processes are started again."""
     with ExitStack() as stack:
         disks = [stack.enter_context(LoopDisk(tmp_path / name, 96 << 20)) for name in ("pd", "s1", "s2", "s3")]
-        shell = Shell(tmp_path)
+        shell = ConfinedShell(tmp_path, monkeypatch, "color", "logs/") if is_confined else Shell(tmp_path)
         stack.callback(shell.close)
         run_block(shell, BLOCKS[0])
         with flaredb.connect(shell.run("printenv FLAREDB_URL")[1][0]) as db:

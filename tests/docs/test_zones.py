@@ -7,6 +7,7 @@ import pytest
 from flaredb.local.waiting import wait_until
 from flaredb.status.pd_http import Pd
 from tests.docs.blocks import blocks_of
+from tests.docs.confined_shell import ConfinedShell
 from tests.docs.shell import Shell
 from tests.docs.test_blocks import SETTLE_S, run_block
 from tests.tidy.sources import ROOT
@@ -19,11 +20,13 @@ def leading_zones(shell):
 
 
 @pytest.mark.process
-@pytest.mark.thorough
-def test_three_zones(tmp_path):
+@pytest.mark.parametrize(
+    "is_confined", [pytest.param(False, marks=pytest.mark.thorough), pytest.param(True, marks=pytest.mark.nightly)]
+)
+def test_three_zones(tmp_path, monkeypatch, is_confined):
     blocks = [block for block in blocks_of(ROOT / "docs/operations.md") if block.how.endswith("docs/test_zones.py")]
     start, prefer, outage, drain = blocks
-    shell = Shell(tmp_path)
+    shell = ConfinedShell(tmp_path, monkeypatch, "greeting") if is_confined else Shell(tmp_path)
     try:
         run_block(shell, start)
         for block in (prefer, outage):

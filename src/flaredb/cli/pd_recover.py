@@ -19,6 +19,11 @@ from flaredb.cli.terminal import echo
 @click.option("--from-store", metavar="HOST:PORT", help="a running store's peer address; it knows the cluster's id")
 @click.option("--cluster-id", type=click.IntRange(min=1), metavar="N", help='as in the stores\' logs: "cluster_id"')
 @click.option("--max-replicas", type=click.IntRange(min=1), default=3, show_default=True, help="without a backup")
+@click.option(
+    "--cacert", "--ca", "ca", envvar="FLAREDB_CA", default="", metavar="FILE", help="the CA, for --from-store"
+)
+@click.option("--cert", envvar="FLAREDB_CERT", default="", metavar="FILE", help="a node's certificate")
+@click.option("--key", envvar="FLAREDB_KEY", default="", metavar="FILE", help="its private key")
 def recover(
     data_dir: str,
     force_new_cluster: bool,
@@ -26,6 +31,9 @@ def recover(
     from_store: str | None,
     cluster_id: int | None,
     max_replicas: int,
+    ca: str,
+    cert: str,
+    key: str,
 ) -> None:
     """Prepare a directory from which `flaredb pd --data-dir DIR` starts as the only member.
 
@@ -41,7 +49,7 @@ def recover(
     if sum(ways) != 1:
         raise click.UsageError("give one of --force-new-cluster, --from-backup, --from-store and --cluster-id")
     if from_store is not None:
-        cluster_id = _cluster_of(from_store)
+        cluster_id = _cluster_of(from_store, ca, cert, key)
     rows = None if from_backup is None else _read_backup(from_backup)
     engine = open_engine(data_dir)
     try:
@@ -67,15 +75,19 @@ def recover(
     )
 
 
-def _cluster_of(peer_address: str) -> int:
+def _cluster_of(peer_address: str, ca: str, cert: str, key: str) -> int:
     import asyncio
 
+    from flaredb.security.tls import Tls, TlsFiles
     from flaredb.server.peers.identify import identify
 
-    found = asyncio.run(identify(peer_address, 5.0))
+    if tls := Tls(TlsFiles(ca, cert, key)):
+        tls.check()
+    found = asyncio.run(identify(peer_address, 5.0, tls))
     if found is None:
         raise click.UsageError(
-            f"no store answers at {peer_address}: give its peer address (client port + 10), or give --cluster-id"
+            f"no store answers at {peer_address}: give its peer address (client port + 10), and with TLS a node's "
+            "certificate (--cacert, --cert, --key), or give --cluster-id"
         )
     return int(found.cluster_id)
 

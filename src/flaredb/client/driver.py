@@ -78,7 +78,7 @@ class Driver(PlanDriver):
             context = route.context or context_of(route, self.pd.cluster_id)
             run.method, run.request = encode_request(step.command, context, self.core.options.atomic)
             run.step, run.due_ms = step, step.due_ms
-            self.links.send(route.store_id, run)
+            self.links.send(route.store_id, run, step.is_limited)
         elif type(step) is AskPd:
             self.lookups.ask(step, run.answered)
         else:

@@ -13,11 +13,11 @@ class ClientLimit(Struct, frozen=True):
 
     requests_per_s: int = 0
     bytes_per_s: int = 0
-    """Of its writes and its answers together."""
+    """Of the keys and values that it writes and reads."""
 
 
 class ClientLimits(Struct, frozen=True):
     """All limits."""
 
     by_name: dict[str, ClientLimit] = {}
-    """By the name in a certificate, or the IP address of a client without one."""
+    """By the name in a certificate, by IP address, or as "anonymous"."""

@@ -313,6 +313,9 @@ class Request:
     only_in_term: bool = False
     """The write enters the log in exactly ``term`` or not at all. It never waits for a leader or another term."""
 
+    call: Any = None
+    """The server's unary call, whose deadline bounds the wait for a client's limit. The store does not use it."""
+
 
 @dataclass(frozen=True, slots=True)
 class CasResult:

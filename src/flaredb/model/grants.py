@@ -30,6 +30,22 @@ class Rights(msgspec.Struct, array_like=True, frozen=True):
     """The key with which stores seal the primaries of locks."""
 
 
+def narrowest(first: Rights, second: Rights) -> Rights:
+    """The rights that allow only what both allow."""
+    if not (first.is_on and second.is_on):
+        return second if second.is_on else first
+    grants = {}
+    for name in first.grants.keys() & second.grants.keys():
+        one, other = Access(name, first.grants[name]), Access(name, second.grants[name])
+        prefixes = {
+            prefix: one.writable.has(prefix) and other.writable.has(prefix)
+            for prefix in one.readable.all + other.readable.all
+            if one.readable.has(prefix) and other.readable.has(prefix)
+        }
+        grants[name] = Grant(prefixes, one.may_collect and other.may_collect)
+    return Rights(True, grants, first.secret)
+
+
 class Prefixes:
     """The keys that begin with one of some prefixes. An empty end of a range is no bound."""
 

@@ -105,3 +105,16 @@ class NotSent:
 Failure = Refusal | Rejected | ResponseLost | NotSent
 FAILURES = frozenset((Refusal, Rejected, ResponseLost, NotSent))
 """The types of Failure. An outcome of any other type is a command's result."""
+
+LIMITED = "an operator has limited client "
+"""How the reason of a ServerIsBusy begins if a limit is its cause."""
+
+
+def limits_bytes(reason: str) -> bool:
+    """True if the limit that such a reason names has a rate of bytes."""
+    return "B a second" in reason
+
+
+def reserve_s(left_s: float) -> float:
+    """The last part of a call's time, in which no request waits for a limit: it could not be answered in time."""
+    return max(0.1, min(left_s / 2, max(0.25, left_s / 10), 2.0))

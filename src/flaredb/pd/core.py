@@ -39,7 +39,7 @@ from flaredb.pd.schedule.scheduling import Scheduling
 from flaredb.pd.schedule.splitter import Job
 from flaredb.pd.waiting_calls import WaitingCalls
 from flaredb.wire.pd_states import PdIdent
-from flaredb.wire.policies import Policies
+from flaredb.wire.policies import Policies, Rival
 
 if TYPE_CHECKING:
     from flaredb.model.holds import Hold
@@ -127,6 +127,11 @@ class PdCore:
     def policies(self) -> Policies:
         """The policies by name."""
         return self._handlers.policies.all
+
+    @property
+    def rivals(self) -> list[Rival]:
+        """The policies of stores that conflict with these."""
+        return self._handlers.policies.rivals
 
     @property
     def gc(self) -> GcSafePoints:

@@ -130,14 +130,14 @@ class KvLinks:
         """The links that have not ended."""
         return list(self._links.values())
 
-    def send(self, store_id: int, call: KvCall) -> None:
+    def send(self, store_id: int, call: KvCall, is_limited: bool = False) -> None:
         """Send ``call`` to the store. It gets an outcome by about its deadline. Pre: on the event loop."""
         link = self._links.get(store_id)
         if link is None:
             self._made += 1
             metadata = link_metadata(self._tokens.setdefault(store_id, os.urandom(16)), self._made)
             link = self._links[store_id] = KvLink(self, store_id, metadata, is_silent=store_id in self._silent)
-        link.send(call)
+        link.send(call, is_limited)
         if self._sweeper is None:
             self._swept_ms = self.now_ms()
             self._sweeper = asyncio.get_running_loop().call_later(self.settings.sweep_ms / 1000, self._sweep)
@@ -213,11 +213,11 @@ class KvLink:
         self._has_ended = False
         self.task = self._loop.create_task(self._run())
 
-    def send(self, call: KvCall) -> None:
-        """Queue a call."""
-        if call.method.in_frames and self._has_stream:
+    def send(self, call: KvCall, is_limited: bool = False) -> None:
+        """Queue a call. One that waits for a limit is unary, to have a deadline, and starts at once like a watch."""
+        if call.method.in_frames and self._has_stream and not is_limited:
             self._pending.append(call)
-        elif call.method.waits:
+        elif call.method.waits or is_limited:
             self._pending_watches.append(call)
         else:
             self._pending_unary.append(call)

@@ -6,8 +6,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
 from typing import TYPE_CHECKING
+from urllib.parse import unquote
 
-from flaredb.security.rights import Caller, Right
+from flaredb.security.rights import ANONYMOUS, Caller, Right
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -21,11 +22,14 @@ REFUSAL = (
 )
 
 
-_OPEN_AT_PD = ("ping", "version", "status", "members", "leader", "health", "min-resolved-ts")
+_OPEN_AT_PD = ("ping", "version", "status", "members", "leader", "health", "min-resolved-ts", "rights/own")
 OPEN_PAGES = frozenset(
     {"/metrics", "/status", "/ready", "/engine_type", *(f"/pd/api/v1/{name}" for name in _OPEN_AT_PD)}
 )
-"""They show neither keys nor clients. Monitoring and official clients need them."""
+"""They show no keys or names of other clients. Monitoring and official clients need them."""
+
+AUTHOR = "FlareDB-Author"
+"""Who has sent a request that changes something: a header, percent-encoded, when a member of PD relays it."""
 
 PageRefusal = Callable[[Caller, str], str]
 """Takes a caller and a path. Returns why it may not read that page, or ""."""
@@ -34,6 +38,18 @@ PageRefusal = Callable[[Caller, str], str]
 def refuse_no_page(_caller: Caller, _path: str) -> str:
     """The PageRefusal of a process without rights by prefix."""
     return ""
+
+
+def author_of(request: web.Request, security: Security) -> str:
+    """Who has sent a request, for the log. Only a member of PD can speak for another."""
+    transport = request.transport
+    if transport is None:
+        return f"a closed connection from {request.remote}"
+    caller = security.caller_of(transport)
+    author = f"{caller.name or ANONYMOUS} at {caller.host}"
+    if AUTHOR in request.headers and Right.PD in security.rights_of(transport):
+        return f"{unquote(request.headers[AUTHOR])}, through {author}"
+    return author
 
 
 def check_rights(

@@ -11,6 +11,8 @@ from flaredb.model.commands import Request
 from flaredb.model.exits import EXIT_ENGINE_FAILED
 from flaredb.model.ids import StoreId
 from flaredb.sim.admin import Admin
+from flaredb.sim.admission import Admission
+from flaredb.sim.auditor import AUDITOR, Auditor
 from flaredb.sim.client import NO_ANSWER, NOT_TAKEN
 from flaredb.sim.database_clients import DatabaseClients
 from flaredb.sim.database_watchers import DatabaseWatchers
@@ -90,6 +92,7 @@ class SimCluster:
         self._stores_ever = options.stores
         self._by_store_id: dict[StoreId, StoreNode] = {}
         self._open_calls: dict[StoreNode, dict[Any, Request]] = {}
+        self._admissions: dict[StoreNode, Admission] = {}
         self._unreached_us: dict[tuple[str, str], int] = {}
         self.is_healing = False
         """True once faults are over: processes that end are restarted soon."""
@@ -139,6 +142,8 @@ class SimCluster:
                 reader = SimClient(self, name, ClientKind.PINNED, node.store_id, replica_read=number % 2 == 0)
                 self.clients.append(reader)
         self.clients += [TxnClient(self, f"t{number}") for number in range(workload.transactional)]
+        if self.options.admission and workload.transactional:
+            self.clients.append(Auditor(self, AUDITOR))
         self.clients += [ExpiringClient(self, f"e{number}") for number in range(workload.expiring)]
         for client in self.clients:
             client.start()
@@ -179,6 +184,8 @@ class SimCluster:
     def on_store_opened(self, node: StoreNode) -> None:
         """Called when a store has loaded its core."""
         self._by_store_id[node.store_id] = node
+        if self.options.admission:
+            self._admissions[node] = Admission(node)
         assert node.store is not None
         self.invariants.after_start(node, node.store)
 
@@ -254,7 +261,7 @@ class SimCluster:
     def call_store(self, client: str, request: Request, done: Callable[[Any], None], timeout_ms: int) -> None:
         """Send a request to the store it names; ``done`` gets the result, a RegionError, NO_ANSWER or NOT_TAKEN."""
         node = self._by_store_id.get(request.store_id)
-        is_done = False
+        is_done, due_us = False, self.world.now_us + timeout_ms * MS
 
         def finish(result: Any) -> None:
             nonlocal is_done
@@ -275,7 +282,10 @@ class SimCluster:
                 return
             self._open_calls.setdefault(node, {})[answer] = request
             request.token = answer
-            node.submit(RequestsReceived([request]))
+            if node in self._admissions:
+                self._admissions[node].submit(client, request, due_us)
+            else:
+                node.submit(RequestsReceived([request]))
 
         self.world.after(timeout_ms * MS, lambda: finish(NO_ANSWER))
         if node is None:
@@ -287,11 +297,21 @@ class SimCluster:
         """Return the answers of one step to their clients."""
         calls = self._open_calls.get(node, {})
         for token, result in answers:
-            if isinstance(result, InDoubt):
-                self.referees.take(node, result)
-                continue
-            request = calls.pop(token, None)
-            if request is not None:
+            is_admitted = node in self._admissions
+            request = next((r for r in calls.values() if r.token is token), None) if is_admitted else calls.get(token)
+            if request is not None and not isinstance(result, InDoubt):
                 self.invariants.after_answer(node, request, result)
                 self.upgrades.after_answer(node, request, result)
-                token(result)
+            if is_admitted:
+                sink, slot = token
+                sink.answer(slot, result)
+                sink.flush()
+            elif isinstance(result, InDoubt):
+                self.referees.take(node, result)
+            else:
+                self.respond(node, token, result)
+
+    def respond(self, node: StoreNode, answer: Callable[[Any], None], result: Any) -> None:
+        """End a call, unless its client has given it up."""
+        if self._open_calls.get(node, {}).pop(answer, None) is not None:
+            answer(result)

@@ -268,6 +268,9 @@ class SimOptions:
     full_disks: bool = False
     """After the run, check service while data fills the disks (full_disks.py)."""
 
+    admission: bool = False
+    """Requests pass the rights check, client limits and fair scheduling (admission.py)."""
+
     events_max: int = 20_000_000
     step_delay_us: int = 50
     """Delay between the arrival of an input and the step that handles it."""
@@ -359,6 +362,8 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
     _upgrade(Random(f"{seed}/upgrades"), options.faults)
     _add_zones(Random(f"{seed}/zones"), options)
     _fill_disks(Random(f"{seed}/full disks"), options)
+    # Not by chance, so that the seeds that tests name keep their runs. Stores before 0.4 have no rights.
+    options.admission = seed >= 1_000 and seed % 100 >= 70 and not options.faults.upgrade_ms
     return options
 
 

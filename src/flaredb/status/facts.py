@@ -214,3 +214,5 @@ class ClusterFacts:
     """The barriers that hold garbage collection back. Asked for only while a store is short of space."""
 
     holds: tuple[Hold, ...] = ()
+    policy_conflicts: tuple[tuple[str, tuple[int, ...]], ...] = ()
+    """The names of PD's policies that stores refuse, each with those stores."""

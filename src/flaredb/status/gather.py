@@ -129,6 +129,7 @@ def facts_of(
         timestamps_ahead_s=clocks.timestamps_ahead_s,
         halted=schedule.is_halted,
         gc_holders=pd.gc_holders() if any(item.is_full or item.space for item in listed) else (),
+        policy_conflicts=pd.policy_conflicts(),
     )
 
 

@@ -165,6 +165,13 @@ class Pd:
         except PdRefused:
             return ()
 
+    def policy_conflicts(self) -> tuple[tuple[str, tuple[int, ...]], ...]:
+        """The names of PD's policies that stores refuse, each with those stores; nothing if PD does not say."""
+        try:
+            return self._read("/rights/conflicts", lambda raw: tuple((x["policy"], tuple(x["stores"])) for x in raw))
+        except PdRefused:
+            return ()
+
     def explanation(self, path: str) -> answers.Explanation:
         """One of the pages below /why. TiKV's PD refuses this."""
         return self._read(path, answers.decode_explanation)

@@ -16,6 +16,7 @@ from flaredb.status.failure_domains import Survival, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.holds import hold_notes, is_named, late_work
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
+from flaredb.status.policies import policy_notes, policy_troubles
 from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members, held_versions_note, space_note
 from flaredb.status.stalls import (
     CHECK_SILENT,
@@ -145,7 +146,7 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     if any(store.reach != Reach.GONE for store in awaited):
         return f"{CHECK_SILENT}; {start}"
     late = " ".join(hold_notes([hold for hold in facts.holds if hold.is_late]))
-    return start or late or "wait, then run flaredb status again to see the progress"
+    return start or late or " ".join(policy_notes(facts)) or "wait, then run flaredb status again to see the progress"
 
 
 def unreachable(reason: str) -> Verdict:
@@ -289,6 +290,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
     troubles += clock_troubles(facts.wrong_clocks)
     troubles += late_work(facts.holds)
     troubles += restore_troubles(facts.backups)
+    troubles += policy_troubles(facts)
     if troubles:
         serve = (
             ""
@@ -504,4 +506,5 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     yield from filter(None, (backup_note(facts.backups), "" if is_log_held else log_note(facts.backups)))
     yield from restore_notes(facts.backups)
     yield from hold_notes(facts.holds)
+    yield from policy_notes(facts)
     yield from zone_notes(facts, gone)

@@ -1,6 +1,6 @@
 """Policies: small records that operators change at PD, and of which every store keeps a copy (ADR 73).
 
-A store asks ``EXCHANGE_POLICIES`` again and again. Each side takes what the other has in a newer version, so a PD that
+A store asks ``EXCHANGE_POLICIES`` again and again. Each side takes what descends from its own version, so a PD that
 was rebuilt gets them back from the stores. PD delays an answer that has no news.
 """
 
@@ -15,14 +15,33 @@ EXCHANGE_POLICIES = "/flaredb.PdPolicies/Exchange"
 
 HOLD_SECONDS = 3.0
 POLICY_BYTES_MAX = 256 * 1024
+ANCESTORS_MAX = 1024
 
 
 class Policy(msgspec.Struct, array_like=True, frozen=True):
-    """One policy. Only its users can read ``data``."""
+    """One policy. Only its users can read ``data``. 0.4 ignores the fields after that, and does not keep them."""
 
     version: int = 0
     """Unix milliseconds of its last change, or more; 0: there was none."""
     data: bytes = b""
+    ancestors: tuple[int, ...] = ()
+    """The latest versions that it has replaced, ascending."""
+    author: str = ""
+    change: str = ""
+    """Who made the last change, and what it was."""
+
+    def includes(self, version: int) -> bool:
+        """True if it is that version or descends from it. So it does from all before its known history."""
+        history = (*self.ancestors, self.version)
+        return version in history or version < history[0]
+
+
+class Rival(msgspec.Struct, array_like=True, frozen=True):
+    """A policy that some stores have in the place of PD's, while neither descends from the other."""
+
+    name: str
+    policy: Policy
+    store_ids: tuple[int, ...]
 
 
 NO_POLICY = Policy()
@@ -34,6 +53,7 @@ class Exchange(msgspec.Struct, array_like=True, frozen=True):
     """What one side has."""
 
     versions: dict[str, int]
+    """PD asks for a store's policy by leaving its name out."""
     newer: Policies
     """Those that the other side is known to lack."""
     cluster_id: int = 0

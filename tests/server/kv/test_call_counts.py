@@ -75,7 +75,7 @@ def test_requests_that_a_limit_delays_leave_room_for_later_frames() -> None:
     stream: Any = FakeStream()
     stream.pause_reading = lambda _stream: None
     batches = BatchStream(ServiceContext(given.append, CLUSTER_ID, STORE_ID, settings, lambda: 1, counters), stream)
-    counters.clients.delayed_of = lambda _connection: (2, 0)
+    counters.clients.budgets.delayed[stream.connection] = (2, 0)
     for _ in range(5):
         batches.on_message(frame("RawGet"))
     assert len(given) == 4

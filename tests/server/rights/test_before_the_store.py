@@ -16,7 +16,7 @@ from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.health import HealthService
 from flaredb.server.kv.service import KvService
 from flaredb.server.rights.table import RightsTable
-from flaredb.server.turns import accounts, gate
+from flaredb.server.turns import accounts, gate, limiter
 from flaredb.wire.pb import tikvpb_pb2
 from flaredb.wire.records import dump_record
 from tests.server.kv.test_split_scan import KEYS, OLD_CLIENT, SplitRegions, scanned
@@ -28,15 +28,17 @@ async def serve(monkeypatch, *prefixes, user_agent="", region_of=lambda _region_
     monkeypatch.setattr(Security, "caller_of", lambda *_: Caller("a", is_client=True))
     store, table, clients = ToyStore(), RightsTable(), accounts.Accounts()
     turns = gate.Gate(store.submit, clients, asyncio.get_running_loop())
-    service = KvService(turns.submit, CLUSTER_ID, STORE_ID)
+    limits = limiter.Limiter(turns.submit, clients.budgets, asyncio.get_running_loop())
+    service = KvService(limits.submit, CLUSTER_ID, STORE_ID)
     table.take(dump_record(Rights(True, {"a": Grant(dict.fromkeys(prefixes, True))})))
     service.enforce(table, region_of)
     server = Http2Server(service.routes(), service.submit_gathered)
     port = server.start("127.0.0.1", 0)
     try:
         async with open_channel(port, user_agent) as channel:
-            yield Rig(store, port, channel, HealthService("")), turns, clients
+            yield Rig(store, port, channel, HealthService("")), limits, clients
     finally:
+        limits.close()
         turns.close()
         await server.stop(0)
 
@@ -58,11 +60,11 @@ async def test_a_scan_over_split_regions_is_not_cut_silently(monkeypatch):
 @pytest.mark.parametrize("kind", ["raw", "txn", "frame"])
 async def test_a_write_that_its_client_gave_up_while_it_waited_is_dropped(monkeypatch, kind):
     """The client may have written a newer value since, on another connection."""
-    monkeypatch.setattr(gate, "_delay_s_max", lambda _connection: 1e6)
-    monkeypatch.setattr(accounts, "DEBT_SECONDS_MAX", 1e6)
-    async with serve(monkeypatch, b"k") as (rig, turns, clients):
-        turns.set_limits({"a": ClientLimit(bytes_per_s=1_000)})
+    monkeypatch.setattr(limiter, "_patience_s", lambda _request: 1e6)
+    async with serve(monkeypatch, b"k") as (rig, limits, clients):
+        limits.set_limits({"a": ClientLimit(bytes_per_s=1)})
         await rig.call("RawPut", key=b"k", value=bytes(1_000_000))
+        await rig.call("RawPut", key=b"k", value=bytes(250))  # uses up the share of small writes
         (connection,) = clients.flows
         if kind == "frame":
             call, put = rig.batch(), {"context": context(), "key": b"k", "value": b"late"}
@@ -72,10 +74,11 @@ async def test_a_write_that_its_client_gave_up_while_it_waited_is_dropped(monkey
         else:
             fields = {"mutations": [{"key": b"k"}], "primary_lock": b"k", "start_version": 5}
             call = asyncio.ensure_future(rig.call("KvPrewrite", **fields))
-        await until(lambda: clients.delayed_of(connection)[0], "the write to wait")
+        await until(lambda: clients.budgets.delayed, "the write to wait")
         call.cancel()
         await until(lambda: not connection.streams, "the cancellation")
-        turns.set_limits({})
         rig.store.holds = True
+        limits.set_limits({})
+        assert not clients.budgets.delayed
         await until(lambda: not clients.flows[connection].ordinary, "its turn")
         assert not rig.store.held

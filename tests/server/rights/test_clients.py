@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import Context
 
 import pytest
 
-from flaredb.errors import RequestRefusedError
+from flaredb.errors import ClientError, RequestRefusedError
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Counter, Lock, Queue, RateLimiter
 from flaredb.server.rights.table import LINES_MAX
+from tests.cli.rig import run
 from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 
@@ -136,3 +138,51 @@ def test_a_commit_after_a_revocation_is_refused_and_no_conflict(rig):
     rig.rights("revoke", "brief")
     with pytest.raises(RequestRefusedError, match='client "brief" may not'):
         txn.commit()
+
+
+def test_a_client_sees_its_own_grants_as_they_are_in_force(rig):
+    rig.rights("grant", "nested", "--prefix", "n/", "--write")
+    rig.rights("grant", "nested", "--prefix", "n/below/")
+    shown = run("ctl", "rights", "show", "--pd", rig.url("nested")).out
+    rows = [line.split("\t") for line in shown.splitlines() if line.endswith("yes")]
+    assert rows == [["nested", prefix, "read, write", "yes"] for prefix in ("b'n/'", "b'n/below/'")]
+    assert "nothing is granted to this client" in run("ctl", "rights", "show", "--pd", rig.url("stranger")).out
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_scan_whose_limit_ends_inside_the_grant(rig, reverse):
+    prefix = b"limit%d/" % reverse
+    rig.rights("grant", "scanner", "--prefix", prefix.decode(), "--write")
+    db, bounds = rig.db("scanner"), (b"", prefix + b"z") if reverse else (prefix,)
+    db.put_many({prefix + b"%03d" % number: b"" for number in range(100)})
+    for limit in (64, 65, 100):
+        assert len(list(db.scan(*bounds, limit=limit, reverse=reverse))) == limit
+    for pessimistic in (False, True):
+        with db.transaction(pessimistic=pessimistic) as txn:
+            txn.delete(prefix + b"050")
+            txn.put_many({prefix + key: b"" for key in (b"!", b"#", b"x", b"y")})
+            for limit in (65, 101, 103):
+                assert len(list(txn.scan(*bounds, limit=limit, reverse=reverse))) == limit
+            with pytest.raises(RequestRefusedError):
+                list(txn.scan(*bounds, limit=104, reverse=reverse))
+            txn.delete_many([prefix + key for key in (b"!", b"#", b"x", b"y")])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("reads", "pessimistic"), [("key", False), ("range", False), ("range", True)])
+def test_a_reader_blocks_no_writer_and_is_told_why_it_always_loses(rig, reads, pessimistic):
+    a, b, attempts = rig.db("a"), rig.db("b"), []
+
+    def work(txn):
+        attempts.append(txn.get(b"shared/rate") if reads == "key" else list(txn.scan(prefix=b"shared/rate")))
+        with ThreadPoolExecutor(1) as other:
+            other.submit(Context().run, b.increment, b"shared/rate").result()
+        txn.put(b"a/result", b"done")
+
+    for timeout in (0.5, 5, 50):  # a slow machine needs more time to get as far as the lock
+        attempts.clear()
+        with pytest.raises(ClientError) as caught:
+            a.run_transaction(work, pessimistic=pessimistic, timeout=timeout)
+        if len(attempts) > 3:
+            break
+    assert 'client "a" may not write' in str(caught.value)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from functools import partial
 
 import pytest
 
@@ -98,6 +99,44 @@ def test_a_rebuilt_pd_gets_them_from_the_stores(tmp_path, source):
             rig.at_pd("a", "UpdateGCSafePoint", safe_point=1)
 
 
+def test_a_change_at_an_old_copy_of_pd_is_refused_until_it_is_settled(tmp_path):
+    with running(tmp_path) as rig:
+        cluster, store, directory = rig.cluster, rig.cluster.stores[0].child, tmp_path / rig.cluster.pds[0].name
+        cluster.pd.kill()
+        shutil.copytree(directory, tmp_path / "copy")
+        restart(cluster.pd)
+        assert wait_until(lambda: rig.try_rights("enable").code == 0, HANG_S)
+        enable(rig)
+        context = rig.context()
+        cluster.pd.kill()
+        store.kill()
+        shutil.rmtree(directory)
+        (tmp_path / "copy").rename(directory)
+        restart(cluster.pd)
+        assert "until they reach PD" in rig.try_rights("grant", "x", "--prefix", "x/").out
+        restart(store)
+        settle = ["settle", "--keep", str(context.peer.store_id)]
+        assert wait_until(lambda: " ".join(settle) in " ".join(run("status", "--pd", cluster.url).out.split()), HANG_S)
+        assert refuses(rig, context)
+        with pytest.raises(RpcError, match="may not move"):
+            rig.at_pd("a", "UpdateGCSafePoint", safe_point=1)
+        assert rig.rights("show").splitlines()[-2:] == [
+            f"a\tb'a/'\tread, write\tyes\tstore {settle[2]}",
+            "x\tb'x/'\tread\tno\tPD",
+        ]
+        assert "conflicting" in rig.try_rights("grant", "y", "--prefix", "y/").err
+        assert "keep must be" in rig.try_rights("settle", "--keep", "999").err
+        rig.rights(*settle)
+        assert "nothing to settle" in rig.try_rights(*settle).err
+        rig.rights("grant", "a", "--prefix", "c/")
+        assert [refuses(rig, context, key) for key in (b"a/k", b"b/k", b"c/k")] == [False, True, False]
+
+
+def logged(children, *words):
+    lines = (line for child in children for line in child.log_path.read_text().splitlines())
+    return any(all(word in line for word in words) for line in lines)
+
+
 def test_every_member_of_pd_enforces_them(tmp_path):
     with running(tmp_path, pds=3) as rig:
         enable(rig)
@@ -108,6 +147,11 @@ def test_every_member_of_pd_enforces_them(tmp_path):
                 rig.at_pd("a", "UpdateGCSafePoint", address, safe_point=1)
             with pytest.raises(PdRefused, match='"a" may not see'):
                 Pd(rig.url("a", address)).get("/regions")
+            assert Pd(rig.url("a", address)).get("/rights/own")["confined"]
+            Pd(rig.url("operator", address)).post("/rights/grant", {"name": member.name, "gc": True})
+            for nodes in (rig.cluster.pds, rig.cluster.stores):
+                children, change = [node.child for node in nodes], f"grant {member.name} --gc"
+                assert wait_until(partial(logged, children, change, "operator at 127.0.0.1"), HANG_S)
             rig.at_pd("a", "SetGCBarrier", address, barrier_id="own", barrier_ts=rig.ts(), ttl_seconds=600)
         assert [each.barrier_id for each in rig.at_pd("operator", "GetGCState").gc_state.gc_barriers] == ["@a:own"]
         context = rig.context()

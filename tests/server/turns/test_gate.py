@@ -6,22 +6,21 @@ from types import SimpleNamespace
 
 import pytest
 
-from flaredb.model.client_limits import ClientLimit
 from flaredb.model.commands import PUT, Checksum, Get, Request, Scan, TxnRead, TxnWrite, Write
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.limits import KIB, MIB
 from flaredb.security.rights import Caller
-from flaredb.server.turns import accounts, gate
+from flaredb.server.turns import accounts
 from flaredb.server.turns.accounts import Accounts
-from flaredb.server.turns.gate import DELAY_SECONDS_MAX, RUNNING_SECONDS, Gate
+from flaredb.server.turns.gate import RUNNING_SECONDS, Gate
 from flaredb.store.messages import RequestsReceived
-from flaredb.txn.commands import BatchRollback, Commit, KvScan, Mutation, Op, Prewrite, TxnHeartBeat
+from flaredb.txn.commands import BatchRollback, KvScan, Mutation, Op, Prewrite
 
 
 class Connection:
-    def __init__(self, name="", host="10.0.0.1", timeout_s=None):
+    def __init__(self, name="", host="10.0.0.1"):
         self.caller = Caller(name, host)
-        self.streams = {1: SimpleNamespace(head=SimpleNamespace(timeout_s=timeout_s))}
+        self.streams = {}
         self.is_closed = False
         self.uncounted_bytes = 0
 
@@ -192,67 +191,13 @@ def test_writes_of_a_connection_keep_their_order_and_end_with_it(rig):
     assert [type(result) for result in rig.results[-2:]] == [ServerIsBusy] * 2
 
 
-@pytest.mark.parametrize("limit", [ClientLimit(requests_per_s=100), ClientLimit(bytes_per_s=100_000)])
-def test_a_limit_holds_for_all_connections_and_for_nobody_else(rig, limit):
-    rig.gate.set_limits({"app": limit})
-    for _ in range(10):
-        rig.send(Connection("app"), *[put(1000)] * 15)
-    rig.send(Connection("other"), *[GET] * 50)
-    assert rig.commands().count(GET) == 50
-    assert len(rig.serve(1)) == pytest.approx(100, abs=6)
-    rig.gate.set_limits({})
-    assert len(rig.serve()) == pytest.approx(40, abs=6)
-
-
-def test_answers_count_towards_a_limit_of_bytes(rig):
-    rig.gate.set_limits({"10.0.0.1": ClientLimit(bytes_per_s=MIB)})
-    reader = rig.visit(Connection())
-    reader.uncounted_bytes += MIB
-    rig.send(reader, GET)
-    assert not rig.serve(0.8)
-    assert rig.serve(0.2)
-
-
-@pytest.mark.parametrize(("timeout_s", "delay_s"), [(None, DELAY_SECONDS_MAX), (60, DELAY_SECONDS_MAX), (0.4, 0.2)])
-def test_a_limit_lets_no_call_time_out(rig, timeout_s, delay_s):
-    rig.gate.set_limits({"app": ClientLimit(requests_per_s=1)})
-    rig.send(Connection("app", timeout_s=timeout_s), *[GET] * 100)
-    assert len(rig.serve(delay_s * 0.9)) <= 3
-    rig.serve(delay_s * 0.2)
-    assert rig.results == [None] * 100
-
-
-def test_a_limit_does_not_delay_a_transaction_that_has_locks(rig):
-    rig.gate.set_limits({"app": ClientLimit(requests_per_s=1)})
-    app = Connection("app")
-    rig.send(app, prewrite(1), GET, prewrite(2), prewrite(3), prewrite(1))
-    assert rig.commands() == [prewrite(1)] * 2
-    going_on = [prewrite(1), TxnWrite(TxnHeartBeat(b"k", 1, 9000), 1), TxnWrite(Commit([b"k"], 1, 5), 1)]
-    rig.send(app, *going_on)
-    assert rig.commands() == going_on
-    rig.send(app, rollback := TxnWrite(BatchRollback([b"k"], 3), 1))
-    assert rig.commands() == [prewrite(3), rollback]
-    assert rig.accounts.delayed_of(app) == (2, 10)
-
-
-def test_a_limit_does_not_delay_the_check_of_a_commit_that_has_locks(rig):
-    rig.gate.set_limits({"app": ClientLimit(requests_per_s=1)})
-    app = Connection("app")
-    rig.send(app, prewrite(1))
-    rig.serve()
-    check, other = (TxnRead(KvScan(b"", b"", 1, 5, resolved_locks=frozenset([ts]))) for ts in (1, 2))
-    rig.send(app, other, check)
-    assert rig.commands() == [check]
-
-
-def test_what_waits_is_bounded_and_goes_when_the_store_stops(rig):
-    rig.gate.set_limits({"app": ClientLimit(requests_per_s=1)})
-    rig.send(Connection("app"), *[put()] * 200)
-    assert (200 - len(rig.serve())) * MIB == gate.DELAYED_BYTES_MAX
+def test_a_rollback_goes_ahead_with_its_prewrite_and_all_goes_when_the_store_stops(rig):
+    rig.visit(Connection("light"))
+    rollback = TxnWrite(BatchRollback([b"k"], 3), 1)
+    rig.send(Connection("app"), put(), put(), prewrite(3), rollback)
+    assert rig.commands() == [prewrite(3), rollback, put()]
     rig.gate.close()
-    rig.serve()
-    assert rig.results == [None] * 200
-    assert not rig.timers
+    assert (rig.commands(), rig.timers) == ([put()], [])
 
 
 def test_the_busiest_client_is_named_and_idle_ones_are_forgotten(rig, monkeypatch):

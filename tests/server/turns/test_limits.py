@@ -72,6 +72,33 @@ def test_bad_limits_are_refused_and_an_official_client_is_limited_by_address(tmp
         for body in ({"client": "a"}, {"client": "", "bytes_per_s": 1}, {"client": "a", "bytes_per_s": 1 << 64}):
             with pytest.raises(PdRefused, match="must be"):
                 Pd(rig.cluster.url).post("/client-limits/set", body)
-        assert ctl(rig, "limit", "127.0.0.1", "--requests", "20").code == 0
+        for name in ("localhost", "127.0.0.1:5000", "10.0.0.0/8", "(others)"):
+            assert "no client of this cluster" in ctl(rig, "limit", name, "--requests", "20").err
         with connected(rig.cluster.plan.pd_address) as client:
-            assert is_slowed(client.put)
+            for name in ("127.0.0.1", "anonymous"):
+                assert ctl(rig, "limit", name, "--requests", "20").code == 0
+                assert is_slowed(client.put)
+                assert ctl(rig, "unlimit", name).code == 0
+
+
+def test_a_call_that_runs_out_of_time_names_the_limit_and_small_ones_go_on(tmp_path):
+    large = bytes(4 << 20)
+    with running(tmp_path, split_keys=("m",)) as rig, ThreadPoolExecutor(5) as threads:
+        raw, db = rig.raw("a"), rig.db("a")
+        db.put(b"large", large)
+        assert ctl(rig, "limit", "a", "--bytes", "2KiB").code == 0
+        raw.put(b"large", large)
+        late = [
+            *(threads.submit(each.put, b"late", bytes(9000), timeout=12) for each in (raw, db)),
+            *(threads.submit(each.get, b"large", timeout=12) for each in (raw, db)),
+            threads.submit(db.put_many, {b"a": b"1", b"z": bytes(9000)}, timeout=12),
+        ]
+        for each in (raw, db):
+            assert (each.increment(b"small"), each.get(b"small")) == (1, b"1")
+        for call in late:
+            with pytest.raises(TimeoutError, match='limited client "a" to 2') as caught:
+                call.result()
+            assert not caught.value.undetermined
+        assert raw._core.small_pages_until_ms
+        assert ctl(rig, "unlimit", "a").code == 0
+        assert [raw.get(b"late"), *db.get_many([b"late", b"a", b"z"])] == [None] * 4

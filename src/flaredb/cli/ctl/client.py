@@ -19,7 +19,7 @@ _HEADINGS = ("requests/s", "read B/s", "written B/s", "connections", "waiting", 
 
 @click.group(cls=CommonGroup, short_help="clients: show the busiest, limit, unlimit")
 def client() -> None:
-    """Who uses the stores. NAME is the name in a client's certificate, or the IP address of a client without one.
+    """Who uses the stores. NAME is the name in a client's certificate, an IP address, or anonymous.
 
     A change has exit status 1 if a store has not confirmed it.
     """

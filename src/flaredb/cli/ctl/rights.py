@@ -10,6 +10,8 @@ from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.notation import KEY
 from flaredb.cli.output import Column, Table
 from flaredb.model.keys import format_key
+from flaredb.status.pd_http import PdRefused
+from flaredb.status.words import named
 
 _PREFIX = click.option(
     "--prefix", "prefixes", type=KEY, multiple=True, metavar="P", help="the keys that begin with P; '' for all"
@@ -28,17 +30,41 @@ def rights() -> None:
 @rights.command("show")
 @pass_session
 def show_rights(session: Session) -> None:
-    """The grants, and whether they are enforced."""
-    answer = session.pd.get("/rights")
-    enforced = "yes" if answer["enabled"] else "no"
+    """The grants, and whether they are enforced. A client that may not read all keys sees only its own."""
+    try:
+        answer = session.pd.get("/rights")
+    except PdRefused as error:
+        if error.status != 403:
+            raise
+        answer = session.pd.get("/rights/own")
     table = Table([Column("name"), Column("prefix"), Column("right"), Column("enforced")])
-    for grant in answer["grants"]:
+    if conflicts := answer.get("conflicts"):
+        table = Table([*table.columns, Column("held by")])
+        for side in (*conflicts, answer):
+            holder = "PD" if side is answer else named("store", side["stores"])
+            table.rows += [[*row, holder] for row in _rows(side) or [["", "", "", _enforced(side)]]]
+        table.note = "these rights conflict: choose one side with flaredb ctl rights settle"
+    else:
+        table.rows += _rows(answer)
+        if late := answer.get("unconfirmed_stores"):
+            table.note = f"other rights may be in force at {named('store', late)}, from which PD has no confirmation"
+    nothing = f"nothing is granted{' to this client' * ('name' in answer)}; rights are {_state(answer['enabled'])}"
+    session.show(answer, table if table.rows else "; ".join(filter(None, (nothing, table.note))))
+
+
+def _rows(side: dict[str, Any]) -> list[list[str]]:
+    rows = []
+    for grant in side["grants"]:
         for each in grant["prefixes"]:
             right = "read, write" if each["write"] else "read"
-            table.rows.append([grant["name"], format_key(bytes.fromhex(each["prefix"])), right, enforced])
+            rows.append([grant["name"], format_key(bytes.fromhex(each["prefix"])), right, _enforced(side)])
         if grant["gc"]:
-            table.rows.append([grant["name"], "", "gc", enforced])
-    session.show(answer, table if table.rows else f"nothing is granted; rights are {_state(answer['enabled'])}")
+            rows.append([grant["name"], "", "gc", _enforced(side)])
+    return rows
+
+
+def _enforced(side: dict[str, Any]) -> str:
+    return "yes" if side["enabled"] else "no"
 
 
 @rights.command("grant")
@@ -78,6 +104,14 @@ def enable_rights(session: Session) -> int:
 def disable_rights(session: Session) -> int:
     """Let every client do everything again. The grants are kept."""
     return _change(session, "disable", {}, f"rights are {_state(False)}")
+
+
+@rights.command("settle")
+@click.option("--keep", required=True, metavar="STORE|pd", help="the id of the store whose version is kept, or pd")
+@pass_session
+def settle_rights(session: Session, keep: str) -> int:
+    """End a conflict between the rights or client limits of PD and of stores. The other side's changes are lost."""
+    return _change(session, "settle", {"keep": int(keep) if keep.isdecimal() else keep.lower()}, "settled")
 
 
 def _state(is_on: bool) -> str:

@@ -19,6 +19,7 @@ class History:
         "_last_ms",
         "hints",
         "last_text",
+        "limited_until_ms",
         "misses",
         "of_write",
     )
@@ -32,6 +33,9 @@ class History:
         self._last_cause: Cause | None = None
         self.hints = 0
         """How many NotLeader errors came in a row."""
+
+        self.limited_until_ms = 0
+        """Once an operator's limit has refused the request: from when on it is too late to send it again."""
 
         self.misses = 0
         """How many replicas have failed since one responded with NotLeader, or PD was asked."""

@@ -37,7 +37,18 @@ from flaredb.client.core.steps import AskPd, AskStore, Plan, Query, T, Wait
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import TIMED_FROM, Command, GetTtl, Write
 from flaredb.model.errors import DENIED, TTL_FAMILY
-from flaredb.model.outcomes import FAILURES, Cause, Failure, NotSent, Refusal, Rejected, ResponseLost
+from flaredb.model.outcomes import (
+    FAILURES,
+    LIMITED,
+    Cause,
+    Failure,
+    NotSent,
+    Refusal,
+    Rejected,
+    ResponseLost,
+    limits_bytes,
+    reserve_s,
+)
 from flaredb.model.region import Region
 
 _MAYBE_APPLIED = tuple(cause for cause, rule in RULES.items() if rule.unknown)
@@ -45,6 +56,9 @@ _MAYBE_APPLIED = tuple(cause for cause, rule in RULES.items() if rule.unknown)
 
 STARTING_MS_MAX = 60_000
 """For so long a cluster that was never reached may just be starting, as after a boot of its machines."""
+
+LIMIT_PAUSE_MS = 250
+SMALL_PAGES_MS = 5_000
 
 TTL_CURE = "set storage.enable-ttl = true before the first start of the TiKV cluster, or leave ttl out"
 API_CURE = "TiKV runs no transactions with storage.enable-ttl, and none of this client's calls with api-version = 2"
@@ -84,6 +98,8 @@ class Core:
     ask_pd: type[AskPd] = AskPd
     default_call_ms_max = FIRST_CONTACT_MS_MAX
     """The longest timeout that a call has by default."""
+    small_pages_until_ms = 0
+    """Until then the pages of scans do not grow: under a limit of bytes, each must be paid for within a timeout."""
     txn: Core | None = None
     """The same for transactions; made by the first one (client/txn/cores.py)."""
 
@@ -161,9 +177,10 @@ class Core:
                 command: Any = make(route.region)
                 is_write = type(command) is Write
                 due_ms = deadline_ms
-                if not is_write and not patient:
+                is_limited = history is not None and history.limited_until_ms != 0
+                if not (is_write or patient or is_limited):
                     due_ms = min(deadline_ms, now_ms + try_ms)
-                outcome = yield self.ask_store(command, route, due_ms, is_write and not idempotent)
+                outcome = yield self.ask_store(command, route, due_ms, is_write and not idempotent, 0, is_limited)
                 if type(outcome) not in FAILURES:
                     return outcome  # type: ignore[no-any-return]
                 if type(outcome) is ResponseLost:
@@ -223,6 +240,11 @@ class Core:
             raise self._at_deadline(_undetermined(key, region_id, history, text, cure), history, deadline_ms)
         if rule.ends and isinstance(outcome, Refusal):
             raise _fatal(cause, outcome, key, region_id)
+        if cause is Cause.SERVER_IS_BUSY and text.startswith(LIMITED):
+            if limits_bytes(text):
+                self.small_pages_until_ms = now_ms + SMALL_PAGES_MS
+            yield from _await_limit(key, region_id, history, now_ms, deadline_ms)
+            return
         if self._redirect(rule, route, outcome, history):
             return
         if history.misses > len(route.region.peers):
@@ -311,6 +333,22 @@ class Core:
             # Shorten a long wait, so that one more attempt fits before the deadline.
             yield Wait(min(duration_ms, max(1, left_ms - min(50, left_ms // 2))))
             history.waited(cause, self.now_ms())
+
+
+def _await_limit(key: bytes, region_id: int, history: History, now_ms: int, deadline_ms: int) -> Plan[None]:
+    """After the first refusal a request waits at the store, which refuses it again when its time is nearly up.
+
+    Errors: TimeoutError then, a little early: a write that is sent any later could have an unknown outcome.
+    """
+    pause_ms = LIMIT_PAUSE_MS if history.limited_until_ms else 0
+    if not history.limited_until_ms:
+        history.limited_until_ms = deadline_ms - int(1000 * reserve_s((deadline_ms - now_ms) / 1000))
+    if now_ms + pause_ms >= history.limited_until_ms:
+        limit = history.last_text.rpartition("; ")[0] or history.last_text
+        text = f"the deadline passed for key {shown(key)} because {limit}; the request was not applied"
+        raise TimeoutError(f"{text}. To wait longer, pass timeout=", key=key, region_id=region_id, history=str(history))
+    if pause_ms:  # the store's queue is full
+        yield Wait(pause_ms)
 
 
 def has_ttl(command: Command) -> bool:

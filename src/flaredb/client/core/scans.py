@@ -131,4 +131,6 @@ def resize(core: Core, cursor: Cursor, rows: list[Row], wanted: int = 0) -> None
     grown = cursor.page_rows * GROWTH
     options = core.options
     fitting = max(1, options.page_bytes // row_bytes)
+    if core.now_ms() < core.small_pages_until_ms:
+        fitting = min(fitting, cursor.page_rows)
     cursor.page_rows = min(wanted if 0 < wanted <= grown * GROWTH else grown, options.page_rows_max, fitting)

@@ -53,6 +53,9 @@ class AskStore:
     waited_ms: int = 0
     """About how long it has waited for its response; the driver counts it."""
 
+    is_limited: bool = False
+    """It is to wait at the store for the client's limit, so the store must be told ``due_ms``."""
+
 
 @dataclass(slots=True)
 class AskPd:

@@ -54,7 +54,7 @@ class TxnPerformer:
             context = route.context or context_of(route, self._pd.cluster_id)
             run.method, run.request = encode_txn_request(step.command, context, signed_ts=self._timestamps.signed_ts)
             run.step, run.due_ms = step, step.due_ms
-            self._links.send(route.store_id, run)
+            self._links.send(route.store_id, run, step.is_limited)
         elif type(step) is AskTimestamp:
             self._timestamps.ask(run.answered, step.due_ms - self._core.now_ms())
         elif type(step) is AskTxnPd:

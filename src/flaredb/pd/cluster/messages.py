@@ -318,6 +318,10 @@ class ChangePolicy:
 
     name: str
     change: Callable[[bytes], bytes]
+    author: str
+    description: str
+    settles: bool = False
+    """The result also replaces the policy's rivals."""
 
 
 @dataclass(frozen=True, slots=True)

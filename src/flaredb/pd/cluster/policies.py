@@ -6,22 +6,27 @@ from flaredb.model.cluster import StoreMeta
 from flaredb.model.features import Feature, Features
 from flaredb.model.grants import RIGHTS, Rights
 from flaredb.pd.cluster.messages import ChangePolicy, PdBusy, PdError, PdErrorKind
-from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY, PdState
-from flaredb.wire.policies import NO_POLICY, POLICY_BYTES_MAX, Exchange, Policies, Policy, newer_than, versions_of
+from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY, RIVALS_KEY, PdState
+from flaredb.wire.policies import ANCESTORS_MAX, NO_POLICY, POLICY_BYTES_MAX, Exchange, Policies, Policy, Rival
 from flaredb.wire.records import load_record
 
 SURE_AFTER_MS = 10_000
 """How long a rebuilt PD waits for more stores after the first, unless all regions have reported."""
 
 UNSURE = "PD was rebuilt, and the stores have not told it their rights and limits yet; try again"
+UNSETTLED = "PD and some stores have conflicting rights or limits: `flaredb status` says how to settle that"
 
 
 class PdPolicies:
-    """Invariant: no version goes back. A rebuilt PD changes nothing before it has heard the stores."""
+    """Invariant: a policy is replaced only by one that descends from it.
+
+    Nothing is changed while it has rivals, or before a rebuilt PD has heard the stores.
+    """
 
     def __init__(self, state: PdState) -> None:
         self._state = state
         self.all: Policies = state.read(POLICIES_KEY, Policies) or {}
+        self.rivals: list[Rival] = state.read(RIVALS_KEY, list[Rival]) or []
         self._is_unsure = bool(state.read(POLICIES_UNSURE_KEY, bool))
         self._first_heard_ms: int | None = None
 
@@ -30,27 +35,57 @@ class PdPolicies:
         if self._is_unsure:
             raise PdBusy(PdErrorKind.UNKNOWN, UNSURE)
         known = self.all.get(call.name, NO_POLICY)
+        rivals = self._rivals_of(call.name)
+        if rivals and not call.settles:
+            raise PdError(PdErrorKind.INVALID_VALUE, UNSETTLED)
         data = call.change(known.data)
         if len(data) > POLICY_BYTES_MAX:
             text = f"the {call.name} would take more than {POLICY_BYTES_MAX} bytes: remove some"
             raise PdError(PdErrorKind.INVALID_VALUE, text)
-        if data != known.data:
-            self._save({call.name: Policy(max(known.version + 1, time_ms), data)})
+        if data != known.data or rivals:
+            past = sorted({version for each in (known, *rivals) for version in (*each.ancestors, each.version)})
+            version = max(past[-1] + 1, time_ms)
+            self._save(call.name, Policy(version, data, tuple(past[-ANCESTORS_MAX:]), call.author, call.description))
         return self.all.get(call.name, NO_POLICY)
 
     def exchange(self, said: Exchange, now_ms: int, *, has_heard_all: bool) -> Exchange:
-        """Take what a store has in a newer version, and answer with what it lacks."""
-        if newer := newer_than(said.newer, versions_of(self.all)):
-            self._save(newer)
-        versions = versions_of(self.all)
-        if all(version <= versions.get(name, 0) for name, version in said.versions.items()):
+        """Take what a store has sent. Answer with what it lacks, and ask for the versions that PD does not know."""
+        for name, policy in said.newer.items():
+            self._take(name, policy, said.store_id)
+        versions = {
+            rival.name: rival.policy.version
+            for rival in self.rivals
+            if said.store_id in rival.store_ids and rival.policy.version == said.versions.get(rival.name)
+        }
+        newer = {}
+        for name, policy in self.all.items():
+            if policy.includes(version := said.versions.get(name, 0)):
+                versions[name] = policy.version
+                if version != policy.version:
+                    newer[name] = policy
+        if said.versions.keys() <= versions.keys():
             self.hear_store(now_ms, has_heard_all=has_heard_all)
-        return Exchange(versions, newer_than(self.all, said.versions))
+        return Exchange(versions, newer)
+
+    def _take(self, name: str, policy: Policy, store_id: int) -> None:
+        known = self.all.get(name, NO_POLICY)
+        if known.includes(policy.version):
+            return
+        if policy.includes(known.version):
+            self._save(name, policy)
+            return
+        same = [each for each in self.rivals if (each.name, each.policy.version) == (name, policy.version)]
+        store_ids = sorted({store_id}.union(*(each.store_ids for each in same)))
+        self._save_rivals([*(each for each in self.rivals if each not in same), Rival(name, policy, tuple(store_ids))])
+
+    def _rivals_of(self, name: str) -> list[Policy]:
+        return [rival.policy for rival in self.rivals if rival.name == name]
 
     def check_store(self, store: StoreMeta) -> None:
         """Errors: PdError for a store that would not enforce the rights. Its kind ends that process."""
-        data = self.all.get(RIGHTS, NO_POLICY).data
-        if data and load_record(data, Rights).is_on and not Features(store.version).has(Feature.POLICIES):
+        policies = (self.all.get(RIGHTS, NO_POLICY), *self._rivals_of(RIGHTS))
+        is_on = any(each.data and load_record(each.data, Rights).is_on for each in policies)
+        if is_on and not Features(store.version).has(Feature.POLICIES):
             text = f"store {store.id} is too old for this cluster, which enforces rights: start FlareDB 0.4 or newer"
             raise PdError(PdErrorKind.STORE_TOMBSTONE, text)
 
@@ -62,6 +97,12 @@ class PdPolicies:
             self._is_unsure = False
             self._state.put(POLICIES_UNSURE_KEY, False)
 
-    def _save(self, changed: Policies) -> None:
-        self.all = self.all | changed
+    def _save(self, name: str, policy: Policy) -> None:
+        self.all = self.all | {name: policy}
         self._state.put(POLICIES_KEY, self.all)
+        self._save_rivals([r for r in self.rivals if r.name != name or not policy.includes(r.policy.version)])
+
+    def _save_rivals(self, rivals: list[Rival]) -> None:
+        if rivals != self.rivals:
+            self.rivals = rivals
+            self._state.put(RIVALS_KEY, rivals)

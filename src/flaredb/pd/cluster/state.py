@@ -11,6 +11,7 @@
     10 05                  present once a store has held a transactional value that expires
     10 06                  policies (wire/policies.py)
     10 07                  true while a rebuilt PD has not heard which policies the stores have
+    10 07 01               policies of stores that conflict with PD's
     10 08 region_id:u64be  a move that is under way
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
@@ -52,6 +53,7 @@ SPANS_KEY = b"\x10\x05\x01"
 FRAGMENTS_KEY = b"\x10\x05\x02"
 POLICIES_KEY = b"\x10\x06"
 POLICIES_UNSURE_KEY = b"\x10\x07"
+RIVALS_KEY = b"\x10\x07\x01"
 _MOVE_PREFIX, _MOVES_END = b"\x10\x08", b"\x10\x09"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"

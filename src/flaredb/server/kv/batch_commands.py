@@ -148,7 +148,7 @@ class BatchStream:
         if over < 0 and over_bytes < 0:
             return True
         # What a client's limit delays does not count: commits must get past it.
-        delayed, delayed_bytes = self._context.counts.clients.delayed_of(self._stream.connection)
+        delayed, delayed_bytes = self._context.counts.clients.budgets.delayed.get(self._stream.connection, (0, 0))
         return over < delayed and over_bytes < delayed_bytes
 
     def _set_window(self) -> None:

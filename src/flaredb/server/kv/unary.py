@@ -196,7 +196,7 @@ class UnaryCalls:
         """Give a command to the store. ``finish`` gets its result, or ServerIsBusy if too many calls wait already."""
         slot = (finish, reply, arrived_s, size_bytes, route.region_id, command)
         if self._admit(slot):
-            self._gathered.append(Request((self, slot), command, *route, 0, reply.client))
+            self._gathered.append(Request((self, slot), command, *route, 0, reply.client, False, reply))
 
     def _admit(self, slot: Slot) -> bool:
         """Count a call as waiting for the store, or refuse it. ``answer`` must follow if it is counted."""
@@ -226,7 +226,9 @@ class UnaryCalls:
             elif isinstance(result, RegionError) or reply.is_over:
                 self.answer(slot, result)
             else:
-                self._gathered.append(Request((self, (*slot[:5], result)), result, *route, 0, reply.client))
+                self._gathered.append(
+                    Request((self, (*slot[:5], result)), result, *route, 0, reply.client, False, reply)
+                )
                 self.submit_gathered()
 
         self._context.long_requests.read(parts, route.region_id, slot[3], done)

@@ -30,7 +30,7 @@ class WatchCalls:
     def request(self, watch: Command, route: Route, reply: Reply) -> Request:
         """The request for a watch that ``reply`` waits for."""
         self._open[reply] = watch
-        return Request((self, reply), watch, *route, 0, reply.client)
+        return Request((self, reply), watch, *route, 0, reply.client, call=reply)
 
     def end_denied(self) -> None:
         """Refuse the waiting watches that the rights no longer allow. Pre: rights are on."""

@@ -8,6 +8,7 @@ One spelling per field (tests/tidy holds the code to this table):
 
     address             host:port that a process serves, or that a call went to
     advice              what to do about it
+    author              who gave a command: the name in the certificate, and the address
     change              what an operator of PD changes
     cluster_id          the cluster
     copy_address        host:port of a process with a copy of a store's data directory

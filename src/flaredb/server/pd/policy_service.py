@@ -10,8 +10,11 @@ from contextlib import suppress
 from functools import partial
 
 from flaredb.model.cluster import StoreMeta, StoreState
+from flaredb.model.grants import RIGHTS
 from flaredb.pd.cluster.messages import ChangePolicy, ExchangePolicies
+from flaredb.pd.cluster.policies import UNSETTLED
 from flaredb.rpc.background import Background
+from flaredb.rpc.log_event import log_event
 from flaredb.security.rights import Right
 from flaredb.server.data_format import RIGHTS_FORMAT, claim_format
 from flaredb.server.grpc.call import Route, Status
@@ -19,7 +22,7 @@ from flaredb.server.grpc.coroutines import CallFailed, UnaryHandler
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.rights.at_pd import PdRights
-from flaredb.wire.policies import EXCHANGE_POLICIES, HOLD_SECONDS, Exchange
+from flaredb.wire.policies import EXCHANGE_POLICIES, HOLD_SECONDS, NO_POLICY, Exchange
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
 
 HEARD_SECONDS = 2 * HOLD_SECONDS
@@ -27,6 +30,7 @@ HEARD_SECONDS = 2 * HOLD_SECONDS
 
 LOOK_SECONDS = 0.02
 FORMAT_LOOK_SECONDS = 0.5
+DESCRIPTION_CHARACTERS_MAX = 1_000
 
 log = logging.getLogger(__name__)
 
@@ -58,14 +62,29 @@ class PolicyService:
         """End all calls."""
         await self._background.stop()
 
-    async def change(self, name: str, change: Callable[[bytes], bytes]) -> list[int]:
+    async def change(
+        self, name: str, change: Callable[[bytes], bytes], author: str, description: str, *, settles: bool = False
+    ) -> list[int]:
         """Change a policy, and wait for the stores. Returns the ids of those that have not confirmed it.
 
         ``change`` makes the new data of the old, which is b"" at first. Errors: PdError, also those of ``change``.
         """
-        version = (await self._loop.call(ChangePolicy(name, change))).version
+        call = ChangePolicy(name, change, author, description[:DESCRIPTION_CHARACTERS_MAX], settles)
+        version = (await self._loop.call(call)).version
+        log_event(log, logging.WARNING, "policy changed", setting=name, change=description, author=author)
         self._wake()
-        return await self.stores_that_fail(lambda said: said.versions.get(name, 0) >= version)
+
+        def has_it(said: Exchange) -> bool:
+            held = said.versions.get(name, 0)
+            return held >= version and self._loop.core.policies.get(name, NO_POLICY).includes(held)
+
+        return await self.stores_that_fail(has_it)
+
+    def unconfirmed(self, name: str) -> list[int]:
+        """The ids of the stores that are not known to have PD's version of a policy."""
+        version = self._loop.core.policies.get(name, NO_POLICY).version
+        good = {each for each, (_, said) in self._heard.items() if said.versions.get(name, 0) == version}
+        return [store.id for store in self.stores() if store.id not in good]
 
     async def stores_that_fail(self, holds: Callable[[Exchange], bool]) -> list[int]:
         """Wait until the last request of each store is recent and ``holds``. Returns the ids of the other stores."""
@@ -111,4 +130,6 @@ class PolicyService:
                 async with asyncio.timeout(HOLD_SECONDS):
                     await changed.wait()
             answer = await self._loop.call(ExchangePolicies(said))
+        if RIGHTS not in said.versions and self._loop.serves and any(r.name == RIGHTS for r in self._loop.core.rivals):
+            raise CallFailed(Status.ABORTED, UNSETTLED)  # a new store must not serve by rights that may be too wide
         return answer

@@ -8,14 +8,14 @@ from flaredb.engine.base import CF_DEFAULT
 from flaredb.model.grants import RIGHTS, Rights
 from flaredb.pd.cluster.gc import GC_WORKER
 from flaredb.pd.cluster.policies import UNSURE
-from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY
+from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY, RIVALS_KEY
 from flaredb.security.rights import Caller
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.rights.table import RightsTable
-from flaredb.wire.policies import NO_POLICY, Policies
+from flaredb.wire.policies import NO_POLICY, Policies, Rival
 from flaredb.wire.records import load_record
 
 FOR_CLIENT = "flaredb-for-client"
@@ -49,7 +49,7 @@ class PdRights:
     def __init__(self, loop: PdLoop) -> None:
         self._loop = loop
         self._table = RightsTable()
-        self._row: bytes | None = None
+        self._rows: tuple[bytes | None, bytes | None] = (None, None)
 
     @property
     def rights(self) -> Rights:
@@ -58,7 +58,7 @@ class PdRights:
 
     def refusal_of_page(self, caller: Caller, path: str) -> str:
         """Why a caller may not read an HTTP page about the whole cluster; "" if it may."""
-        return UNSURE if caller.is_client and self._is_unsure() else self._current().refusal_of_page(caller, path)
+        return UNSURE if caller.is_client and self.is_unsure() else self._current().refusal_of_page(caller, path)
 
     def check_collector(self, stream: Stream) -> None:
         """Errors: CallFailed unless the caller may move the safe point."""
@@ -70,7 +70,7 @@ class PdRights:
         caller = caller_of(stream)
         if not caller.is_client:
             return b""
-        if self._is_unsure():
+        if self.is_unsure():
             raise CallFailed(Status.UNAVAILABLE, UNSURE)
         access = self._current().access_of(caller)
         return b"" if access is None or access.may_collect else f"@{quote(access.name, safe='')}:".encode()
@@ -90,13 +90,17 @@ class PdRights:
         assert access is not None
         raise CallFailed(Status.PERMISSION_DENIED, str(self._table.note(caller, access.denied(what))))
 
-    def _is_unsure(self) -> bool:
+    def is_unsure(self) -> bool:
+        """True while a rebuilt PD has not heard the stores."""
         row = self._loop.member.store.engine.get(CF_DEFAULT, POLICIES_UNSURE_KEY)
         return row is not None and load_record(row, bool)
 
     def _current(self) -> RightsTable:
-        row = self._loop.member.store.engine.get(CF_DEFAULT, POLICIES_KEY)
-        if row is not None and row != self._row:
-            self._table.take(load_record(row, Policies).get(RIGHTS, NO_POLICY).data)
-            self._row = row
+        engine = self._loop.member.store.engine
+        own, others = rows = engine.get(CF_DEFAULT, POLICIES_KEY), engine.get(CF_DEFAULT, RIVALS_KEY)
+        if own is not None and rows != self._rows:
+            rivals = load_record(others, list[Rival]) if others else []
+            data = load_record(own, Policies).get(RIGHTS, NO_POLICY).data
+            self._table.take(data, *(rival.policy.data for rival in rivals if rival.name == RIGHTS))
+            self._rows = rows
         return self._table

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import logging
 import time
+from functools import reduce
 
 from flaredb.model.errors import Denied
-from flaredb.model.grants import Access, Grant, Rights
+from flaredb.model.grants import Access, Grant, Rights, narrowest
 from flaredb.rpc.log_event import log_event
 from flaredb.security.rights import ANONYMOUS, Caller
 from flaredb.wire.records import load_record
@@ -20,6 +21,11 @@ NAMES_MAX = 1_024
 log = logging.getLogger(__name__)
 
 
+def rights_in(data: bytes) -> Rights:
+    """The rights in the data of their policy. Errors: StateCorrupted."""
+    return load_record(data, Rights) if data else Rights()
+
+
 class RightsTable:
     """Use it on the event loop's thread only."""
 
@@ -29,9 +35,9 @@ class RightsTable:
         self._logged: dict[str, tuple[float, int]] = {}
         """By name: when its period began, and the refusals since."""
 
-    def take(self, data: bytes) -> None:
-        """Go by the data of the policy. Errors: StateCorrupted."""
-        self.rights = load_record(data, Rights) if data else Rights()
+    def take(self, *versions: bytes) -> None:
+        """Go by the data of the policy; of several versions, by what all allow. Errors: StateCorrupted."""
+        self.rights = reduce(narrowest, map(rights_in, versions))
         self._accesses = {}
 
     def access_of(self, caller: Caller) -> Access | None:

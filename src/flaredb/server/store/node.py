@@ -77,6 +77,7 @@ from flaredb.server.store.status_port import open_status_port
 from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_seconds
 from flaredb.server.turns.gate import Gate
+from flaredb.server.turns.limiter import Limiter
 from flaredb.store.admission import refusal_of_write
 from flaredb.store.health.report import health_of
 from flaredb.store.messages import (
@@ -291,9 +292,10 @@ class StoreNode:
         referrals = Referrals(self.loop.submit, self._pd_client, self._security.outgoing)
         self._closers.append(referrals.stop)
         gate = Gate(self._prefetcher.submit, self.counters.clients, asyncio.get_running_loop())
-        self.policies.follow(CLIENT_LIMITS, lambda data: gate.set_limits(load_record(data, ClientLimits).by_name))
+        limiter = Limiter(gate.submit, self.counters.clients.budgets, asyncio.get_running_loop())
+        self.policies.follow(CLIENT_LIMITS, lambda data: limiter.set_limits(load_record(data, ClientLimits).by_name))
         service = KvService(
-            gate.submit,
+            limiter.submit,
             cluster_id,
             self.store_id,
             service_settings,
@@ -302,19 +304,20 @@ class StoreNode:
             refuse_write=partial(refusal_of_write, self.loop.store),
             regions_in=self.loop.store.region_map.overlapping,
         )
-        self.policies.follow(RIGHTS, partial(self._take_rights, service))
+        self.policies.follow(RIGHTS, partial(self._take_rights, service, limiter))
         health = HealthService("tikvpb.Tikv")
         address = read_address(settings.server.addr, "server.addr")
         port = await self._serve_clients(service, health, address, referrals)
-        self._closers.append(gate.close)
+        self._closers += [gate.close, limiter.close]
         self.address = settings.server.advertise_addr or str(address._replace(port=port))
 
-    def _take_rights(self, service: KvService, data: bytes) -> None:
+    def _take_rights(self, service: KvService, limiter: Limiter, data: bytes) -> None:
         self._rights.take(data)
         if self._rights.rights.is_on:
             claim_format(self.settings.storage.data_dir, RIGHTS_FORMAT)
         peers = self.loop.store.peers
         service.enforce(self._rights, lambda region_id: peers[region_id].region if region_id in peers else None)
+        limiter.refuse_waiting()
 
     async def _serve_clients(
         self, service: KvService, health: HealthService, address: Address, referrals: Referrals

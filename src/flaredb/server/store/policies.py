@@ -10,6 +10,7 @@ from flaredb.engine.base import CF_META, Engine
 from flaredb.model.keys import POLICIES_KEY
 from flaredb.rpc.background import Background
 from flaredb.rpc.errors import RpcError
+from flaredb.rpc.log_event import log_event
 from flaredb.rpc.pd import PdClient, PdError
 from flaredb.wire.http2 import Status
 from flaredb.wire.policies import EXCHANGE_POLICIES, HOLD_SECONDS, Exchange, Policies, newer_than, versions_of
@@ -36,6 +37,7 @@ class StorePolicies:
         data = engine.get(CF_META, POLICIES_KEY)
         self._all: Policies = {} if data is None else load_record(data, Policies)
         self._at_pd = versions_of(self._all)
+        self._refusal = ""
         self._users: dict[str, Callable[[bytes], None]] = {}
 
     def follow(self, name: str, take: Callable[[bytes], None]) -> None:
@@ -70,9 +72,15 @@ class StorePolicies:
         except PdError:
             return False
         except RpcError as error:
+            if error.code is Status.ABORTED and str(error) != self._refusal:
+                self._refusal = str(error)
+                log_event(log, logging.WARNING, "waiting for PD's policies", reason=self._refusal)
             return error.code is Status.UNIMPLEMENTED and timeout_s == PROMPT_SECONDS  # a PD before 0.4 has none
         self._at_pd = answer.versions
-        if newer := newer_than(answer.newer, versions):
+        newer = newer_than(answer.newer, versions)
+        if not all(policy.includes(versions.get(name, 0)) for name, policy in newer.items()):
+            return False
+        if newer:
             self._take(newer)
         return True
 
@@ -80,6 +88,7 @@ class StorePolicies:
         for name, policy in newer.items():
             if name in self._users:
                 self._users[name](policy.data)
+            log_event(log, logging.INFO, "policy applied", setting=name, change=policy.change, author=policy.author)
         batch = self._engine.batch()
         batch.put(CF_META, POLICIES_KEY, dump_record(self._all | newer))
         self._engine.write(batch)

@@ -5,28 +5,26 @@ the event loop passes on a little work, of the client that has had the least, an
 had the least. A client has only a little large work in the store at a time.
 
 Invariants: every request is passed on or answered exactly once. The requests of a connection keep their order, except
-that watches, and requests of transactions that have locks, go ahead. Those of one transaction keep their order.
+that watches, and requests that end locks, go ahead. Those of one transaction keep their order.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from itertools import groupby
 from operator import attrgetter
 from typing import Any
 
-from flaredb.model.client_limits import ClientLimit
 from flaredb.model.commands import Get, Request, Write
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.watch import Watch
-from flaredb.server.turns.accounts import BURST_SECONDS, IDLE_SECONDS, Account, Accounts, Flow, Running, Waiting
+from flaredb.server.turns.accounts import IDLE_SECONDS, Account, Accounts, Flow, Running, Waiting
 from flaredb.server.turns.work import (
     REQUEST_WORK,
     ends_locks,
-    reads_for,
     scan_work,
     transaction_of,
     work_of,
@@ -45,13 +43,6 @@ then it probably waits for a lock or for other stores."""
 
 LIGHTER = 4
 """A connection takes turns with another of the same client if it sends this many times the work at once."""
-
-DELAY_SECONDS_MAX = 2.0
-"""A limit delays a request by at most this long, and by at most half of the time that its caller is known to wait."""
-
-DELAYED_MAX = 6144
-DELAYED_BYTES_MAX = 128 * MIB
-"""While more waits, limits delay nothing. Both are below the limits of unary calls, which all clients share."""
 
 TIMER_SECONDS_MIN = 0.002
 SAMPLE_SECONDS = 1.0
@@ -72,7 +63,6 @@ class Gate:
         self._waiting: dict[Account, None] = {}
         self._level = 0
         """The ``served`` at which the last client began a turn. An idle one saves up no more."""
-        self._ordinary = self._ordinary_bytes = 0
         self._latest: Flow | None = None
         self._latest_other: Flow | None = None
         """The last active connection of another client than that of ``_latest``."""
@@ -82,11 +72,6 @@ class Gate:
         self._sampling: asyncio.Handle | None = None
         self._answered: dict[Any, None] = {}
         self._is_closed = False
-
-    def set_limits(self, limits: Mapping[str, ClientLimit]) -> None:
-        """Go by these limits from now on, also for the requests that wait."""
-        self._accounts.set_limits(limits)
-        self._plan(0)
 
     def close(self) -> None:
         """Pass on all that waits, and from now on everything at once."""
@@ -124,13 +109,13 @@ class Gate:
             return
         now_s = self._loop.time()
         flow = self._accounts.flows.get(connection) or self._add(connection, now_s)
-        flow.count_answers(now_s)
+        flow.count_answers()
         if not size_bytes:
             guessed = max(guessed, len(requests) * flow.mean_answer_bytes)
         self._note_active(flow, work + guessed, now_s)
         account = flow.account
-        if account.limit or flow in account.waiting or (work + guessed > SMALL_WORK and self._has_rival(flow, now_s)):
-            self._queue(flow, requests, now_s)
+        if flow in account.waiting or (work + guessed > SMALL_WORK and self._has_rival(flow, now_s)):
+            self._queue(flow, requests)
         else:
             _count(flow, len(requests), work, size_bytes)
             self._submit(item)
@@ -166,9 +151,8 @@ class Gate:
         other = self._lightest
         return other is not None and other.mean_work * LIGHTER <= flow.mean_work and _is_active(other, now_s)
 
-    def _queue(self, flow: Flow, requests: list[Request], now_s: float) -> None:
+    def _queue(self, flow: Flow, requests: list[Request]) -> None:
         account = flow.account
-        due_s = now_s + _delay_s_max(flow.connection)
         for request in requests:
             command = request.command
             if type(command) is Watch:
@@ -177,33 +161,24 @@ class Gate:
             size_bytes, start_ts = written_bytes(command), transaction_of(command)
             work = work_of(command)
             guessed = 0 if size_bytes else max(scan_work(command), flow.mean_answer_bytes)
-            waiting = Waiting(request, work + guessed, work, size_bytes, start_ts, due_s)
-            if start_ts in account.locking or ends_locks(command) or reads_for(command, account.locking):
+            waiting = Waiting(request, work + guessed, work, size_bytes, start_ts)
+            if ends_locks(command):
                 self._hasten(flow, start_ts)
                 flow.urgent.append(waiting)
             else:
                 flow.ordinary[waiting] = None
-                flow.ordinary_bytes += size_bytes
-                self._ordinary += 1
-                self._ordinary_bytes += size_bytes
                 if start_ts:
                     flow.by_transaction.setdefault(start_ts, []).append(waiting)
         if not flow.urgent and not flow.ordinary:
             return
         account.waiting[flow] = self._waiting[account] = None
-        self._plan(0 if flow.urgent else self._delayed_until_s(account, due_s, now_s))
+        self._plan(0)
 
     def _hasten(self, flow: Flow, start_ts: int) -> None:
         """Make the waiting requests of a transaction urgent."""
         for waiting in flow.by_transaction.pop(start_ts, ()):
-            self._remove(flow, waiting)
+            del flow.ordinary[waiting]
             flow.urgent.append(waiting)
-
-    def _remove(self, flow: Flow, waiting: Waiting) -> None:
-        del flow.ordinary[waiting]
-        flow.ordinary_bytes -= waiting.size_bytes
-        self._ordinary -= 1
-        self._ordinary_bytes -= waiting.size_bytes
 
     # ------------------------------------------------------------ turns
 
@@ -247,7 +222,7 @@ class Gate:
         """Add the requests that may go to ``passed``. Returns their work, and when the next one may go."""
         account, work = flow.account, 0
         is_shared = not self._is_closed and self._has_rival(flow, now_s)
-        flow.count_answers(now_s)
+        flow.count_answers()
         if flow.connection.is_closed:
             self._drop_ordinary(flow)
         while (flow.urgent or flow.ordinary) and (work < left or not is_shared):
@@ -255,8 +230,6 @@ class Gate:
             if _is_given_up(waiting.request) and not ends_locks(waiting.request.command):
                 self._drop_first(flow, waiting)
                 continue
-            if not flow.urgent and (until_s := self._delayed_until_s(account, waiting.due_s, now_s)):
-                return work, until_s
             if is_shared and waiting.work > SMALL_WORK:
                 if account.running_work >= RUNNING_WORK:
                     return work, next(iter(account.running)).until_s
@@ -269,29 +242,19 @@ class Gate:
             elif waiting.start_ts:
                 self._hasten(flow, waiting.start_ts)
                 flow.urgent.popleft()
-                if account.limit:
-                    account.note_locking(waiting.start_ts)
             else:
-                self._remove(flow, waiting)
+                del flow.ordinary[waiting]
             _count(flow, 1, waiting.sure_work, waiting.size_bytes)
-            account.charge(1, waiting.size_bytes, now_s)
             passed.append(waiting.request)
             work += waiting.work
         return work, math.inf
-
-    def _delayed_until_s(self, account: Account, due_s: float, now_s: float) -> float:
-        """0 if no limit delays a request now. Otherwise when to look again: late enough for several to go together."""
-        is_full = self._ordinary > DELAYED_MAX or self._ordinary_bytes > DELAYED_BYTES_MAX
-        if is_full or self._is_closed or min(account.allowed_s, due_s) <= now_s:
-            return 0
-        return min(account.allowed_s + BURST_SECONDS / 2, due_s)
 
     def _drop_first(self, flow: Flow, waiting: Waiting) -> None:
         """Its client no longer waits, and may have written a newer value since, on another connection."""
         if flow.urgent:
             flow.urgent.popleft()
         else:
-            self._remove(flow, waiting)
+            del flow.ordinary[waiting]
             if later := flow.by_transaction.pop(waiting.start_ts, [])[1:]:
                 flow.by_transaction[waiting.start_ts] = later
         self._give(waiting.request.token, ServerIsBusy("the call was given up while the request waited", 0))
@@ -300,7 +263,7 @@ class Gate:
         """The client may have repeated these on a new connection, and written newer values since (ADR 51)."""
         flow.by_transaction.clear()
         for waiting in list(flow.ordinary):
-            self._remove(flow, waiting)
+            del flow.ordinary[waiting]
             self._give(waiting.request.token, ServerIsBusy("the connection was closed while the request waited", 0))
 
     # ------------------------------------------------------------ sink
@@ -350,10 +313,3 @@ def _end(account: Account, running: Running) -> None:
 
 def _is_active(flow: Flow, now_s: float) -> bool:
     return now_s - flow.active_s < IDLE_SECONDS and not flow.connection.is_closed
-
-
-def _delay_s_max(connection: Any) -> float:
-    """Goes by the timeout of the connection's newest call. The requests in a BatchCommands stream have none."""
-    newest = next(reversed(connection.streams.values()), None)
-    timeout_s = None if newest is None else newest.head.timeout_s
-    return DELAY_SECONDS_MAX if timeout_s is None else min(timeout_s / 2, DELAY_SECONDS_MAX)

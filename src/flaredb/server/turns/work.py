@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import Any
 
-from flaredb.model.commands import BatchGet, BatchScan, Checksum, LongWrite, Scan, TxnRead, TxnWrite, Write
+from flaredb.model.commands import BatchGet, BatchScan, Checksum, Get, LongWrite, Scan, TxnRead, TxnWrite, Write
 from flaredb.model.limits import KIB, MIB
+from flaredb.model.watch import Watch
 from flaredb.txn import commands as txn
 
 REQUEST_WORK = 512
@@ -20,6 +21,24 @@ _ENDINGS = frozenset(
         *(txn.Cleanup, txn.CheckTxnStatus, txn.CheckSecondaryLocks, txn.ResolveLock),
     )
 )
+_READS = frozenset((Get, BatchGet, Scan, BatchScan, TxnRead, Watch))
+_DATA_FIELDS = ("value", "values", "pairs", "results", "changes", "entries")
+
+
+def is_read(command: Any) -> bool:
+    """True for a command that returns data and changes none."""
+    return type(command) in _READS
+
+
+def answer_bytes(result: Any) -> int:
+    """The size of the keys and values in a result."""
+    if isinstance(result, bytes):
+        return len(result)
+    if isinstance(result, list | tuple):
+        return sum(map(answer_bytes, result))
+    if result is None or isinstance(result, int):
+        return 0
+    return sum(answer_bytes(getattr(result, name, None)) for name in _DATA_FIELDS)
 
 
 def written_bytes(command: Any) -> int:
@@ -57,6 +76,11 @@ def scan_work(command: Any) -> int:
 def ends_locks(command: Any) -> bool:
     """True for the commands by which locks are committed, released, kept alive or examined."""
     return type(command) in (TxnWrite, TxnRead) and type(command.command) in _ENDINGS
+
+
+def rolls_back(command: Any) -> bool:
+    """True for the commands by which a transaction removes its own locks."""
+    return type(command) is TxnWrite and type(command.command) in (txn.BatchRollback, txn.PessimisticRollback)
 
 
 def reads_for(command: Any, locking: Container[int]) -> bool:

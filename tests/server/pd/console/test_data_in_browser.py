@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -15,6 +16,7 @@ from tests.client.tables.issues import declare, issue
 from tests.patience import HANG_S
 from tests.server.pd.console.browser import CHROMIUM, Browser, running_browser
 from tests.server.pd.console.standalone import running_console
+from tests.server.rights.rig import running as running_cluster
 
 pytestmark = [
     pytest.mark.process,
@@ -140,3 +142,17 @@ async def test_pd_shows_data_to_its_page_and_to_no_other(browser: Browser) -> No
             assert "unreachableUrl" in frame["frame"]
     finally:
         await other.cleanup()
+
+
+async def test_a_confined_client_is_led_to_its_grants(browser: Browser, tmp_path: Path) -> None:
+    with running_cluster(tmp_path) as rig:
+        for words in (("grant", "shop", "--prefix", MARKUP, "--write"), ("enable",)):
+            await asyncio.to_thread(rig.rights, *words)
+        async with aio.open(rig.url("shop"), timeout=HANG_S) as db, running_console(rig.url("shop")) as console:
+            await db.put(f"{MARKUP}1".encode(), b"")
+            await browser.open(console.link)
+            await browser.until("document.querySelector('#grants a')")
+            shown = await browser.run("document.querySelector('#grants').textContent")
+            assert shown == f"Granted to shop: {MARKUP} (read, write)"
+            await tab_to(browser, MARKUP)
+            await browser.until(f"{KEYS}.length == 1")

@@ -82,6 +82,9 @@ class Attempt(Struct, eq=False):
     range_primary: bytes | None = None
     """Like ``primary``, for these locks. It is a key in the first range."""
 
+    missing_right: str = ""
+    """The refusal of a lock that would have protected its reads."""
+
     # ------------------------------------------------ the commit (protocol.py)
 
     commit_key: bytes | None = None
@@ -110,6 +113,10 @@ class Attempt(Struct, eq=False):
     def advance(self, ts: int) -> None:
         """Let later locks, the commit, and a snapshot that is not taken yet come after ``ts``."""
         self.for_update_ts = max(self.newest_ts, ts)
+
+    def note_missing_right(self, refusal: str) -> None:
+        """Remember why it could not lock what it reads."""
+        self.missing_right = refusal
 
     def limit_locks(self, ttl_ms: int) -> None:
         """Let the locks that it takes from now on last only so long."""

@@ -106,6 +106,7 @@ def protect(
         if not (isinstance(error, RequestRefusedError) and is_denial(error)):
             yield from _release_if_late(core, txn)
             raise
+        attempt.note_missing_right(str(error))
         if attempt.range_primary is not None and attempt.range_primary not in attempt.shared:
             attempt.range_primary = None
     if txn.phase is not phase:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import field
 from heapq import merge
@@ -10,9 +11,9 @@ from operator import itemgetter
 from typing import Any
 
 from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import ClientError, ClosedError
+from flaredb.client.core.errors import ClientError, ClosedError, RequestRefusedError
 from flaredb.client.core.results import Row
-from flaredb.client.core.retry import AnswerTooLarge
+from flaredb.client.core.retry import AnswerTooLarge, is_denial
 from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAGE, Cursor, PageRequest, advance, resize
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.adds import ScannedAdds
@@ -189,7 +190,12 @@ def next_page(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list
     while not cursor.is_over:
         rows: list[Row] = []
         if cursor.merged is None:
-            rows = yield from _next_part(core, cursor, deadline)
+            try:
+                rows = yield from _next_part(core, cursor, deadline)
+            except RequestRefusedError as error:
+                if not (is_denial(error) and _ask_for_less(cursor)):
+                    raise
+                continue
         if cursor.merged is not None:
             wanted = min(len(rows) + OWN_PAGE_ROWS, cursor.limit or len(rows) + OWN_PAGE_ROWS)
             rows = list(islice(cursor.merged, wanted))
@@ -206,6 +212,18 @@ def next_page(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list
         if cursor.is_dropped and not cursor.is_over:
             raise ClosedError("this scan was given up")
     return []
+
+
+def _ask_for_less(cursor: TxnCursor) -> bool:
+    """A page has reached beyond the client's grant. False unless the scan may reach its limit before that."""
+    if not cursor.limit or not (cursor.page_rows > cursor.limit or cursor.left_out):
+        return False
+    before = cursor.page_rows, cursor.low, cursor.high
+    cursor.page_rows = max(1, min(cursor.limit, cursor.page_rows // 2))
+    own = _values(cursor.own.between(cursor.low, cursor.high, cursor.reverse), True, [])
+    for last, _ in islice(own, min(cursor.limit, sys.maxsize) - 1, min(cursor.limit, sys.maxsize)):
+        cursor.low, cursor.high = (last, cursor.high) if cursor.reverse else (cursor.low, last + b"\x00")
+    return before != (cursor.page_rows, cursor.low, cursor.high)
 
 
 def _next_part(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:

@@ -15,7 +15,7 @@ no reason to fare better waits for a random, growing time.
 from __future__ import annotations
 
 from flaredb.client.core.deadlines import Deadline, conflicts
-from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError
+from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError, UndeterminedError
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS
 from flaredb.client.core.txn.keeping import SHORT_MS
@@ -58,6 +58,7 @@ class RetryPolicy:
     """When the first and the present attempt began."""
 
     _lost = _conflicts = _pauses = _turn_ms = 0
+    _missing_right = ""
     _turn: Turn | None = None
     _place: Place | None = None
     _keeps_place = _is_started = _is_over = False
@@ -101,6 +102,7 @@ class RetryPolicy:
 
     def check_rerun(self, txn: TxnState, error: Exception) -> TransactionError:
         """The reason to do the whole work again, after ``pause``. Errors: what the caller gets if there is none."""
+        self._missing_right = txn.attempt.missing_right or self._missing_right
         errors = _leaves(error)
         reasons = [each for each in errors if isinstance(each, TransactionError) and each.retryable]
         # If the work has committed by itself, the error is another transaction's.
@@ -112,8 +114,16 @@ class RetryPolicy:
     def explain(self, error: Exception) -> Exception:
         """The error to raise for one that ends all attempts. The earlier ones may have used up the time."""
         if isinstance(error, ClientError):
-            return conflicts(error, self._lost, self._began_ms - self._first_ms)
+            error = conflicts(error, self._lost, self._began_ms - self._first_ms)
+            if self._lost:
+                self._name_missing_right(error)
         return error
+
+    def _name_missing_right(self, error: Exception) -> None:
+        is_lost = isinstance(error, ConflictError | DeadlockError | TimeoutError | UndeterminedError)
+        if is_lost and self._missing_right and self._missing_right not in str(error):
+            why = "Other writers could not be kept out of what it reads, because that needs the right to write"
+            error.args = (f"{error}. {why} ({self._missing_right})",)
 
     # ------------------------------------------------------------ how to retry
 
@@ -133,6 +143,7 @@ class RetryPolicy:
             if isinstance(error, ConflictError | DeadlockError):
                 last = str(error).replace(AGAIN, "nothing was applied")
                 error.args = (f"the deadline passed after conflicts (attempts lost: {self._lost:,}); last: {last}",)
+            self._name_missing_right(error)
             raise error
         self._turn_ms = min(max(self._turn_ms, TURN_MS_MIN + 2 * took_ms), LOCK_TTL_MS)
         if not self._learn(core, txn, error, is_slow=left_ms < SLOW_ATTEMPTS * took_ms):

@@ -91,6 +91,7 @@ def _lock_if_allowed(core: TxnCore, txn: TxnState, key: bytes, deadline_ms: int)
     except RequestRefusedError as error:
         if not is_denial(error):
             raise
+        txn.attempt.note_missing_right(str(error))
 
 
 def _alone(key: bytes) -> Range:

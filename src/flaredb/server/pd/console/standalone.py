@@ -26,7 +26,11 @@ from flaredb.status.responsive import responsive_first
 HOST = "127.0.0.1"
 LOGIN = f"{CONSOLE}login"
 
-FORWARDED = (*(f"{CONSOLE_DATA}{name}" for name in ("overview", "keys", "slow", "why")), f"{API}/operators/records")
+FORWARDED = (
+    *(f"{CONSOLE_DATA}{name}" for name in ("overview", "keys", "slow", "why")),
+    f"{API}/operators/records",
+    f"{API}/rights/own",
+)
 """The pages of PD that the console reads. Nothing else is passed on."""
 
 _PD_TIMEOUT = aiohttp.ClientTimeout(total=20, connect=3)

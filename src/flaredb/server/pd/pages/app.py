@@ -60,7 +60,7 @@ def make_app(
         browsing.check_access,
         check_rights(security, PdRights(api.loop).refusal_of_page, {route.path for route in file_routes()}),
         _explain_refusals,
-        relay(api.loop, security.outgoing),
+        relay(api.loop, security),
     ]
     app = web.Application(middlewares=guards, client_max_size=BODY_BYTES_MAX)
     app.add_routes(_routes_of(api))
@@ -75,7 +75,7 @@ def make_app(
         GcPages(ask),
         HoldPages(ask, api, security.outgoing),
         RightsPages(api.loop, policies, security),
-        ClientLimitPages(api.loop, policies),
+        ClientLimitPages(api.loop, policies, security),
         MemberPages(ask, api.loop, security.outgoing),
     ):
         app.add_routes(pages.routes())

@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
+from urllib.parse import quote
 
 import aiohttp
 from aiohttp import web
@@ -13,6 +14,8 @@ from aiohttp import web
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import NO_TLS, Tls
+from flaredb.server.door import Security
+from flaredb.server.http_rights import AUTHOR, author_of
 from flaredb.server.pd.deposed import Deposed, unless_deposed
 from flaredb.server.pd.pages.answers import API, CONSOLE_DATA, refusal
 
@@ -22,7 +25,7 @@ if TYPE_CHECKING:
     from flaredb.server.pd.loop import PdLoop
     from flaredb.wire.pd_members import MemberRecord
 
-LOCAL = frozenset({f"{API}/ping", f"{API}/status", f"{API}/version", f"{API}/members"})
+LOCAL = frozenset({f"{API}/ping", f"{API}/status", f"{API}/version", f"{API}/members", f"{API}/rights/own"})
 """Pages of the API that every member answers itself, as it does /status, /metrics and the console's files."""
 
 RELAYED = "PD-Redirector"
@@ -38,7 +41,7 @@ ORDER_SECONDS = 2.0
 _PASSED_HEADERS = ("Content-Type", "Accept")
 
 
-def relay(loop: PdLoop, tls: Tls = NO_TLS) -> Middleware:
+def relay(loop: PdLoop, security: Security) -> Middleware:
     """Make an aiohttp middleware that relays what this member cannot answer."""
 
     @web.middleware
@@ -47,11 +50,12 @@ def relay(loop: PdLoop, tls: Tls = NO_TLS) -> Middleware:
     ) -> web.StreamResponse:
         needs_leader = request.path.startswith((API, CONSOLE_DATA)) and request.path not in LOCAL
         if needs_leader and not loop.serves:
+            author = author_of(request, security)
             await loop.wait_for_leader(LEADER_WAIT_SECONDS)
             if not loop.serves:
                 if RELAYED in request.headers:
                     return refusal(503, NO_LEADER)
-                answer = await relay_to_leader(loop, request, tls)
+                answer = await relay_to_leader(loop, request, security.outgoing, author)
                 if not (loop.serves and _is_refused(answer)):
                     return answer
         return await handler(request)
@@ -59,11 +63,11 @@ def relay(loop: PdLoop, tls: Tls = NO_TLS) -> Middleware:
     return pass_on
 
 
-async def relay_to_leader(loop: PdLoop, request: web.Request, tls: Tls = NO_TLS) -> web.Response:
+async def relay_to_leader(loop: PdLoop, request: web.Request, tls: Tls = NO_TLS, author: str = "") -> web.Response:
     """Return the leader's response, or 503 if there is no leader or it does not answer."""
     until = time.monotonic() + LEADER_WAIT_SECONDS
     while True:
-        answer = await _ask_leader(loop, request, tls)
+        answer = await _ask_leader(loop, request, tls, author)
         if not _is_refused(answer) or loop.serves or time.monotonic() >= until:
             return answer
         await asyncio.sleep(LOOK_SECONDS)  # while leadership moves, the member asked may not know yet that it leads
@@ -73,20 +77,22 @@ def _is_refused(answer: web.Response) -> bool:
     return answer.status == 503 and answer.body == _NO_LEADER_BODY
 
 
-async def _ask_leader(loop: PdLoop, request: web.Request, tls: Tls) -> web.Response:
+async def _ask_leader(loop: PdLoop, request: web.Request, tls: Tls, author: str) -> web.Response:
     leader = await loop.wait_for_leader(LEADER_WAIT_SECONDS)
     if leader is None or loop.leads:
         return refusal(503, NO_LEADER)
     is_read = request.method in ("GET", "HEAD")
     try:
-        return await unless_deposed(loop, leader, _ask(loop, leader, request, tls), 0 if is_read else ORDER_SECONDS)
+        return await unless_deposed(
+            loop, leader, _ask(loop, leader, request, tls, author), 0 if is_read else ORDER_SECONDS
+        )
     except Deposed:
         if is_read:
             return refusal(503, NO_LEADER)
         return refusal(503, "PD's leader was replaced before it answered: check whether the command took effect")
 
 
-async def _ask(loop: PdLoop, leader: MemberRecord, request: web.Request, tls: Tls) -> web.Response:
+async def _ask(loop: PdLoop, leader: MemberRecord, request: web.Request, tls: Tls, author: str) -> web.Response:
     headers = {name: request.headers[name] for name in _PASSED_HEADERS if name in request.headers}
     url = f"{'https' if tls else 'http'}://{address_of_url(leader.client_urls[0])}{request.raw_path}"
     body = await request.read()
@@ -98,7 +104,7 @@ async def _ask(loop: PdLoop, leader: MemberRecord, request: web.Request, tls: Tl
                 request.method,
                 url,
                 data=body,
-                headers={**headers, RELAYED: loop.member.me.name},
+                headers={**headers, RELAYED: loop.member.me.name, AUTHOR: quote(author)},
                 allow_redirects=False,
                 ssl=tls.client_context() or True,
             ) as answer,

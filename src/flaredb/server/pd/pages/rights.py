@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -10,18 +11,22 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from flaredb.model.features import Feature, Features
-from flaredb.model.grants import RIGHTS, Grant, Rights
+from flaredb.model.grants import RIGHTS, Access, Grant, Rights
 from flaredb.model.keys import format_key
+from flaredb.model.notation import shown
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
-from flaredb.security.rights import Owner
+from flaredb.pd.cluster.policies import UNSURE
+from flaredb.security.rights import ANONYMOUS, Owner
 from flaredb.server.door import Security
+from flaredb.server.http_rights import author_of
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.pages import bodies
-from flaredb.server.pd.pages.answers import API, json_answer
+from flaredb.server.pd.pages.answers import API, json_answer, refusal
 from flaredb.server.pd.policy_service import PolicyService
-from flaredb.server.rights.at_pd import KNOWS_RIGHTS
-from flaredb.wire.policies import NO_POLICY
-from flaredb.wire.records import dump_record, load_record
+from flaredb.server.rights.at_pd import KNOWS_RIGHTS, PdRights
+from flaredb.server.rights.table import rights_in
+from flaredb.wire.policies import NO_POLICY, Policy
+from flaredb.wire.records import dump_record
 
 NAME_CHARACTERS_MAX = 256
 SECRET_BYTES = 32
@@ -34,30 +39,62 @@ class RightsPages:
         self._loop = loop
         self._policies = policies
         self._security = security
+        self._in_force = PdRights(loop)
 
     def routes(self) -> Iterator[web.RouteDef]:
         """All routes."""
         yield web.get(f"{API}/rights", self.show)
+        yield web.get(f"{API}/rights/own", self.own)
+        yield web.get(f"{API}/rights/conflicts", self.conflicts)
+        yield web.post(f"{API}/rights/settle", self.settle)
         yield web.post(f"{API}/rights/grant", self.grant)
         yield web.post(f"{API}/rights/revoke", self.revoke)
         yield web.post(f"{API}/rights/enable", self.enable)
         yield web.post(f"{API}/rights/disable", self.disable)
 
     async def show(self, _request: web.Request) -> web.Response:
-        """Whether rights are enforced, and the grants. Prefixes are hexadecimal."""
-        rights = _read(self._loop.core.policies.get(RIGHTS, NO_POLICY).data)
-        grants = [
-            {
-                "name": name,
-                "prefixes": [{"prefix": key.hex(), "write": write} for key, write in sorted(grant.prefixes.items())],
-                "gc": grant.may_collect,
-            }
-            for name, grant in sorted(rights.grants.items())
-        ]
-        return json_answer({"enabled": rights.is_on, "grants": grants})
+        """Whether rights are enforced, the grants, and the stores that have others. Prefixes are hexadecimal."""
+        core = self._loop.core
+        rivals = [{"stores": each.store_ids, **_shown(each.policy)} for each in core.rivals if each.name == RIGHTS]
+        others = {"unconfirmed_stores": self._policies.unconfirmed(RIGHTS), "conflicts": rivals}
+        return json_answer(_shown(core.policies.get(RIGHTS, NO_POLICY)) | others)
+
+    async def own(self, request: web.Request) -> web.Response:
+        """The caller's name, whether grants confine it, and its own. Every member answers this itself."""
+        if request.transport is None or self._in_force.is_unsure():
+            return refusal(503, UNSURE)
+        caller, rights = self._security.caller_of(request.transport), self._in_force.rights
+        name = caller.name or ANONYMOUS
+        grants = [_shown_grant(name, rights.grants[name])] if name in rights.grants else []
+        is_confined = rights.is_on and caller.is_client
+        return json_answer({"name": name, "enabled": rights.is_on, "confined": is_confined, "grants": grants})
+
+    async def conflicts(self, _request: web.Request) -> web.Response:
+        """The stores that refuse PD's rights or limits, because those do not descend from theirs."""
+        return json_answer([{"policy": each.name, "stores": each.store_ids} for each in self._loop.core.rivals])
+
+    async def settle(self, request: web.Request) -> web.Response:
+        """End all conflicts in favour of one side: {"keep": "pd"}, or {"keep": 4} for a store."""
+        author = author_of(request, self._security)
+        keep = (await bodies.read_object(request)).get("keep")
+        rivals = self._loop.core.rivals
+        if not rivals:
+            raise _refused("there is nothing to settle: no store has reported conflicting rights or limits")
+        store_ids = sorted({store_id for each in rivals for store_id in each.store_ids})
+        if keep != "pd" and (type(keep) is not int or keep not in store_ids):
+            raise bodies.BadRequest(f"keep must be pd or one of these stores: {', '.join(map(str, store_ids))}")
+        kept = {each.name: each.policy.data for each in rivals if keep in each.store_ids}
+
+        async def settle(name: str) -> list[int]:
+            description = f"settle --keep {keep}"
+            return await self._policies.change(name, lambda own: kept.get(name, own), author, description, settles=True)
+
+        changes = map(settle, {each.name for each in rivals})
+        return json_answer({"unconfirmed_stores": sorted(set().union(*await asyncio.gather(*changes)))})
 
     async def grant(self, request: web.Request) -> web.Response:
         """Grant: {"name": "app", "prefixes": ["612f"], "write": true, "gc": false}. It replaces that of a prefix."""
+        author = author_of(request, self._security)
         name, prefixes, may_write, may_collect = _order_in(await bodies.read_object(request))
         if not prefixes and (may_write or not may_collect):
             raise bodies.BadRequest("name a prefix; the empty one stands for all keys")
@@ -69,10 +106,11 @@ class RightsPages:
             new = Grant(known.prefixes | dict.fromkeys(prefixes, may_write), known.may_collect or may_collect)
             return replace(rights, grants=rights.grants | {name: new})
 
-        return await self._change(change)
+        return await self._change(change, author, _described("grant", name, prefixes, may_write, may_collect))
 
     async def revoke(self, request: web.Request) -> web.Response:
         """Take back prefixes or "gc", named as in a grant; with neither, all that the name has."""
+        author = author_of(request, self._security)
         name, prefixes, _, ends_collecting = _order_in(await bodies.read_object(request))
 
         def change(rights: Rights) -> Rights:
@@ -90,10 +128,11 @@ class RightsPages:
                 grants[name] = left
             return replace(rights, grants=grants)
 
-        return await self._change(change)
+        return await self._change(change, author, _described("revoke", name, prefixes, False, ends_collecting))
 
-    async def enable(self, _request: web.Request) -> web.Response:
+    async def enable(self, request: web.Request) -> web.Response:
         """Enforce the grants. Refused unless all stores and members of PD can."""
+        author = author_of(request, self._security)
         if not self._security.tls:
             raise _refused("rights need TLS, because only a certificate tells who a client is: see docs/security.md")
         self._check_versions()
@@ -107,11 +146,12 @@ class RightsPages:
             self._check_versions()
             return replace(rights, is_on=True, secret=rights.secret or secrets.token_bytes(SECRET_BYTES))
 
-        return await self._change(change)
+        return await self._change(change, author, "enable")
 
-    async def disable(self, _request: web.Request) -> web.Response:
+    async def disable(self, request: web.Request) -> web.Response:
         """Let every client do everything again. The grants are kept."""
-        return await self._change(lambda rights: replace(rights, is_on=False))
+        author = author_of(request, self._security)
+        return await self._change(lambda rights: replace(rights, is_on=False), author, "disable")
 
     def _check_versions(self) -> None:
         stores, members = self._policies.stores(), self._loop.member.members()
@@ -120,13 +160,31 @@ class RightsPages:
         if old:
             raise _refused(f"rights need FlareDB 0.4 or newer everywhere: upgrade or remove {', '.join(old)}")
 
-    async def _change(self, change: Callable[[Rights], Rights]) -> web.Response:
-        unconfirmed = await self._policies.change(RIGHTS, lambda data: dump_record(change(_read(data))))
+    async def _change(self, change: Callable[[Rights], Rights], author: str, description: str) -> web.Response:
+        unconfirmed = await self._policies.change(
+            RIGHTS, lambda data: dump_record(change(rights_in(data))), author, description
+        )
         return json_answer({"unconfirmed_stores": unconfirmed})
 
 
-def _read(data: bytes) -> Rights:
-    return load_record(data, Rights) if data else Rights()
+def _shown(policy: Policy) -> dict[str, Any]:
+    rights = rights_in(policy.data)
+    grants = [_shown_grant(name, grant) for name, grant in sorted(rights.grants.items())]
+    return {"enabled": rights.is_on, "grants": grants, "last_change": policy.change, "author": policy.author}
+
+
+def _shown_grant(name: str, grant: Grant) -> dict[str, Any]:
+    """Grants add up, so a prefix below a writable one is writable."""
+    access = Access(name, grant)
+    prefixes = [
+        {"prefix": key.hex(), "text": shown(key), "write": access.writable.has(key)} for key in access.readable.all
+    ]
+    return {"name": name, "prefixes": prefixes, "gc": grant.may_collect}
+
+
+def _described(order: str, name: str, prefixes: list[bytes], write: bool, gc: bool) -> str:
+    options = ["--write"] * write + ["--gc"] * gc + [f"--prefix {format_key(prefix)}" for prefix in prefixes]
+    return " ".join([order, name, *options])
 
 
 def _order_in(body: dict[str, Any]) -> tuple[str, list[bytes], bool, bool]:

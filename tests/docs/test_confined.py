@@ -1,0 +1,38 @@
+"""The manual's procedures for clusters once more, with TLS and rights."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.docs.confined_shell import ConfinedShell
+from tests.docs.test_blocks import follow
+from tests.tidy.sources import ROOT
+
+PREFIXES = {
+    "pd.md": ["planet"],
+    "recovery.md": ["color", "invoice/", "then/", "user/", "order/"],
+    "operations.md": ["after"],
+    "cli.md": [
+        "greeting",
+        "user/",
+        "hex:00",
+        "titles/",
+        "nothing",
+        "color/",
+        "people/",
+        "two",
+        "order/",
+        "by-item/",
+        "b''+('table',)",
+    ],
+    "raw.md": [""],  # it moves all data
+}
+
+
+@pytest.mark.process
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=pytest.mark.thorough if name == "pd.md" else pytest.mark.nightly) for name in PREFIXES],
+)
+def test_consoles(name, tmp_path, monkeypatch):
+    follow(ROOT / "docs" / name, ConfinedShell(tmp_path, monkeypatch, *PREFIXES[name]), tmp_path)
