@@ -109,7 +109,7 @@ def test_beside_a_continuous_backup_a_part_is_restored_by_transactions(shop, db,
     with db.watch() as watch:
         shop.backup("restore", old / "all", *PREFIX)
         assert {(event := watch.next(HANG_S)).key: event.value for _ in ORDERS} == ORDERS
-    db.put_many({b"order/0": b"", b"order/large": LONG * 3_000, b"other": b"stays"})
+    db.put_many({b"order/0": b"", b"order/largest": bytes(8 << 20), b"other": b"stays"})
     db.put_many({b"order/1": b"", b"order/2": b"short", b"order/3": LONG}, ttl=CENTURY_S)
     db.delete(b"order/6")
     shop.backup("create", tmp_path / "new")
@@ -153,7 +153,11 @@ def test_an_import_counts_as_a_restore_and_pd_remembers(old, tmp_path):
         assert run("kv", "import", *words).code == 0
         assert min(last := tokens(db)) > 2
         kill_restore(shop, old / "all", "--replace")
-        cluster.kill_pd()
+        with cluster.connect(timeout=HANG_S) as raw:
+            before = tokens(raw)
+            cluster.kill_pd()
+            with Lock(raw, b"lock/old", ttl=HANG_S) as token:
+                assert token == before[0] + 1, "raw data needs no PD"
         cluster.restart_pd()
         assert min(tokens(db)) > max(last)
         assert wait_until(lambda: "a restore is unfinished" in status(shop), HANG_S)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from flaredb.backup import follower, outcomes, replay, selection, windows
+from flaredb.backup import follower, outcomes, plan, replay, selection, windows
 from flaredb.sim.disk import DiskSpeed
 from flaredb.sim.network import Weather
 from flaredb.sim.options import Workload
@@ -54,7 +54,7 @@ def _log_read_from_the_backups_own_timestamp():
     def base_of(manifest, true=windows.base_of):
         return true(structs.replace(manifest, log_since=0))
 
-    return [(windows, "base_of", base_of)]
+    return [(windows, "base_of", base_of), (plan, "base_of", base_of)]
 
 
 def _expiry_not_replayed():
