@@ -12,6 +12,7 @@ from flaredb.engine.ballast import BALLAST_FILE, START_BYTES
 from flaredb.engine.base import ALL_CFS, CF_DEFAULT
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
+from flaredb.engine.rocks_space import SHARED_BYTES
 from flaredb.model.limits import GIB, KIB, MIB
 from flaredb.store.health.space import StoreSpace
 from tests.engine.small_disk import SmallDisk
@@ -212,3 +213,16 @@ def test_a_sync_waits_if_the_ballast_frees_nothing(disk, engine):
     engine.space()
     disk.fill(left_bytes=-MIB)
     assert not engine.make_room()
+
+
+def test_a_large_ballast_keeps_room_for_a_pd_on_the_same_disk_while_it_can(disk, engine):
+    write(engine, 16 * MIB)
+    engine.flush()
+    engine.space()
+    free = []
+    for _ in range(12):
+        disk.fill()
+        engine.space()
+        free.append(disk.free_bytes)
+    assert free[1] >= SHARED_BYTES > free[-1]
+    assert engine.space().room_bytes > engine.space().last_bytes

@@ -30,6 +30,10 @@ SYNC_BYTES = 32 * KIB
 FILES_BYTES = 128 * KIB
 """What a flush or compaction may need beyond its rows."""
 
+SHARED_BYTES = 2 * FILES_BYTES
+"""A large ballast keeps so much free. A PD on the same disk needs that, because the store's writes also use what PD's
+small ballast has given up."""
+
 _HELD = "rocksdb.cur-size-all-mem-tables"
 _FLUSHED_BYTES_MIN = 128 * KIB
 _SHOW_SECONDS = 1.0
@@ -90,6 +94,9 @@ class RocksSpace:
         if is_first and not space.is_short and file_system_type(self._path) == "btrfs":
             self._ballast.shrink(0)  # a copy may share its extents, and those of release 0.4 are too large
         self._fit_ballast(space, wanted_bytes, disk.usable, compaction_bytes)
+        if disk.usable < SHARED_BYTES:
+            left_bytes = self._ballast.size_bytes + file_system(self._path).usable - SHARED_BYTES
+            self._ballast.shrink(max(left_bytes, owed_bytes + max(work_bytes * 3 // 4, WORK_BYTES_MIN)))
         self._drop_log(space)
         self._pace_compactions(disk.usable - memtable_bytes, compaction_bytes)
         surplus_bytes = self._ballast.size_bytes - wanted_bytes
