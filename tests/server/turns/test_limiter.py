@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.model.client_limits import ClientLimit
-from flaredb.model.commands import Request, TxnRead, TxnWrite
+from flaredb.model.commands import CasResult, Request, TxnRead, TxnWrite
 from flaredb.model.limits import KIB, MIB
 from flaredb.security.rights import Caller
 from flaredb.server.turns.budgets import Budgets
@@ -104,6 +104,21 @@ def test_a_request_is_refused_before_its_deadline(timeout_s, wait_s):
     assert 'limited client "app" to 1' in str(rig.results[1])
     rig.run(2000)
     assert (len(rig.in_store), rig.timers, rig.accounts.budgets.delayed) == (1, [], {})
+
+
+def test_a_request_that_became_late_while_the_store_paused_is_refused():
+    rig = Limited(size_bytes=MIB)
+    rig.ask(put(), put(), timeout_s=5)
+    rig.now_s += 4.9
+    rig.run(1)
+    assert (len(rig.in_store), len(rig.results)) == (1, 2)
+
+
+def test_the_values_that_writes_return_count():
+    rig = Limited(size_bytes=MIB)
+    results = rig.repeat(put(10), value=CasResult(succeeded=False, previous=bytes(MIB)))
+    rig.run(30)
+    assert len(results) == pytest.approx(30, abs=3)
 
 
 def test_a_frame_of_our_client_does_not_wait():

@@ -171,7 +171,8 @@ class Limiter:
                 return
             lanes[lane] = lanes.pop(lane)
             self._remove(first)
-            (self._refuse if self.is_given_up(first) else self._pass)(first)
+            is_late = first.due_s < now_s or self.is_given_up(first)  # after a pause, before its timer has run
+            (self._refuse if is_late else self._pass)(first)
 
     def _plan(self, budget: Budget) -> None:
         if (timer := self._timers.pop(budget, None)) is not None:
