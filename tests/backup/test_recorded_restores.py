@@ -106,6 +106,7 @@ def test_the_marker_lasts_only_while_it_is_renewed(tmp_path, monkeypatch):
 
 def test_beside_a_continuous_backup_a_part_is_restored_by_transactions(shop, db, old, tmp_path, monkeypatch):
     monkeypatch.setattr("flaredb.cli.backup.restore.is_logged", lambda *_: True)
+    monkeypatch.setattr("flaredb.backup.committing.COMMIT_KEYS", 4)
     with db.watch() as watch:
         shop.backup("restore", old / "all", *PREFIX)
         assert {(event := watch.next(HANG_S)).key: event.value for _ in ORDERS} == ORDERS
