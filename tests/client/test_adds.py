@@ -212,6 +212,7 @@ def test_an_add_is_not_lost_with_a_counter_that_expires_during_the_commit(late_s
     clock, store = Clock(), Interrupted()
     MemoryStore.__init__(store, clock)
     with MemoryDatabase(store) as db, db.transaction() as txn:
+        db._operations.core().has_conditional_writes = False  # they read and commit at one timestamp
         db.put(b"n", b"5", ttl=10)
         clock.now += 9.99 - late_s
         has_read and txn.get(b"setting")

@@ -93,6 +93,7 @@ KINDS = {
     "lone write": (lone_put, ONE, {}),
     "lone write after conflicts": (at_prewrites(3, overtake, lone_put), ONE, {}),
     "one phase": (block(("get", b"a"), ("put_many", ONE)), ONE, {}),
+    "conditional": (block(("get", b"l/1"), ("add", b"a", 1)), ONE, {}),
     "async": (block(PUT), BOTH, {}),
     "two phases": (block(PUT), BOTH, TWO_PHASES),
     "many deletes": (block(PUT, ("delete_many", MANY)), BOTH, TWO_PHASES),

@@ -13,6 +13,7 @@ from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.driver import Driver
+from flaredb.model.features import STORE_VERSION
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import Commit, KvBatchGet, KvGet, Op, Prewrite
@@ -80,9 +81,10 @@ class Mishap(Script):
 
 @pytest.mark.parametrize("trouble", ["none", "no store", "no PD", "rejected", "too old", "collected"])
 def test_a_commit_tells_the_truth_after_a_lost_response(trouble):
-    for case in product([Prewrite, Commit], *[[False, True]] * 4):
-        lost, splits, one_phase, is_async, is_pessimistic = case
+    for case in product([Prewrite, Commit], *[[False, True]] * 4, ["", STORE_VERSION]):
+        lost, splits, one_phase, is_async, is_pessimistic, version = case
         world = Mishap(lost, splits, trouble, one_phase_commit=one_phase, async_commit=is_async)
+        world.txns.features.learn(version)
         txn = TxnOperations(world.txns, is_pessimistic, None)
         for key in (b"a", b"z"):
             assert world.run(txn.put(key, b"v")) is None
@@ -95,8 +97,10 @@ def test_a_commit_tells_the_truth_after_a_lost_response(trouble):
 
 
 @pytest.mark.parametrize("trouble", ["none", "no store", "no PD", "rejected", "too old", "collected"])
-def test_a_single_put_tells_the_truth_after_a_lost_response(trouble):
+@pytest.mark.parametrize("version", ["", STORE_VERSION])
+def test_a_single_put_tells_the_truth_after_a_lost_response(trouble, version):
     world = Mishap(Prewrite, False, trouble)
+    world.txns.features.learn(version)
     error = world.run(single_calls.put(world.txns, b"a", b"v", None))
     assert world.committed_at
     assert error is None if trouble in ("none", "no PD") else error.undetermined
@@ -151,7 +155,7 @@ def test_a_single_put_finishes_a_commit_that_the_server_has_only_locked():
         def answer(self, command):
             return super().answer(replace(command, try_one_pc=False) if isinstance(command, Prewrite) else command)
 
-    world = Old((), False, None)
+    world = Old((), False, None, async_commit=False)
     assert world.run(single_calls.put(world.txns, b"a", b"v", None)) is None
     assert read(KvGet(b"a", world.ts), world.rows) == b"v"
 

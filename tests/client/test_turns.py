@@ -99,6 +99,7 @@ def test_the_delete_of_a_small_range_takes_its_turn(db):
     def insert(command):
         if isinstance(command, Prewrite):
             overtaken.append(write(db, b"r/new%d" % len(overtaken)))
+            db.store._txns._max_ts = db.store._txns.timestamp()  # or the delete could commit before that write
 
     db.store.before = insert
     db.delete_range(prefix=b"r/")

@@ -55,7 +55,7 @@ def test_a_count_and_its_check_fetch_no_keys(db, store):
         txn.delete_many(map(key, range(45, 65)))
         txn.put_many({key(number): b"" for number in range(95, 110)})
         assert txn.count() == 55
-    assert (db.count(), db.count(b"z", b"a"), store.rows, store.questions) == (55, 0, 0, 1)
+    assert (db.count(), db.count(b"z", b"a"), store.rows, store.questions) == (55, 0, 0, 0)
 
 
 @pytest.mark.parametrize("is_old", [False, True])
@@ -121,7 +121,7 @@ def test_the_rows_under_a_range_delete_do_not_count():
 def test_a_store_may_go_back_and_return(db, store):
     assert db.count() == 100
     store.is_old = True
-    assert (db.count(), db.count(), store.questions) == (100, 100, 2)
+    assert (db.count(), db.count(), store.questions) == (100, 100, 1)
     with pytest.raises(NotSupportedError, match=r"needs FlareDB 0\.4"):
         db.estimate_size()
     store.is_old, store.rows = False, 0

@@ -151,6 +151,7 @@ def test_a_server_that_skips_the_question_gets_no_write(db, monkeypatch):
         return answer(self, replace(command, asks_version=False) if isinstance(command, KvGet) else command)
 
     monkeypatch.setattr(MemoryTransactions, "answer", older)
+    monkeypatch.setattr("flaredb.testing.memory_txn.STORE_VERSION", "")
     db.put(b"k", b"1")
     for call in (db.put, db.put_if_absent, db.append, db.get_and_set):
         with pytest.raises(NotSupportedError, match="ttl"):

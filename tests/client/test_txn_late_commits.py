@@ -25,11 +25,12 @@ VALUES = {b"a": b"short", b"z": bytes(5_000)}
 class Rig:
     """A database whose client goes by the store's clock. The first prewrite of the last key takes ``delay_s``."""
 
-    def __init__(self, options, delay_s, failure):
+    def __init__(self, options, delay_s, failure, is_conditional=False):
         self.clock, self.store, self.prewrites = Clock(), Interrupted(), 0
         self.store._txns = MemoryTransactions(self.clock)
         self.db = MemoryDatabase(self.store, options=options)
         self.db._client._core.now_ms = lambda: int(self.clock.now * 1000)
+        self.db._operations.core().has_conditional_writes = is_conditional
 
         def before(command):
             nonlocal delay_s
@@ -48,9 +49,9 @@ class Rig:
 
 @pytest.mark.parametrize("failure", [None, NotSent("no leader"), ResponseLost("no response")])
 @pytest.mark.parametrize("kind", ["blind", "validated", "pessimistic"])
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", [*COMMITS, "conditional"])
 def test_all_keys_of_a_late_commit_have_their_whole_ttl(commit, kind, failure):
-    rig = Rig(COMMITS[commit], 1.5, failure)
+    rig = Rig(COMMITS.get(commit), 1.5, failure, commit == "conditional")
     rig.db.put(b"kept", b"1", ttl=10)
     with rig.db.transaction(pessimistic=kind == "pessimistic") as txn:
         if kind != "blind":

@@ -11,6 +11,7 @@ from flaredb.sim.run import run
 from .add_mutants import ADD_MUTANTS
 from .backup_mutants import BACKUP_MUTANTS
 from .clock_mutants import CLOCK_MUTANTS
+from .conditional_mutants import CONDITIONAL_MUTANTS
 from .database_mutants import DATABASE_MUTANTS
 from .expiry_mutants import EXPIRY_MUTANTS
 from .feature_mutants import FEATURE_MUTANTS
@@ -23,7 +24,7 @@ from .txn_mutants import TXN_MUTANTS
 from .watch_mutants import WATCH_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
-ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS
+ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS + CONDITIONAL_MUTANTS
 CONTROL_SECONDS = 10
 """Length of a run without the bug. The seeds of test_fresh_seeds.py, which are longer, also run without it."""
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from flaredb.client.core.txn import single_calls
+from flaredb.client.core.txn import conditional
 from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.engine.memory import MemoryEngine
@@ -81,7 +81,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "sparse_ranges": (SkippingView, "_look_up", lambda _, _view, cf, *_more: cf == "txn-latest"),
     "survey": (Survey, "_sparse_part", succeeded),
     "single_gets": (SingleGets, "note", called),
-    "lone_writes": (single_calls, "Prewrite", called),
+    "conditional_writes": (conditional, "send", called),
     "local_latches": (LocalLatches, "join", called),
     "outcome_cache": (TxnCore, "outcome_of", succeeded),
     "one_phase_commit": (TxnDriver, "_encode", sent_with("try_one_pc")),

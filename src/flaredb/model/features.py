@@ -37,6 +37,8 @@ class Feature(IntEnum):
     """Range tombstones are stored as fragments that do not overlap (ADR 68). It is the first feature of 0.5."""
     LOGGED_RANGES = auto()
     """The continuous backup stores a range delete as one record (ADR 75)."""
+    CONDITIONAL_WRITES = auto()
+    """A leader checks the conditions of a write, and computes its values (ADR 87)."""
 
 
 class StoreVersion(NamedTuple):
@@ -51,7 +53,7 @@ VERSIONS = {
     "0.2": StoreVersion("6.5.0", Feature.BASE),
     "0.3": StoreVersion("6.5.1", Feature.WATCHED_MERGES),
     "0.4": StoreVersion("6.5.2", Feature.POLICIES),
-    "0.5": StoreVersion("6.5.3", Feature.LOGGED_RANGES),
+    "0.5": StoreVersion("6.5.3", Feature.CONDITIONAL_WRITES),
 }
 """By the first release that has them, oldest first. A release without a new feature needs no entry."""
 

@@ -301,11 +301,11 @@ class PdClient:
         """A new timestamp, above all that PD gave before the call."""
         return self.read_timestamp((await self._call("GetMinTS")).timestamp)
 
-    async def store_timestamp(self) -> tuple[int, int, bytes]:
-        """A new timestamp, the GC safe point, and the key that verifies signed timestamps. PD has none before 0.5."""
+    async def store_timestamp(self) -> tuple[int, int, bytes, int]:
+        """A new timestamp, the GC safe point, and from 0.5 on the signing key and the number of spare timestamps."""
         response = await self._call("GetMinTS")
         safe_point = response.gc_safe_point if response.signing_key else await self.gc_safe_point()
-        return self.read_timestamp(response.timestamp), safe_point, response.signing_key
+        return self.read_timestamp(response.timestamp), safe_point, response.signing_key, response.spare
 
     def read_timestamp(self, message: pdpb.Timestamp) -> int:
         """The timestamp in a response of PD. Takes note of its ``offset`` and ``is_restored``."""

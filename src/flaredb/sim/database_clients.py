@@ -119,6 +119,8 @@ class DatabaseClients:
     def _call(self, core: TxnCore, record: Observed) -> Plan[None]:
         rng, mark = self._rng, b"%d," % record.number
         stems = [b"%b%04d/" % (prefix, record.number // TRANSACTIONS_OF_A_GROUP) for prefix in PREFIXES]
+        if record.number // TRANSACTIONS_OF_A_GROUP % 3 == 1:  # in one region, where the leader checks the reads
+            stems.pop()
         keys = [stem + b"%d" % number for stem in stems for number in range(KEYS_OF_A_PREFIX)]
         dice, key = rng.random(), rng.choice(keys)
         if rng.random() < COUNTING:
@@ -127,8 +129,7 @@ class DatabaseClients:
         elif dice < 0.2:
             record.reads.append((key, _writers((yield from single_calls.get(core, key, None)))))
         elif dice < 0.3:
-            record.appends = [key]
-            yield from single_calls.repeated(core, lambda txn: txn.change(Action.APPEND, key, mark), None)
+            yield from self._change_one(core, record, key)
         elif dice < 0.35:
             record.appends = [each + b"/" + mark for each in rng.sample(keys, rng.randint(1, 2))]
             pairs = dict.fromkeys(record.appends, mark)
@@ -154,6 +155,18 @@ class DatabaseClients:
             except ClientError:
                 yield from txn.roll_back()
                 raise
+
+    def _change_one(self, core: TxnCore, record: Observed, key: bytes) -> Plan[None]:
+        """Append by a single call. What a compare-and-swap returns is a read, also if its request was repeated."""
+        calls, mark = single_calls.SingleCalls(core), b"%d," % record.number
+        if self._rng.random() < 0.5:
+            record.appends = [key]
+            yield from calls.append(key, mark, None, None, None)
+            return
+        old = (yield from calls.get(key, None, None)) if self._rng.random() < 0.8 else None
+        record.appends = [key]
+        swap = yield from calls.compare_and_swap(key, old, (old or b"") + mark, None, None, None)
+        record.appends, record.reads = [key] * swap.swapped, [(key, _writers(swap.previous))]
 
     def _read_and_append(
         self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]

@@ -91,7 +91,7 @@ OPTIMISATIONS = {
         if_on=((survey, "DELETES_PER_LOOK", 4), (survey, "EXPIRING_PER_LOOK", 4), (survey, "CHUNK_ROWS", 2)),
     ),
     "single_gets": Switch(client=lambda core: setattr(core, "features", _NoSingleGets())),
-    "lone_writes": Switch((TxnCore, "has_lone_writes", False)),
+    "conditional_writes": Switch((TxnCore, "has_conditional_writes", False)),
     "local_latches": Switch(client=lambda core: setattr(core, "latches", None)),
     "outcome_cache": Switch((TxnCore, "note_outcome", _decline)),
     "one_phase_commit": Switch(client=_with_options(one_phase_commit=False)),

@@ -102,8 +102,10 @@ class SimPd:
         stamp: m.Timestamps = await self._call(m.TakeTimestamps(1))
         return stamp.physical_ms << LOGICAL_BITS | stamp.logical
 
-    async def store_timestamp(self) -> tuple[int, int, bytes]:
-        return await self.min_ts(), await self.gc_safe_point(), self._node.cluster.pd.signing_key
+    async def store_timestamp(self) -> tuple[int, int, bytes, int]:
+        stamp: m.Timestamps = await self._call(m.TakeTimestamps(1))
+        ts = stamp.physical_ms << LOGICAL_BITS | stamp.logical
+        return ts, await self.gc_safe_point(), self._node.cluster.pd.signing_key, stamp.spare
 
     async def gc_safe_point(self) -> int:
         return int((await self._call(m.GetGcState())).gc_safe_point)

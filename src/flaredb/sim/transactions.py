@@ -27,10 +27,12 @@ from flaredb.sim.snapshot_isolation import Read, Transaction, Version, violation
 from flaredb.sim.txn_driver import NEVER, TxnDriver
 from flaredb.sim.world import MS, SECOND, Violation
 from flaredb.txn import rows
-from flaredb.txn.commands import MAX_TS
+from flaredb.txn.commands import MAX_TS, ConditionalWrite
+from flaredb.txn.conditional import declined
 from flaredb.txn.decide import decide
 from flaredb.txn.span_view import with_spans
 from flaredb.txn.versions import value_of
+from flaredb.txn.view import Overlay
 
 if TYPE_CHECKING:
     from flaredb.engine.base import Reader
@@ -292,10 +294,17 @@ def decide_again(rows_before: Reader, txns: Iterable[Pending]) -> None:
     """Decide commands on the rows just before their writes are applied: the result must be the same as when they were
     proposed. Errors: Violation.
     """
+    after = Overlay(rows_before)
     for pending in txns:
         if isinstance(pending.command, TxnDelete):
             continue
-        again = decide(pending.command, with_spans(rows_before, pending.spans), pending.max_ts)
+        is_conditional = isinstance(pending.command, ConditionalWrite)
+        view = with_spans(after if is_conditional else rows_before, pending.spans)
+        again = decide(pending.command, view, pending.max_ts)
+        if is_conditional:
+            after.apply(pending.operations)
+            if pending.command.terms.has_conditions and again == declined():
+                continue  # a key that it read has been locked since, for a later commit
         if again.operations != pending.operations:
             raise Violation(
                 f"{pending.command} was decided as {pending.operations}, but is {again.operations} once it is applied"

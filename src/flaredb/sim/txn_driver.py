@@ -99,7 +99,7 @@ class TxnDriver(Driver):
         def answered(found: Any) -> None:
             if isinstance(found, Timestamps):
                 ts = found.physical_ms << LOGICAL_BITS | found.logical
-                self.signed_ts = sign(ts, self._cluster.pd.signing_key) if self.follows_rule else b""
+                self.signed_ts = sign(ts + found.spare, self._cluster.pd.signing_key) if self.follows_rule else b""
                 run.answered(ts)
             else:
                 run.answered(found if isinstance(found, int) else _unreachable(found))

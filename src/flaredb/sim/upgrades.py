@@ -15,7 +15,7 @@ from flaredb.model.ids import RegionId
 from flaredb.raft import EntryType
 from flaredb.sim.world import SECOND, Violation
 from flaredb.store.store import Store
-from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Prewrite
+from flaredb.txn.commands import MAX_TS, ConditionalWrite, Isolation, KvGet, Prewrite
 from flaredb.txn.commits import Commits, ReadCommits
 from flaredb.txn.rows import encode_key, is_expiring_row
 from flaredb.txn.span_changes import FRAGMENT
@@ -137,6 +137,8 @@ def _feature_of_call(request: Request, result: object) -> Feature:
     command = request.command.command if isinstance(request.command, TxnRead | TxnWrite) else None
     if isinstance(command, KvGet) and command.version == MAX_TS and command.isolation is Isolation.RC_CHECK_TS:
         return Feature.SINGLE_GETS
+    if isinstance(command, ConditionalWrite) and getattr(result, "one_pc_commit_ts", 0):
+        return Feature.CONDITIONAL_WRITES
     if isinstance(command, Prewrite) and any(mutation.expires_ms for mutation in command.mutations):
         return Feature.EXPIRING_VERSIONS
     if isinstance(result, Commits):

@@ -86,7 +86,7 @@ def _is_early(store: StoreState, command: TxnRead | TxnWrite) -> bool:
 def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
     """Go on with the requests that waited for a timestamp of PD. Those that are still ahead of it fail."""
     pd_time = store.pd_time
-    store.read_times.learn(granted.ts, store.now_ms, granted.signing_key)
+    store.read_times.learn(granted.ts, store.now_ms, granted.signing_key, granted.spare)
     store.read_times.learn_safe_point(granted.safe_point)
     pd_time.note_answer(granted.number)
     store.single_gets.drop_answered()

@@ -43,7 +43,7 @@ from flaredb.model.region import MergeRole, Region
 from flaredb.model.watch import Watch
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.region_map import RegionMap
-from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, ScanLock
+from flaredb.txn.commands import ConditionalWrite, KvBatchGet, KvGet, KvScan, ScanLock
 from flaredb.txn.decide import keys_of, range_of
 from flaredb.txn.rows import encode_key
 from flaredb.wire.encoded_bounds import encoded_region
@@ -196,7 +196,11 @@ def _check_txn_read(region: Region, command: TxnRead) -> None:
 
 def _check_txn_write(region: Region, command: TxnWrite) -> None:
     _check_txn_keys(region, keys_of(command.command))
-    if region.end_key and (bounds := range_of(command.command)) is not None:
+    bounds = range_of(command.command)
+    if type(command.command) is ConditionalWrite and command.command.terms.has_conditions:
+        bounds = command.command.bounds()
+        _check_txn_keys(region, bounds[:1])
+    if region.end_key and bounds is not None:
         if not b"" < bounds[1] <= plain_key_from(region.end_key):
             raise KeyNotInRegion(encode_key(bounds[1]) if bounds[1] else b"", region)
 

@@ -6,7 +6,15 @@ from flaredb.model.errors import ServerIsBusy
 from flaredb.model.features import Feature, Features
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.txn.answers import Abort, GetAnswer, PessimisticLockAnswer, PrewriteAnswer
-from flaredb.txn.commands import CANNOT_EXPIRE, CANNOT_LOCK_RANGES, KvGet, LockRange, Prewrite
+from flaredb.txn.commands import (
+    CANNOT_EXPIRE,
+    CANNOT_LOCK_RANGES,
+    CANNOT_WRITE_CONDITIONALLY,
+    ConditionalWrite,
+    KvGet,
+    LockRange,
+    Prewrite,
+)
 
 _Answer = GetAnswer | PrewriteAnswer | PessimisticLockAnswer
 
@@ -22,6 +30,8 @@ def answer_by_version(features: Features, command: object) -> _Answer | ServerIs
         and any(mutation.expires_ms for mutation in command.mutations)
     ):
         answer = PrewriteAnswer([Abort(CANNOT_EXPIRE)])
+    elif type(command) is ConditionalWrite and not features.has(Feature.CONDITIONAL_WRITES):
+        answer = PrewriteAnswer([Abort(CANNOT_WRITE_CONDITIONALLY)])
     elif type(command) is LockRange and not features.has(Feature.RANGE_LOCKS):
         answer = PessimisticLockAnswer([Abort(CANNOT_LOCK_RANGES)])
     else:

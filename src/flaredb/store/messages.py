@@ -214,6 +214,9 @@ class TimestampGranted:
     signing_key: bytes = field(default=b"", repr=False)
     """Verifies the timestamps that this leader of PD signs. Empty if it signs none."""
 
+    spare: int = 0
+    """So many timestamps after ``ts`` are given to nobody."""
+
 
 @dataclass(frozen=True, slots=True)
 class ClockHeard:

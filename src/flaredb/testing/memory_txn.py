@@ -8,9 +8,10 @@ from collections.abc import Callable
 from itertools import count
 from typing import Any
 
+from flaredb.model.features import STORE_VERSION
 from flaredb.model.timestamps import first_timestamp
 from flaredb.store.watches.feeds import RegionFeeds
-from flaredb.txn.answers import Deadlock, Locked, PessimisticLockAnswer, WaitForEntry
+from flaredb.txn.answers import Deadlock, Locked, PessimisticLockAnswer, PrewriteAnswer, WaitForEntry
 from flaredb.txn.change_index import rows_of_writes
 from flaredb.txn.commands import (
     MAX_TS,
@@ -76,6 +77,8 @@ class MemoryTransactions:
             answer = self._decide(command)
             if isinstance(command, PessimisticLock):
                 self._find_deadlock(command, answer)
+            elif isinstance(answer, PrewriteAnswer):
+                answer.cluster_version = STORE_VERSION
             return answer
 
     def has_news(self, command: AwaitCommits) -> bool:
@@ -105,6 +108,8 @@ class MemoryTransactions:
 
     def _decide(self, command: Any) -> Any:
         decision = decide(command, with_spans(self._rows, self._spans), self._max_ts)
+        self._max_ts = max(self._max_ts, decision.reads_at)
+        self._last_ts = max(self._last_ts, decision.required_ts)
         self._rows.apply(decision.operations)
         for key, value in rows_of_writes(decision.operations, 0):
             self._rows.set(INDEX_CF, key, value)

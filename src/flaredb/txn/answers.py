@@ -225,6 +225,14 @@ class PrewriteAnswer:
     min_commit_ts: int = 0
     one_pc_commit_ts: int = 0
     """Other than 0: the transaction is committed."""
+    result: bytes | None = None
+    """Of a conditional write that wants one."""
+    is_unchanged: bool = False
+    """It has its result, and there was nothing to write."""
+    is_cancelled: bool = False
+    """No conditional write with this ``start_ts`` has committed, or ever will."""
+    cluster_version: str = field(default="", compare=False)
+    """From 0.5 on, so that a client learns without a request that its next commit can be a conditional write."""
 
 
 @dataclass(slots=True)

@@ -11,6 +11,7 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, ClassVar
 
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.txn.terms import Terms
 
 if TYPE_CHECKING:
     from flaredb.txn import answers
@@ -27,12 +28,17 @@ EXPIRING_OP = 100
 RANGE_OP = 200
 """Plus its RangeMode, the operation of a LockRange on the wire. The mutation's value is the end of the range."""
 
+CONDITIONAL_LEVEL = 100
+"""The assertion level of a ConditionalWrite on the wire. Stores before 0.5 would skip its terms, but refuse this."""
+
 SEALED = b"\xff\x00flaredb-sealed"
 """The end of a name that stands for a primary outside a client's rights (ADR 73). It is no key, and decides nothing."""
 
 UNOPENED = "the name of this primary is not valid: rights by prefix have just changed; repeat the call"
 
 CANNOT_LOCK_RANGES = "ranges can be locked only if all stores run FlareDB 0.4 or newer"
+
+CANNOT_WRITE_CONDITIONALLY = "conditional writes need FlareDB 0.5 or newer on all stores"
 
 CANNOT_EXPIRE = "values of transactions can expire only if all stores run FlareDB 0.3 or newer"
 PASSED_BY_GC = "is too old: garbage collection has passed it"
@@ -211,6 +217,23 @@ class Prewrite:
     """From the context: the client gives the request a second or more, so it may wait for a lock. For the caller."""
     may_use_reserve: bool = False
     """From the context: on a full disk it counts as a delete, whatever it writes. For the caller."""
+
+
+@dataclass(slots=True)
+class ConditionalWrite(Prewrite):
+    """A one-phase commit with ``terms``, which never leaves a lock (ADR 87). Its primary is its first key.
+
+    An answer without any content declines it.
+    """
+
+    terms: Terms = field(default_factory=Terms)
+
+    def bounds(self) -> tuple[bytes, bytes]:
+        """The smallest range with all that it reads and writes. Pre: the mutations are in key order."""
+        low, high = self.primary, self.mutations[-1].key + b"\x00"
+        for start, end in self.terms.read_ranges():
+            low, high = min(low, start), high and end and max(high, end)
+        return low, high
 
 
 @dataclass(slots=True)

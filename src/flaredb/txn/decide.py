@@ -16,6 +16,7 @@ from flaredb.txn.commands import (
     CollectRange,
     CollectScattered,
     Commit,
+    ConditionalWrite,
     KvBatchGet,
     KvGet,
     KvScan,
@@ -30,6 +31,7 @@ from flaredb.txn.commands import (
     TxnHeartBeat,
     WriteCommand,
 )
+from flaredb.txn.conditional import decide_conditional
 from flaredb.txn.decision import Decision
 from flaredb.txn.finishing import (
     decide_batch_rollback,
@@ -75,6 +77,8 @@ def decide(command: WriteCommand, view: View, max_ts: int = 0, safe_point: int =
 
 
 def _decide(command: WriteCommand, view: View, max_ts: int, safe_point: int) -> Decision:
+    if isinstance(command, ConditionalWrite):
+        return decide_conditional(command, view, max_ts, safe_point)
     if isinstance(command, Prewrite):
         return decide_prewrite(command, view, max_ts, safe_point)
     if isinstance(command, LockRange):
@@ -113,6 +117,8 @@ def ts_read(command: ReadCommand | WriteCommand) -> int:
         return command.version if command.version != MAX_TS else 0
     if isinstance(command, ScanLock):
         return command.max_version if command.max_version != MAX_TS else 0
+    if isinstance(command, ConditionalWrite):
+        return max(command.start_ts, command.min_commit_ts - 1) if command.terms.wants_result else 0
     if isinstance(command, Prewrite):
         for mutation in command.mutations:
             if mutation.op in _CHECKS_EXISTENCE:

@@ -21,3 +21,11 @@ class Decision:
 
     An asynchronous or one-phase commit has chosen its timestamp above every read so far. Later reads must see it.
     """
+
+    reads_at: int = 0
+    """It has read other keys at this timestamp, so later commits must lie above it; 0: none."""
+
+    @property
+    def required_ts(self) -> int:
+        """The timestamp that PD must have reached. A commit may be one above that, but a read may not (ADR 79)."""
+        return max(self.blocks_reads_from - 1, self.reads_at)

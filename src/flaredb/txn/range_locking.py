@@ -27,6 +27,7 @@ from flaredb.txn.commands import (
     Cleanup,
     CollectGarbage,
     Commit,
+    ConditionalWrite,
     LockRange,
     PessimisticLock,
     PessimisticRollback,
@@ -144,7 +145,9 @@ def decide_among_spans(command: WriteCommand, view: SpanView, decide_keys: Decid
     if isinstance(command, CheckTxnStatus | Cleanup | TxnHeartBeat):
         return _decide_on_primary(command, view, decide_keys)
     changes: list[Change] = []
-    if isinstance(command, Prewrite | PessimisticLock):
+    if isinstance(command, ConditionalWrite):
+        decision = decide_keys(command, _LockersView(view, 0))  # no range lock is its own, or waits for it
+    elif isinstance(command, Prewrite | PessimisticLock):
         decision = decide_keys(command, _LockersView(view, command.start_ts))
         if isinstance(decision.answer, PrewriteAnswer) and decision.answer.one_pc_commit_ts and decision.operations:
             changes = _releases(view.spans, command.start_ts)

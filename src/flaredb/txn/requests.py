@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from flaredb.model.modify import Action
 from flaredb.txn.answers import Abort
-from flaredb.txn.commands import MAX_TS, PASSED_BY_GC, Mutation, Op, PessimisticLock, Prewrite
+from flaredb.txn.commands import MAX_TS, PASSED_BY_GC, ConditionalWrite, Mutation, Op, PessimisticLock, Prewrite
+from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX
 
 LOCK_TTL_MS_MAX = 24 * 60 * 60 * 1000
 """Longest time to live of a lock. A client that dies leaves its keys locked for so long."""
@@ -41,6 +43,26 @@ def _check_commit_in_one_step(command: Prewrite) -> Abort | None:
         if missing:
             return Abort(f"secondaries of the asynchronous commit lack key {min(missing)!r}, which it would lose")
     return None
+
+
+def check_conditional_write(command: ConditionalWrite, safe_point: int) -> Abort | None:
+    """What is wrong with a conditional write."""
+    mutations, terms = command.mutations, command.terms
+    for at, mutation in enumerate(mutations):
+        if mutation.op not in (Op.PUT, Op.DELETE, Op.LOCK) or terms.ttls_ms.get(at, 0) < 0:
+            return Abort(f"a conditional write cannot have this operation or ttl for key {mutation.key!r}")
+        if (change := terms.changes.get(at)) is not None:
+            if change.action not in (None, Action.REMOVE) and mutation.op != Op.PUT:
+                return Abort(f"the change of key {mutation.key!r} can add data, so its operation must be a put")
+            if change.expected is not None and not terms.wants_result:
+                return Abort("a compare-and-swap must ask for its result")
+    if terms.wants_result and (len(mutations) > 1 or 0 not in terms.changes or terms.has_conditions):
+        return Abort("only a single change without conditions has a result")
+    if terms.has_conditions:
+        rows = [len(terms.values), *(scan.rows for scan in terms.ranges)]
+        if min(rows) < 0 or sum(rows) > CHECKED_ROWS_MAX or len(terms.ranges) > RANGES_MAX:
+            return Abort(f"conditions can have at most {CHECKED_ROWS_MAX} rows and {RANGES_MAX} ranges")
+    return _check_locking(command, mutations, safe_point)
 
 
 def check_pessimistic_lock(command: PessimisticLock, safe_point: int) -> Abort | None:

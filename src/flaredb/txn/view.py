@@ -95,3 +95,44 @@ class MemoryRows:
         if reverse:
             found.reverse()
         return iter([(key, b"" if keys_only else values[key]) for key in found[:limit]])
+
+
+class Overlay:
+    """A View of rows as a few puts and deletes will leave them. Its scans read their whole range at once."""
+
+    def __init__(self, rows: View) -> None:
+        self._rows = rows
+        self._changed: dict[tuple[str, bytes], bytes | None] = {}
+
+    def apply(self, operations: Iterable[Operation]) -> None:
+        """Take puts and deletes."""
+        for each in operations:
+            self._changed[DATA_CFS[each[1]], each[2]] = each[3] if each[0] == PUT else None
+
+    def get(self, cf: str, key: bytes) -> bytes | None:
+        """See View."""
+        return self._changed[cf, key] if (cf, key) in self._changed else self._rows.get(cf, key)
+
+    def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
+        """See View."""
+        return [self.get(cf, key) for key in keys]
+
+    def scan(
+        self,
+        cf: str,
+        start: bytes,
+        end: bytes | None,
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """See View."""
+        own = {
+            key: row
+            for (family, key), row in self._changed.items()
+            if family == cf and start <= key and (end is None or key < end)
+        }
+        stored = self._rows.scan(cf, start, end, reverse=reverse, limit=limit and limit + len(own))
+        rows = sorted((dict(stored) | own).items(), reverse=reverse)
+        return iter([(key, b"" if keys_only else row) for key, row in rows if row is not None][:limit])

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, cast
 
+import msgspec
+
 from flaredb.model.features import VERSIONS
 from flaredb.model.outcomes import Rejected
 from flaredb.txn import answers, commands
@@ -189,7 +191,15 @@ _SCAN = _method("KvScan", pb.ScanResponse, _scan_answer)
 _PREWRITE = _method(
     "KvPrewrite",
     pb.PrewriteResponse,
-    lambda found: answers.PrewriteAnswer(_errors_in(found), found.min_commit_ts, found.one_pc_commit_ts),
+    lambda found: answers.PrewriteAnswer(
+        _errors_in(found),
+        found.min_commit_ts,
+        found.one_pc_commit_ts,
+        found.result[0] if found.result else None,
+        found.unchanged,
+        found.cancelled,
+        found.cluster_version,
+    ),
 )
 _COMMIT = _method(
     "KvCommit", pb.CommitResponse, lambda found: answers.CommitAnswer(found.commit_version, _error_in(found))
@@ -339,6 +349,12 @@ def _prewrite(command: commands.Prewrite) -> _Request:
     return _PREWRITE, request, (context or b"") + _USE_RESERVE if command.may_use_reserve else context
 
 
+def _conditional_write(command: commands.ConditionalWrite) -> _Request:
+    method, request, context = _prewrite(command)
+    request.assertion_level, request.terms = commands.CONDITIONAL_LEVEL, msgspec.msgpack.encode(command.terms)
+    return method, request, context
+
+
 def _commit(command: commands.Commit) -> _Request:
     request = pb.CommitRequest(keys=command.keys, start_version=command.start_ts, commit_version=command.commit_ts)
     return _COMMIT, request, None
@@ -431,6 +447,7 @@ _ENCODERS: dict[type, Callable[[Any], _Request]] = {
     commands.KvBatchGet: _batch_get,
     commands.KvScan: _scan,
     commands.Prewrite: _prewrite,
+    commands.ConditionalWrite: _conditional_write,
     commands.Commit: _commit,
     commands.BatchRollback: _rollback,
     commands.Cleanup: _cleanup,

@@ -186,7 +186,13 @@ def encode_scan_lock(answer: a.ScanLockAnswer) -> bytes:
 def encode_prewrite(answer: a.PrewriteAnswer) -> bytes:
     """PrewriteResponse."""
     return pb.PrewriteResponse(
-        errors=_errors(answer.errors), min_commit_ts=answer.min_commit_ts, one_pc_commit_ts=answer.one_pc_commit_ts
+        errors=_errors(answer.errors),
+        min_commit_ts=answer.min_commit_ts,
+        one_pc_commit_ts=answer.one_pc_commit_ts,
+        result=None if answer.result is None else [answer.result],
+        unchanged=answer.is_unchanged,
+        cancelled=answer.is_cancelled,
+        cluster_version=answer.cluster_version,
     ).SerializeToString()
 
 

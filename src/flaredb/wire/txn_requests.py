@@ -10,6 +10,8 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Any, TypeVar
 
+import msgspec
+
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import TxnDelete, TxnRead, TxnWrite
 from flaredb.model.errors import InvalidRequest
@@ -17,6 +19,7 @@ from flaredb.model.keys import encode_memcomparable, format_range
 from flaredb.txn import answers as a
 from flaredb.txn import commands as c
 from flaredb.txn.rows import EXPIRES_MS_MAX
+from flaredb.txn.terms import Terms
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.requests import Immediate, RequestRules
 
@@ -161,6 +164,9 @@ def read_prewrite(request: pb.PrewriteRequest, rules: RequestRules) -> TxnWrite 
     mutations, size_bytes = _mutations(request.mutations, rules)
     if not mutations:
         return Immediate(a.PrewriteAnswer())
+    if request.assertion_level == c.CONDITIONAL_LEVEL:
+        command: c.Prewrite = _read_conditional_write(request, mutations)
+        return TxnWrite(command, size_bytes + len(request.terms), signed_ts=request.signed_ts)
     actions = [_number(c.PessimisticAction, each, "pessimistic action") for each in request.pessimistic_actions]
     context = read_context(request.context)  # type: ignore[arg-type]
     command = c.Prewrite(
@@ -186,6 +192,30 @@ def read_prewrite(request: pb.PrewriteRequest, rules: RequestRules) -> TxnWrite 
     _check_primary(command.primary)
     rules.check_keys((command.primary, *command.secondaries))
     return TxnWrite(command, size_bytes + sum(map(len, command.secondaries)), signed_ts=request.signed_ts)
+
+
+_decode_terms = msgspec.msgpack.Decoder(Terms).decode
+
+
+def _read_conditional_write(request: pb.PrewriteRequest, mutations: list[c.Mutation]) -> c.ConditionalWrite:
+    try:
+        terms = _decode_terms(request.terms)
+    except msgspec.DecodeError as error:
+        raise InvalidRequest(f"the terms of a conditional write cannot be read: {error}") from error
+    _check_primary(mutations[0].key)
+    if terms.has_conditions:
+        _check_asked([bound for bounds in terms.read_ranges() for bound in bounds])
+    return c.ConditionalWrite(
+        mutations,
+        mutations[0].key,
+        request.start_version,
+        0,
+        min_commit_ts=request.min_commit_ts,
+        try_one_pc=True,
+        max_commit_ts=request.max_commit_ts,
+        may_wait=read_context(request.context).may_wait,  # type: ignore[arg-type]
+        terms=terms,
+    )
 
 
 def _check_primary(primary: bytes) -> None:

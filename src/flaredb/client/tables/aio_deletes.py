@@ -128,9 +128,13 @@ class RangeDeletes(Query[R]):
                 with txn.join().limited(timeout):
                     return await work(txn)
 
+        async def own(txn: Transaction) -> T:
+            txn.join().make_one_call()
+            return await alone(txn)
+
         if isinstance(self._source, Transaction):
             return await alone(self._source, timeout)
-        return await self._source.run_transaction(alone, timeout=timeout)
+        return await self._source.run_transaction(own, timeout=timeout)
 
 
 class IndexWrites(Index[R], RangeDeletes[R]):

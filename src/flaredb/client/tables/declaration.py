@@ -53,6 +53,12 @@ class Declaration(Generic[R]):
     _key_attributes: Sequence[str] = ()
     _confirmed_again = -math.inf
 
+    assumed: bytes | None = None
+    """The stored definition that the last put has found. The next may assume it, because its commit checks that."""
+
+    new_puts = 0
+    """How many puts in a row have replaced no row."""
+
     def __init__(
         self,
         prefix: bytes,

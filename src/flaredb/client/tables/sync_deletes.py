@@ -127,9 +127,13 @@ class RangeDeletes(Query[R]):
             with txn.join().order.alone(), txn.join().limited(timeout):
                 return work(txn)
 
+        def own(txn: Transaction) -> T:
+            txn.join().make_one_call()
+            return alone(txn)
+
         if isinstance(self._source, Transaction):
             return alone(self._source, timeout)
-        return self._source.run_transaction(alone, timeout=timeout)
+        return self._source.run_transaction(own, timeout=timeout)
 
 
 class IndexWrites(Index[R], RangeDeletes[R]):

@@ -69,6 +69,8 @@ class Rows(Generic[R]):
 
     definition: Definition
     _guard: _Guard
+    _stored = b""
+    _is_assumed = False
 
     def __init__(self, txn: Transaction, declared: Declaration[R]) -> None:
         self._txn = txn
@@ -88,12 +90,30 @@ class Rows(Generic[R]):
             stored = msgspec.json.encode(declared.new_definition(txn.start_ts, is_empty))
             txn.put(layout.definition, stored)
         upgraded = declared.definition(stored, txn.start_ts)
-        self.definition = layout.parse(stored)
+        self.definition, self._stored = layout.parse(stored), stored
         self._guard = txn.join().add(layout.definition, _Guard(layout.definition, stored))
         self.redefine(upgraded)
         for key, name, data in zip(wanted, names, found, strict=True):
             row, error = (None, None) if data is None else self._upgraded(key, data)
             self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error)
+
+    def assume_new(self, keys: Iterable[bytes], stored: bytes) -> None:
+        """In place of ``read``: take it that the table has this definition, and lacks these rows and their unique
+        values. Otherwise the commit fails with a conflict."""
+        joined, layout = self._txn.join(), self._layout
+        self.definition, self._stored, self._is_assumed = layout.parse(stored), stored, True
+        self._guard = joined.add(layout.definition, _Guard(layout.definition, stored))
+        for key in keys:
+            joined.require_value(layout.rows + key, None)
+            self.changes[key] = Change(None, None, None, None)
+
+    def settled_definition(self) -> bytes | None:
+        """The definition for ``assume_new``; None if this write has changed it, or an index has yet to be built."""
+        ready = {index.name for index in self.definition.indexes if index.ready}
+        is_settled = ready >= self._declared.indexes.keys() and not self._txn.join().has_written(
+            self._layout.definition
+        )
+        return self._stored if is_settled else None
 
     def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, CodecError | None]:
         declared = self._declared
@@ -252,8 +272,13 @@ class Rows(Generic[R]):
         although it is a duplicate: the build has yet to reach it.
         """
         entries = {entry for entry, _ in released} | {claim[0] for claim in claims}
-        self._txn.lock(*entries)
-        held = self._txn.get_dict(entries)
+        held: dict[bytes, bytes] = {}
+        if self._is_assumed:
+            for entry in entries:
+                self._txn.join().require_value(entry, None)
+        else:
+            self._txn.lock(*entries)
+            held = self._txn.get_dict(entries)
         changed: dict[bytes, bytes | None] = {entry: None for entry, key in released if held.get(entry) == key}
         for entry, key, index, is_older in claims:
             holder = changed.get(entry, held.get(entry))

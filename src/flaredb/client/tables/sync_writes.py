@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from flaredb.client.core.errors import CodecError, ConflictError, TableError, UniqueError
 from flaredb.client.core.limits import check_exact_ttl
 from flaredb.client.core.txn.write_buffer import WriteBuffer
 from flaredb.client.tables.stored import Row
@@ -22,6 +23,11 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 Ttl = float | timedelta
+
+ASSUMED_ROWS_MAX = 32
+NEW_PUTS_MIN = 4
+"""An insert first tries to commit without reading (Rows.assume_new). So does a put of a few rows, after so many that
+replaced none."""
 
 
 class TableWrites(TableReads[R], RangeDeletes[R]):
@@ -109,11 +115,29 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
 
         self._buffer().collect(pairs())
 
-        def work(rows: Rows[R]) -> None:
-            for key, row in given.items():
-                rows.put(key, row, ttl, is_insert)
+        is_own = not isinstance(self._source, Transaction) and 0 < len(given) <= ASSUMED_ROWS_MAX
+        guesses = [declared.assumed if is_own and (is_insert or declared.new_puts >= NEW_PUTS_MIN) else None]
 
-        self._write(list(given), work, timeout)
+        def work(txn: Transaction) -> None:
+            rows, assumed = Rows(txn, declared), guesses.pop() if guesses else None
+            if assumed is None:
+                rows.read(given)
+            else:
+                rows.assume_new(given, assumed)
+            try:
+                for key, row in given.items():
+                    rows.put(key, row, ttl, is_insert)
+                rows.write()
+            except (TableError, CodecError, UniqueError) as error:
+                if assumed is None:
+                    raise
+                raise ConflictError(
+                    "the table's definition may have changed", key=declared.layout.definition
+                ) from error
+            declared.assumed = rows.settled_definition()
+            declared.new_puts = 0 if any(each.data for each in rows.changes.values()) else declared.new_puts + 1
+
+        self._transact(work, timeout)
 
     def _buffer(self) -> WriteBuffer:
         """Counts what a call is given, so that it reads no more than a transaction can hold."""

@@ -12,10 +12,11 @@ from flaredb.client.core.limits import check_timeout
 from flaredb.client.core.txn.expiry import expiry_of
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.own_rows import NO_ROWS
-from flaredb.client.core.txn.read_set import ReadRange, ReadSet, mark_of
+from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.view import Expiry
+from flaredb.txn.terms import mark_of
 
 
 class Participant(Protocol):
@@ -77,6 +78,19 @@ class Participation(Generic[Order]):
         """Let full stores take this transaction like a delete."""
         self._txn.may_use_reserve = True
 
+    def make_one_call(self, start_ts: int = 0) -> None:
+        """Say that the whole transaction runs within one call of the program. That saves its commit a timestamp.
+
+        ``start_ts``: one to begin with, which that call has just taken, and has used only to read.
+        """
+        self._txn.is_one_call = True
+        self._txn.attempt.begin(start_ts, self._core.now_ms())
+
+    @property
+    def is_one_call(self) -> bool:
+        """True after ``make_one_call``."""
+        return self._txn.is_one_call
+
     def has_written(self, key: bytes) -> bool:
         """True if the transaction puts or deletes the key."""
         return key in self._txn.buffer.writes or key in self._txn.buffer.deleted
@@ -89,7 +103,7 @@ class Participation(Generic[Order]):
         """A ``ttl`` for this very Unix time. Pre: the transaction has read, so it knows the offset of timestamps."""
         return None if unix_ms is None else Expiry(self._core.offset().physical_ms(unix_ms), is_from_commit=False)
 
-    def require_value(self, key: bytes, value: bytes) -> None:
+    def require_value(self, key: bytes, value: bytes | None) -> None:
         """Let the commit fail unless the key has this value then. Errors: ConflictError if it has read another."""
         reads = self._reads()
         reads.note(key, value)

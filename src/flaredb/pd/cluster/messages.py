@@ -503,6 +503,8 @@ class Timestamps:
     count: int
     offset: Offset = NO_OFFSET
     is_restored: bool = False
+    spare: int = 0
+    """So many timestamps after the last one are given to nobody."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,8 @@ from flaredb.pd.cluster.state import TSO_BOUND_KEY, TSO_TIME_KEY, PdState
 from flaredb.wire.pd_states import TsoRecord
 
 TIMESTAMPS_PER_MS = 1 << LOGICAL_BITS
+SPARE_TIMESTAMPS = 127
+"""Left out after each response, so that a store can commit many writes in order without asking again (ADR 87)."""
 RAISE_MS_MAX = 24 * 3_600_000
 OLD_SAVE_INTERVAL_MS = 3_000
 """The default of leaders before 0.4.0, which save nothing but the bound."""
@@ -111,7 +113,9 @@ class TimestampOracle:
             lowest = min(asked_us % 1_000 << MICROSECOND_BITS, TIMESTAMPS_PER_MS - count)
             self._next_logical = max(self._next_logical, lowest)
         self._next_logical += count
-        return Timestamps(physical_ms, self._next_logical - 1, count, self.offset, is_restored)
+        last, spare = self._next_logical - 1, min(SPARE_TIMESTAMPS, TIMESTAMPS_PER_MS - self._next_logical)
+        self._next_logical += spare
+        return Timestamps(physical_ms, last, count, self.offset, is_restored, spare)
 
     def _move_to(self, physical_ms: int) -> None:
         self._seen = self._issued = physical_ms, self._now_ms

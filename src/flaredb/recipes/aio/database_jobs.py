@@ -41,6 +41,7 @@ HORIZON_S = 5
 """How far a waiting worker looks ahead for jobs that will be due."""
 
 PAGE_JOBS = 16
+CLAIMED_MAX = 1_024
 SLOW_COMMIT_BYTES = 256 * 1024
 """A larger commit may take longer than LAG_S. It holds the head back by a place without a job: a pin."""
 
@@ -135,6 +136,8 @@ class DatabaseJobs:
         self._tries_max = tries_max
         self._position: bytes | None = None
         """Where this object found its last job."""
+        self._claimed: dict[bytes, _State] = {}
+        """By owner: the states that recent claims have written, which ``finish`` need not read again."""
         self._sweep_s = 0.0
         self._crowded_until_s = 0.0
         """Other workers have reached for the same job a moment ago."""
@@ -144,7 +147,13 @@ class DatabaseJobs:
 
     async def put(self, data: bytes, delay: float) -> bytes:
         """See Queue."""
-        return await self._db.run_transaction(lambda txn: self.put_in(txn, data, delay), timeout=self._timeout)
+
+        async def work(txn: Transaction) -> bytes:
+            if not txn.start_ts:  # else it has waited for its turn
+                txn.join().make_one_call(await txn.new_id())
+            return await self.put_in(txn, data, delay)
+
+        return await self._db.run_transaction(work, timeout=self._timeout)
 
     async def put_in(self, txn: Transaction, data: bytes, delay: float) -> bytes:
         """See Queue."""
@@ -169,8 +178,8 @@ class DatabaseJobs:
 
     async def line_up(self, txn: Transaction, delays: dict[bytes, float]) -> None:
         """Give new jobs their places. Pre: the commit follows."""
-        async with self._db.snapshot() as now:
-            due = {job_id: now.ts + math.ceil(delay * SECOND) for job_id, delay in delays.items()}
+        now_ts = txn.start_ts if txn.join().is_one_call else await self._db.new_id()
+        due = {job_id: now_ts + math.ceil(delay * SECOND) for job_id, delay in delays.items()}
         first = _place(min(due.values()))
         if txn.join().commit_bytes > SLOW_COMMIT_BYTES:
             await self._db.put(self._due + first, b"pin", ttl=PIN_S)
@@ -188,11 +197,16 @@ class DatabaseJobs:
 
     # ------------------------------------------------ claimed jobs
 
-    async def finish(self, job_id: bytes, _owner: bytes) -> None:
+    async def finish(self, job_id: bytes, owner: bytes) -> None:
         """Its work is done, so it goes even if another worker has it now."""
 
         async def work(txn: Transaction) -> None:
-            await self._remove(txn, job_id, _state_in(await txn.get(self._state + job_id)).place)
+            txn.join().make_one_call()
+            if (state := self._claimed.pop(owner, None)) is None:
+                state = _state_in(await txn.get(self._state + job_id))
+            else:
+                txn.join().require_value(self._state + job_id, state.encoded())
+            await self._remove(txn, job_id, state.place)
 
         await self._db.run_transaction(work, timeout=self._timeout)
 
@@ -223,7 +237,10 @@ class DatabaseJobs:
     async def _reschedule(
         self, job_id: bytes, owner: bytes, after: float, new_owner: bytes, more_tries: int = 0
     ) -> bool:
+        self._claimed.pop(owner, None)
+
         async def work(txn: Transaction) -> bool:
+            txn.join().make_one_call()
             state = _state_in(await txn.get(self._state + job_id))
             if state.owner != owner or _ts_of(state.place) <= txn.start_ts:
                 return False
@@ -291,14 +308,15 @@ class DatabaseJobs:
                 if checks and await self._move_head_back(head):
                     continue
             self._position = search.start = due[0] if due else _place(search.ts)
-            if await self._take_one(claims, due):
+            if await self._take_one(claims, due, search.ts if head is None else 0):
                 return True
             if not due:
                 search.next_ts = _ts_of(places[0]) if places else search.next_ts
                 return False
             search.start = due[-1] + b"\x00"
 
-    async def _take_one(self, claims: list[Claim], due: list[bytes]) -> bool:
+    async def _take_one(self, claims: list[Claim], due: list[bytes], fresh_ts: int) -> bool:
+        """``fresh_ts``: that of the look, if the first try can begin with it."""
         places = [place for place in due if place[ID_AT:]]
         pins = {_place(_ts_of(place)) for place in places}.intersection(due)
         if pins:  # their jobs have come
@@ -306,16 +324,18 @@ class DatabaseJobs:
         while places:
             is_crowded = now_s() < self._crowded_until_s
             place = places.pop(self._random.randrange(len(places)) if is_crowded else 0)
+            start_ts, fresh_ts = 0 if pins else fresh_ts, 0
             try:
-                if await whole(self._take(claims, place)):
+                if await whole(self._take(claims, place, start_ts)):
                     return True
             except (ConflictError, LockTimeoutError):
                 self._crowded_until_s = now_s() + SWEEP_S
         return False
 
-    async def _take(self, claims: list[Claim], place: bytes) -> bool:
+    async def _take(self, claims: list[Claim], place: bytes, start_ts: int) -> bool:
         job_id, owner = place[ID_AT:], secrets.token_hex(8).encode()
         async with self._db.transaction(isolation="snapshot") as txn:
+            txn.join().make_one_call(start_ts)
             listed, state, data = await txn.get_many([self._due + place, self._state + job_id, self._job + job_id])
             if listed is None:
                 raise ConflictError("another worker was quicker")
@@ -334,6 +354,9 @@ class DatabaseJobs:
             later = _place(_later(txn.start_ts, self._deadline), job_id)
             await self._move(txn, place, _State(later, tries, owner))
         claims.append(Claim(job_id, data, tries, owner))
+        if len(self._claimed) >= CLAIMED_MAX:
+            self._claimed.clear()
+        self._claimed[owner] = _State(later, tries, owner)
         return True
 
     async def _postpone(self, txn: Transaction, place: bytes, listed: bytes) -> None:

@@ -266,9 +266,10 @@ class PdService:
     async def _get_min_ts(self, _: Any, stream: Stream) -> Any:
         self.bounds.note_timestamp(stream)
         response = pdpb_pb2.GetMinTSResponse()
-        put_timestamp(response.timestamp, await self._loop.call(m.TakeTimestamps(1, time.time_ns() // 1_000)))
+        stamp = await self._loop.call(m.TakeTimestamps(1, time.time_ns() // 1_000))
+        put_timestamp(response.timestamp, stamp)
         if not caller_of(stream).is_client:
-            response.signing_key = self._signing_key
+            response.signing_key, response.spare = self._signing_key, stamp.spare
             response.gc_safe_point = await self._loop.call(m.GetGcSafePoint())
         return response
 

@@ -97,7 +97,8 @@ class TimestampStream:
             response = pdpb_pb2.TsoResponse(count=result.count)
             response.header.cluster_id = self._loop.cluster_id
             put_timestamp(response.timestamp, result)
-            response.signed_ts = sign(result.physical_ms << LOGICAL_BITS | result.logical, self._signing_key)
+            reached_ts = (result.physical_ms << LOGICAL_BITS | result.logical) + result.spare
+            response.signed_ts = sign(reached_ts, self._signing_key)
             self._stream.send(response.SerializeToString())
 
 

@@ -92,6 +92,12 @@ def _lock(lock: c.PessimisticLock | c.Prewrite, access: Access) -> None:
     _write(access, (lock.primary, *lock.secondaries) if isinstance(lock, c.Prewrite) else (lock.primary,))
 
 
+def _conditional_write(write: c.ConditionalWrite, access: Access) -> None:
+    _lock(write, access)
+    _read(access, [each.key for each in write.terms.values])
+    _ranges(((each.low, each.high) for each in write.terms.ranges), access)
+
+
 def _lock_range(lock: c.LockRange, access: Access) -> None:
     write_range(access, lock.start_key, lock.end_key)
     _write(access, (lock.primary,))
@@ -123,6 +129,7 @@ RULES: dict[type, Rule] = {
         lambda read, access: read_range(access, read.start_key, read.end_key),
     ),
     c.Prewrite: _lock,
+    c.ConditionalWrite: _conditional_write,
     c.PessimisticLock: _lock,
     c.LockRange: _lock_range,
     c.Commit: lambda commit, access: _write(access, commit.keys),

@@ -68,7 +68,7 @@ class Pd(Protocol):
     async def min_ts(self) -> int:
         """A new timestamp."""
 
-    async def store_timestamp(self) -> tuple[int, int, bytes]:
+    async def store_timestamp(self) -> tuple[int, int, bytes, int]:
         """A new timestamp, the GC safe point, and the key that verifies signed timestamps, or b""."""
 
     async def gc_safe_point(self) -> int:

@@ -8,6 +8,7 @@ A restore takes no latches; commands on its keys are refused while its entries a
 
 from __future__ import annotations
 
+from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import (
     CHANGE_SPANS,
     DELETE_RANGE,
@@ -24,11 +25,13 @@ from flaredb.model.limits import ENTRY_ROOM_BYTES
 from flaredb.store.admission import hold
 from flaredb.store.checks import LeaderUnknown
 from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.state import StoreState
 from flaredb.store.txn.admission import answer_as_read
 from flaredb.store.txn.deadlocks import waits_ended
+from flaredb.store.txn.hot_keys import decide_successors
 from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.referring import refers, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
@@ -36,9 +39,10 @@ from flaredb.store.txn.riding import wait_for_last_entry, wait_for_ride
 from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_way
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
-from flaredb.txn.answers import PessimisticRollbackAnswer, ResolveLockAnswer
+from flaredb.txn.answers import PessimisticRollbackAnswer, PrewriteAnswer, ResolveLockAnswer
 from flaredb.txn.commands import (
     CheckTxnStatus,
+    ConditionalWrite,
     LockRange,
     PessimisticLock,
     PessimisticRollback,
@@ -46,7 +50,9 @@ from flaredb.txn.commands import (
     RangeCommand,
     ResolveLock,
 )
+from flaredb.txn.conditional import declined
 from flaredb.txn.decide import decide, ts_read
+from flaredb.txn.decision import Decision
 from flaredb.txn.issued import refuse_ahead
 from flaredb.txn.parts import InParts
 from flaredb.txn.ranges import next_slice
@@ -98,8 +104,23 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
         # A replica without spans looks for a change of them in an entry's first operation only.
         batch.insert(len(batch) if pending.range is None else 0, pending)
         size_bytes += more_bytes
+        if type(pending.command) is ConditionalWrite and pending.reads_wait_from:
+            size_bytes += _add_successors(store, txns.queue_at(pending.keys[0]), batch, share_bytes - size_bytes)
     if batch:
         _propose(store, peer, txns, batch, size_bytes)
+
+
+def _add_successors(store: StoreState, queue: list[Pending], batch: list[Pending], room_bytes: int) -> int:
+    """Put the next writes of a hot key into the same entry. Returns their size. Reads wait for the first of them."""
+    size_bytes = 0
+    for pending, decision in decide_successors(queue, store.engine, store.read_times) if len(queue) > 1 else ():
+        total_bytes = size_bytes + _entry_size_bytes(decision.operations)
+        if total_bytes > room_bytes or not store.space.is_roomy_for_write(total_bytes, store.waiting_write_bytes):
+            break
+        pending.operations, size_bytes = decision.operations, total_bytes
+        _set_answer(pending.request, decision.answer)
+        batch.append(pending)
+    return size_bytes
 
 
 def _can_decide(peer: Peer) -> bool:
@@ -152,7 +173,9 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     elif type(command) is CheckTxnStatus:
         store.pushed_commits.restrain(command, store.now_ms)
     view = store.engine if peer.spans is None else SpanView(store.engine, peer.spans)
-    if len(pending.keys) > KEYS_PER_STEP:
+    if type(command) is ConditionalWrite and command.terms.has_conditions:
+        decision = _decide_with_conditions(store, txns, pending)
+    elif len(pending.keys) > KEYS_PER_STEP:
         if pending.under_decision is None:
             pending.under_decision = InParts(command, KEYS_PER_STEP)
         part = pending.under_decision.go_on(view, pending.max_ts, store.read_times.safe_point)
@@ -174,7 +197,7 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         elif txns.drop_request(pending):
             _answer(store, peer, pending.request, decision.answer)
         return 0
-    if decision.blocks_reads_from > store.read_times.issued_ts + 1:
+    if decision.required_ts > store.read_times.issued_ts:
         # It follows a version that is itself one above PD's newest. A chain of such commits would creep ahead.
         pending.under_decision, pending.pd_request = None, pending.pd_request or store.pd_time.request()
         if not store.pd_time.answered(pending.pd_request):
@@ -191,9 +214,23 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         return 0
     if not _has_space(store, peer, txns, pending, size_bytes):
         return 0
+    store.read_times.note(decision.reads_at)
+    if type(command) is Prewrite and type(decision.answer) is PrewriteAnswer:
+        decision.answer.cluster_version = store.features.version
     pending.operations, pending.reads_wait_from = decision.operations, decision.blocks_reads_from
     _set_answer(pending.request, decision.answer)
     return size_bytes
+
+
+def _decide_with_conditions(store: StoreState, txns: RegionTxns, pending: Pending) -> Decision:
+    """Conditions are reads, so they take no latches. The command is declined where a read would have to wait."""
+    if txns.is_committing(pending.command.terms):
+        return declined()
+    view = with_spans(Moment(store.engine, DELETED_MAX), pending.spans)
+    try:
+        return decide(pending.command, view, pending.max_ts, store.read_times.safe_point)
+    except TooManyDeleted:
+        return declined()
 
 
 def _meets_restore(peer: Peer, pending: Pending) -> bool:

@@ -160,3 +160,8 @@ class Latches:
         """The command that has the key, or will be the next to have it."""
         queue = self._queues.get(key)
         return queue[0] if queue is not None else None
+
+    def firsts_between(self, low: bytes, high: bytes) -> list[Pending]:
+        """The same for each latched key of a range. An empty ``high`` is no bound."""
+        queues = self._queues.items()
+        return [queue[0] for key, queue in queues if type(key) is bytes and low <= key and (not high or key < high)]

@@ -32,12 +32,12 @@ class ReadTimes:
         """Take a safe point that PD has told."""
         self.safe_point = max(self.safe_point, safe_point)
 
-    def learn(self, ts: int, now_ms: int, signing_key: bytes = b"") -> None:
+    def learn(self, ts: int, now_ms: int, signing_key: bytes = b"", spare: int = 0) -> None:
         """Take a timestamp that PD has just given, and the key of the leader that gave it."""
         self._offset_ms = (ts >> LOGICAL_BITS) - now_ms
         self.max_ts = max(self.max_ts, ts)
         if ts > self.issued_ts:
-            self.issued_ts, self._signing_key = ts, signing_key
+            self.issued_ts, self._signing_key = ts + spare, signing_key
 
     def estimate_ms(self, now_ms: int) -> int:
         """What PD's timestamps show now, going by the last one; 0 before the first."""

@@ -24,6 +24,7 @@ from flaredb.txn.commands import (
     RangeMode,
 )
 from flaredb.txn.span_changes import ends_locks
+from flaredb.txn.terms import Terms
 from flaredb.txn.witnesses import Witnesses
 
 _ANY_RANGE = b"range"
@@ -134,7 +135,9 @@ class RegionTxns:
             self.ready.append(pending)
 
     def _unlatch(self, pending: Pending) -> None:
-        self.ready += self._latches.release(pending)
+        for freed in self._latches.release(pending):
+            if freed in self.waiting:  # else it was proposed in the same entry (hot_keys.py)
+                self.ready.append(freed)
 
     def drop(self, pending: Pending) -> None:
         """Forget a command that was not proposed."""
@@ -188,6 +191,17 @@ class RegionTxns:
     def is_latched(self, key: bytes) -> bool:
         """True if a command on the key is under way."""
         return self._latches.first(key) is not None
+
+    def queue_at(self, key: bytes) -> list[Pending]:
+        """The command that has the key's latch, then those that wait for it."""
+        return self._latches.queue(key)
+
+    def is_committing(self, terms: Terms) -> bool:
+        """True if a commit has chosen its timestamp for a key that these conditions read, and is not applied yet."""
+        holders = [self._latches.first(each.key) for each in terms.values]
+        for scan in terms.ranges:
+            holders += self._latches.firsts_between(scan.low, scan.high)
+        return any(holder is not None and holder.reads_wait_from for holder in holders)
 
     def take_waiting(self) -> list[Request]:
         """Remove everything that is not proposed, and return the requests."""

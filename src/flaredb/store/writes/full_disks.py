@@ -36,7 +36,7 @@ from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.transfer_leader import transfer_leader
 from flaredb.store.state import StoreState
-from flaredb.txn.commands import Op, PessimisticLock, Prewrite
+from flaredb.txn.commands import ConditionalWrite, Op, PessimisticLock, Prewrite
 from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.envelopes import Beat, RaftEnvelope
 from flaredb.wire.long_writes import WriteReader
@@ -60,6 +60,8 @@ def need_of(command: Write | LongWrite | TxnWrite) -> Need:
         return Need.ENDS if all(map(_deletes, command.operations)) else Need.GROWS
     if isinstance(command, LongWrite):
         return Need.ENDS if command.is_deletion else Need.GROWS
+    if isinstance(command.command, ConditionalWrite) and command.command.terms.cancels:
+        return Need.ENDS
     if isinstance(command.command, Prewrite):
         puts = any(each.op in (Op.PUT, Op.INSERT) for each in command.command.mutations)
         return Need.GROWS if puts and not command.command.may_use_reserve else Need.BEGINS

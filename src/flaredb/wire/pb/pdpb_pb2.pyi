@@ -374,16 +374,18 @@ class GetMinTSRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[RequestHeader, _Mapping]] = ...) -> None: ...
 
 class GetMinTSResponse(_message.Message):
-    __slots__ = ("header", "timestamp", "signing_key", "gc_safe_point")
+    __slots__ = ("header", "timestamp", "signing_key", "gc_safe_point", "spare")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TIMESTAMP_FIELD_NUMBER: _ClassVar[int]
     SIGNING_KEY_FIELD_NUMBER: _ClassVar[int]
     GC_SAFE_POINT_FIELD_NUMBER: _ClassVar[int]
+    SPARE_FIELD_NUMBER: _ClassVar[int]
     header: ResponseHeader
     timestamp: Timestamp
     signing_key: bytes
     gc_safe_point: int
-    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ..., signing_key: _Optional[bytes] = ..., gc_safe_point: _Optional[int] = ...) -> None: ...
+    spare: int
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ..., signing_key: _Optional[bytes] = ..., gc_safe_point: _Optional[int] = ..., spare: _Optional[int] = ...) -> None: ...
 
 class GetRegionRequest(_message.Message):
     __slots__ = ("header", "region_key", "need_buckets")

@@ -143,6 +143,11 @@ class Attempt(Struct, eq=False):
         self.prewritten.update(keys)
         self.is_unanswered |= may_have_committed
 
+    def note_conditional_write(self, keys: list[bytes], commit_ts: int) -> None:
+        """Note the commit of these keys by one request, or with 0 that its outcome is unknown."""
+        self.commit_key, self.commit_ts = keys[0], commit_ts
+        self.note_prewrite(keys, may_have_committed=not commit_ts)
+
     @property
     def may_be_committed(self) -> bool:
         """False only if it is certain that nobody will ever find it committed (txn/fate.py).

@@ -4,9 +4,10 @@ Each attempt goes through the same stages:
 
 1. **Queue.** A small optimistic transaction waits for its client's other commits of the same keys. One that has read
    nothing, and has lost before, takes its turn instead (retries.py).
-2. **Lock.** An attempt that holds any lock, or needs one, locks all of its keys, and then its counters (sums.py).
-3. **Prewrite and commit**, by the quickest protocol that suits it (protocol.py).
-4. **Clean up**, in the background.
+2. **One request.** If it holds no lock and lies in one region, the leader decides all the rest (conditional.py).
+3. **Lock.** An attempt that holds any lock, or needs one, locks all of its keys, and then its counters (sums.py).
+4. **Prewrite and commit**, by the quickest protocol that suits it (protocol.py).
+5. **Clean up**, in the background.
 
 No stage changes the write buffer. So if an attempt has certainly failed, and the retry policy agrees, a new one can do
 the same. Otherwise the last attempt says what the caller is told (attempt.py).
@@ -18,6 +19,7 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.steps import Background, Plan, shielded
 from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.conditional import commit_at_once
 from flaredb.client.core.txn.expiry import check_unexpired
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_errors import AGAIN
@@ -117,6 +119,9 @@ def _attempt(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool)
             yield from _lock_since_snapshot(core, txn, retries.awaited_key, deadline_ms)
         else:
             yield from retries.queue(core, txn, has_read)
+            yield from commit_at_once(core, txn, deadline_ms)
+            if attempt.commit_ts:
+                return None
             if attempt.for_update_ts or buffer.adds:
                 yield from _lock(core, txn, has_read, deadline_ms)
         yield from run_phases(core, txn, not has_read or len(attempt.locks) > held, retries.deadline)

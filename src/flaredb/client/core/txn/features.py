@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.steps import Plan
+from flaredb.client.core.steps import Background, Plan
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.features import Feature
 from flaredb.txn.answers import GetAnswer
@@ -17,6 +17,13 @@ def ask_features(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[None]:
     answer = yield from core.call_with_retry(key, lambda _region: question, deadline_ms)
     core.features.learn(answer.cluster_version if isinstance(answer, GetAnswer) else "")
     core.features_until_ms = core.now_ms() + PROBE_AGAIN_MS
+
+
+def probe_features(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[None]:
+    """Ask in the background now and then, for a call that lacks only a shortcut."""
+    if core.now_ms() >= core.next_probe_ms:
+        core.next_probe_ms = core.now_ms() + PROBE_AGAIN_MS
+        yield Background(ask_features(core, key, deadline_ms), is_finished=False)
 
 
 def has_feature(core: TxnCore, feature: Feature, key: bytes, deadline_ms: int) -> Plan[bool]:

@@ -307,7 +307,7 @@ class TxnOperations:
         timeout: float | None = None,
     ) -> Plan[None]:
         """Write a pair."""
-        return self.for_call(cf, timeout)._write(dict([check_pair(key, value, self._options)]), _from_commit(ttl))
+        return self.for_call(cf, timeout)._write(dict([check_pair(key, value, self._options)]), from_commit(ttl))
 
     def put_many(
         self,
@@ -318,7 +318,7 @@ class TxnOperations:
         timeout: float | None = None,
     ) -> Plan[None]:
         """If a key is given twice, its last value counts."""
-        given, expiry = pairs.items() if isinstance(pairs, Mapping) else pairs, _from_commit(ttl)
+        given, expiry = pairs.items() if isinstance(pairs, Mapping) else pairs, from_commit(ttl)
         checked = (check_pair(key, value, self._options) for key, value in given)
         return self.for_call(cf, timeout)._write(self.txn.buffer.collect(checked), expiry)
 
@@ -384,7 +384,7 @@ class TxnOperations:
 
     def insert(self, key: Any, value: Any, ttl: Any = None) -> Plan[None]:
         """Errors: KeyExistsError."""
-        return self._insert(*check_pair(key, value, self._options), _from_commit(ttl))
+        return self._insert(*check_pair(key, value, self._options), from_commit(ttl))
 
     def _insert(self, key: bytes, value: bytes, expiry: Expiry | None) -> Plan[None]:
         txn = self.txn
@@ -413,7 +413,7 @@ class TxnOperations:
         timeout: float | None = None,
     ) -> Plan[bytes | None]:
         """Result: the action's answer. Errors: RequestRefusedError if the value does not allow it."""
-        return self.for_call(cf, timeout)._change(action, *check_pair(key, operand, self._options), _from_commit(ttl))
+        return self.for_call(cf, timeout)._change(action, *check_pair(key, operand, self._options), from_commit(ttl))
 
     def count_with(
         self,
@@ -433,7 +433,7 @@ class TxnOperations:
     ) -> Plan[None]:
         """Add to a counter without reading it."""
         check_number(amount)
-        operations, wanted = self.for_call(None, timeout), (check_key(key, self._options), amount, _from_commit(ttl))
+        operations, wanted = self.for_call(None, timeout), (check_key(key, self._options), amount, from_commit(ttl))
         return Immediate(self.txn.add, *wanted, summing) if ttl is None else operations._add(*wanted, summing)
 
     def _add(self, key: bytes, amount: int, expiry: Expiry | None, summing: Summing) -> Plan[None]:
@@ -453,7 +453,7 @@ class TxnOperations:
 
     def set_ttl(self, key: Any, ttl: Any, timeout: float | None = None) -> Plan[bool]:
         """Let a value expire after ``ttl``; None: never. Result: False if the key has no value."""
-        return self.for_call(None, timeout)._set_ttl(check_key(key, self._options), _from_commit(ttl))
+        return self.for_call(None, timeout)._set_ttl(check_key(key, self._options), from_commit(ttl))
 
     def _set_ttl(self, key: bytes, expiry: Expiry | None) -> Plan[bool]:
         yield from self._allow(expiry, key)
@@ -497,7 +497,7 @@ class TxnOperations:
         key, expected = check_pair(key, b"" if old is None else old, self._options)
         _, wanted = check_pair(key, b"" if new is None else new, self._options)
         return self.for_call(cf, timeout)._swap(
-            key, None if old is None else expected, None if new is None else wanted, _from_commit(ttl), keeps_expiry
+            key, None if old is None else expected, None if new is None else wanted, from_commit(ttl), keeps_expiry
         )
 
     def _swap(
@@ -581,6 +581,6 @@ class TxnOperations:
         return self.txn.phase is Phase.OPEN
 
 
-def _from_commit(ttl: Any) -> Expiry | None:
+def from_commit(ttl: Any) -> Expiry | None:
     """Errors: ValueError, TypeError."""
     return ttl if ttl is None or isinstance(ttl, Expiry) else Expiry(check_exact_ttl(ttl), is_from_commit=True)

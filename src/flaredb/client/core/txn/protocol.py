@@ -306,6 +306,8 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             if history.has(*MAYBE_DONE):
                 attempt.note_prewrite([item[0] for item in items], may_have_committed=is_one_phase)
         if not answer.errors:
+            if answer.cluster_version not in ("", core.features.version):
+                core.features.learn(answer.cluster_version)
             attempt.note_prewrite([item[0] for item in items])
             attempt.commit_ts = attempt.commit_ts or answer.one_pc_commit_ts
             if attempt.is_unanswered and not protocol.is_async:

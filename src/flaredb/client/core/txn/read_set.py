@@ -2,48 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Container
 from dataclasses import field
-from hashlib import blake2b
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.own_rows import OwnKeys, OwnRows
 from flaredb.lazy_dataclasses import dataclass
-
-KEPT_BYTES_MAX = 1_024
-"""Of longer values only a digest is kept."""
-
-ROW_OVERHEAD_BYTES = 64
-
-Mark = bytes | tuple[bytes] | None
-"""Stands for a value: the value itself, its digest in a tuple, or None for no value."""
-
-
-def mark_of(value: bytes | None) -> Mark:
-    """Equal values, and no others, have equal marks."""
-    return value if value is None or len(value) <= KEPT_BYTES_MAX else (blake2b(value).digest(),)
-
-
-class RowsDigest:
-    """A digest of rows in their order."""
-
-    def __init__(self) -> None:
-        self.rows = 0
-        self.size_bytes = 0
-        self._hash = blake2b()
-
-    def add(self, rows: Iterable[Row], left_out: Container[bytes]) -> None:
-        """Add the next rows, except those of the keys ``left_out``."""
-        parts = [b"%d,%d:%b%b" % (len(key), len(value), key, value) for key, value in rows if key not in left_out]
-        data = b"".join(parts)
-        self.rows += len(parts)
-        self.size_bytes += len(data) + len(parts) * ROW_OVERHEAD_BYTES
-        self._hash.update(data)
-
-    def value(self) -> bytes:
-        """Equal for the same rows, and for no others."""
-        return self._hash.digest()
+from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RowsDigest, mark_of
 
 
 @dataclass(slots=True, eq=False)

@@ -40,8 +40,8 @@ class TxnCore(Core):
     default_call_ms_max = 30_000  # run_transaction
     small_range_keys = 256
     """A range with more keys is deleted as a whole. That leaves its stores a tombstone to keep in memory."""
-    has_lone_writes = True
-    """False: single puts and deletes take no shortcut. The simulator tries both."""
+    has_conditional_writes = True
+    """False: all commits take the general way, as on TiKV. The simulator tries both."""
 
     def __init__(self, core: Core) -> None:
         """``core`` is the same client's core for raw calls."""
@@ -51,7 +51,7 @@ class TxnCore(Core):
         """Transactions with heartbeats, by id: see keeping.py."""
 
         self.next_probe_ms = 0
-        """When a single get may ask again for the ``features``."""
+        """When a single call may ask again for the ``features``."""
         self.features = Features()
         """What all stores can do. They are asked again whenever a call lacks a feature."""
         self.features_until_ms = 0

@@ -7,40 +7,42 @@ from typing import Any
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
-from flaredb.client.core.history import History
 from flaredb.client.core.limits import (
     check_deleted_range,
     check_family,
     check_key,
+    check_number,
     check_pair,
     check_range,
     check_timeout,
 )
+from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import RangeSize, Row, SwapResult
-from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.scans import Cursor
-from flaredb.client.core.steps import Background, Plan, T, shielded
-from flaredb.client.core.txn import commit, protocol, reads, tallies
+from flaredb.client.core.steps import Plan, T, shielded
+from flaredb.client.core.txn import conditional, protocol, reads, tallies
 from flaredb.client.core.txn.adds import Summing, decimal_sum
 from flaredb.client.core.txn.attempt import Attempt
-from flaredb.client.core.txn.features import PROBE_AGAIN_MS, ask_features
+from flaredb.client.core.txn.features import probe_features
 from flaredb.client.core.txn.key_ranges import NO_RANGES
-from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.outside_writes import OutsideCall, outside_call
+from flaredb.client.core.txn.operations import TxnOperations, from_commit
+from flaredb.client.core.txn.outside_writes import outside_call
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.view import ReadView
-from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
+from flaredb.client.core.txn.view import Expiry, ReadView
+from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES
 from flaredb.model.features import Feature
 from flaredb.model.modify import Action
 from flaredb.txn.answers import GetAnswer
-from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op, Prewrite
+from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op
+from flaredb.txn.terms import Change, Terms
 
 BATCH_KEYS = 1_000
 """Keys that one transaction of a range delete in batches takes."""
 
 _CHECKING = Isolation.RC_CHECK_TS
+_OVERWRITE = Change()
 
 Call = Callable[[TxnOperations], Plan[T]]
 
@@ -95,9 +97,7 @@ class SingleCalls:
         self, key: Any, value: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: float | None
     ) -> Plan[None]:
         """Write a pair."""
-        if ttl is None:
-            return put(self.core(cf), key, value, timeout)
-        return once(self.core(cf), lambda txn: txn.put(key, value, ttl), timeout)
+        return put(self.core(cf), key, value, timeout, ttl)
 
     def put_many(self, pairs: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: float | None) -> Plan[None]:
         """Write many pairs."""
@@ -144,13 +144,25 @@ class SingleCalls:
         self, key: Any, old: Any, new: Any, ttl: Any, cf: str | None, timeout: float | None
     ) -> Plan[SwapResult]:
         """Write ``new`` if the value is ``old``."""
-        return repeated(self.core(cf), lambda txn: txn.compare_and_swap(key, old, new, ttl), timeout)
+        core, expiry = self.core(cf), from_commit(ttl)
+        key = check_key(key, core.options)
+        old, new = (None if each is None else check_pair(key, each, core.options)[1] for each in (old, new))
+        mutation = Mutation(Op.DELETE, key) if new is None else Mutation(Op.PUT, key, new)
+        call = _KeyCall(core, mutation, Change(expected=(old,)), expiry, timeout)
+        return call.run(
+            lambda was: SwapResult(was == old, was), lambda txn: txn.compare_and_swap(key, old, new, expiry)
+        )
 
     def change(
         self, action: Action, key: Any, operand: Any, ttl: Any, cf: str | None, timeout: float | None
     ) -> Plan[bytes | None]:
         """Change a value, and return the action's answer."""
-        return repeated(self.core(cf), lambda txn: txn.change(action, key, operand, ttl), timeout)
+        core, expiry = self.core(cf), from_commit(ttl)
+        key, operand = check_pair(key, operand, core.options)
+        mutation = Mutation(Op.DELETE if action == Action.REMOVE else Op.PUT, key, operand)
+        change = Change(action, None, core.options.write_size_bytes_max - len(key))
+        call = _KeyCall(core, mutation, change, expiry, timeout)
+        return call.run(lambda answer: answer, lambda txn: txn.change(action, key, operand, expiry))
 
     def count_with(
         self,
@@ -163,7 +175,7 @@ class SingleCalls:
         _idempotent: object = None,
     ) -> Plan[int]:
         """Change a counter, and return its value afterwards."""
-        return repeated(self.core(cf), lambda txn: txn.count_with(action, key, by, ttl), timeout)
+        return as_number(self.change(action, key, check_number(by), ttl, cf, timeout))
 
     def add(self, key: Any, amount: int, ttl: Any, timeout: float | None, summing: Summing = decimal_sum) -> Plan[None]:
         """Add to a counter without reading it."""
@@ -175,11 +187,13 @@ class SingleCalls:
 
     def append(self, key: Any, value: Any, ttl: Any, cf: str | None, timeout: float | None) -> Plan[int]:
         """Append to a value, and return its new length."""
-        return repeated(self.core(cf), lambda txn: txn.append(key, value, ttl), timeout)
+        return as_number(self.change(Action.APPEND, key, value, ttl, cf, timeout))
 
     def set_ttl(self, key: Any, ttl: Any, timeout: float | None) -> Plan[bool]:
         """Let a value expire after ``ttl``; None: never."""
-        return repeated(self.core(), lambda txn: txn.set_ttl(key, ttl), timeout)
+        key, expiry = check_key(key, self._core.options), from_commit(ttl)
+        call = _KeyCall(self._core, Mutation(Op.PUT, key), Change(Action.EXPIRE), expiry, timeout)
+        return call.run(lambda answer: answer is not None, lambda txn: txn.set_ttl(key, expiry))
 
 
 def get(core: TxnCore, key: Any, timeout: float | None) -> Plan[bytes | None]:
@@ -195,52 +209,59 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
             return answer
         if answer.error is None:
             return answer.value
-    elif core.now_ms() >= core.next_probe_ms:
-        core.next_probe_ms = core.now_ms() + PROBE_AGAIN_MS
-        yield Background(ask_features(core, key, deadline_ms), is_finished=False)
+    else:
+        yield from probe_features(core, key, deadline_ms)
     view = ReadView((yield from core.timestamp(deadline_ms)))
     return (yield from reads.get(core, view, key, deadline_ms))
 
 
-def put(core: TxnCore, key: Any, value: Any, timeout: float | None) -> Plan[None]:
+def put(core: TxnCore, key: Any, value: Any, timeout: float | None, ttl: Any = None) -> Plan[None]:
     """Write a pair."""
-    mutation = Mutation(Op.PUT, *check_pair(key, value, core.options))
-    return _write(core, mutation, core.deadline(timeout), outside_call())
+    (key, value), expiry = check_pair(key, value, core.options), from_commit(ttl)
+    call = _KeyCall(core, Mutation(Op.PUT, key, value), _OVERWRITE, expiry, timeout)
+    return call.run(lambda _: None, lambda txn: txn.put(key, value, expiry))
 
 
 def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan[None]:
     """Remove a key."""
-    mutation = Mutation(Op.DELETE, check_key(key, core.options))
-    return _write(core, mutation, core.deadline(timeout), outside_call())
+    key = check_key(key, core.options)
+    call = _KeyCall(core, Mutation(Op.DELETE, key), _OVERWRITE, None, timeout)
+    return call.run(lambda _: None, lambda txn: txn.delete(key))
 
 
-def _write(core: TxnCore, mutation: Mutation, deadline: Deadline, outside: OutsideCall | None) -> Plan[None]:
-    """Commit one key by one request. If that does not succeed at once, the general commit takes over."""
-    key, options, attempt = mutation.key, core.options, None
-    size_bytes = len(key) + len(mutation.value) + PAIR_OVERHEAD_BYTES
-    is_small = size_bytes < min(protocol.LARGE_BYTES, options.transaction_bytes_max)
-    if is_small and options.one_phase_commit and core.has_lone_writes:
-        ts = yield from core.timestamp(deadline.ms)
-        command = Prewrite([mutation], key, ts, protocol.TTL_MS_MIN, 1, ts + 1, try_one_pc=True)
-        history = History(began_ms := core.now_ms())
-        answer = failure = None
-        try:
-            answer = yield from core.call_with_retry(key, lambda _region: command, deadline.ms, history=history)
-        except AnswerTooLarge:
-            pass
-        except ClientError as error:
-            failure = error
-        if answer is not None and answer.one_pc_commit_ts:
-            if outside is not None:
-                outside.note_commit(core, [key], NO_RANGES, answer.one_pc_commit_ts)
-            return
-        if history.has(*protocol.MAYBE_DONE) or (answer is not None and not answer.errors):
-            attempt = Attempt(start_ts=ts, began_ms=began_ms, commit_key=key, prewritten={key}, is_unanswered=True)
-        if failure is not None:
-            raise failure if attempt is None else attempt.error_for(failure)
-    txn = TxnState(WriteBuffer(options), False, 0, attempt=attempt or Attempt(), id=f"{core.rng.getrandbits(64):016x}")
-    txn.write(key, mutation.value if mutation.op == Op.PUT else None)
-    yield from commit.commit_writes(core, txn, RetryPolicy(outside), False, deadline)
+class _KeyCall:
+    """A call that changes one key: by a conditional write, or else in a transaction."""
+
+    __slots__ = ("_command", "_core", "_deadline", "_outside", "_size_bytes", "_timeout")
+
+    def __init__(
+        self, core: TxnCore, mutation: Mutation, change: Change, expiry: Expiry | None, timeout: float | None
+    ) -> None:
+        self._core, self._timeout, self._deadline, self._outside = core, timeout, core.deadline(timeout), outside_call()
+        expiries = {} if expiry is None else {mutation.key: expiry}
+        self._command = conditional.write_of([mutation], expiries, Terms({0: change}, wants_result=change.reads))
+        expected = (change.expected and change.expected[0]) or b""
+        self._size_bytes = len(mutation.key) + len(mutation.value) + len(expected) + PAIR_OVERHEAD_BYTES
+
+    def run(self, from_result: Callable[[bytes | None], T], in_transaction: Call[T]) -> Plan[T]:
+        """Result: that of one of the two functions."""
+        core, command, deadline = self._core, self._command, self._deadline
+        if conditional.is_possible(core, self._size_bytes):
+            attempt = Attempt()
+            try:
+                answer = yield from conditional.send(core, attempt, command, deadline.ms)
+            except ClientError as error:
+                told = attempt.error_for(error)
+                raise told from told.__cause__
+            if attempt.commit_ts and self._outside is not None:
+                self._outside.note_commit(core, [command.primary], NO_RANGES, attempt.commit_ts)
+            if attempt.commit_ts or answer.is_unchanged:
+                return from_result(answer.result)
+        retries = RetryPolicy(self._outside, then_locks=command.terms.wants_result)
+        if command.terms.wants_result:
+            return (yield from _repeated(core, in_transaction, self._timeout, retries, deadline))
+        operations = TxnOperations(core, False, self._timeout, deadline, retries=retries)
+        return (yield from _attempt(operations, in_transaction(operations)))
 
 
 def once(core: TxnCore, call: Call[T], timeout: float | None, retries: RetryPolicy | None = None) -> Plan[T]:
@@ -254,8 +275,11 @@ def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bo
 
     ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
     """
-    retries = RetryPolicy(outside_call(), then_locks)
-    retries.start(core, core.deadline(timeout))
+    return _repeated(core, call, timeout, RetryPolicy(outside_call(), then_locks), core.deadline(timeout))
+
+
+def _repeated(core: TxnCore, call: Call[T], timeout: float | None, retries: RetryPolicy, deadline: Deadline) -> Plan[T]:
+    retries.start(core, deadline)
 
     def begin() -> tuple[TxnState, Plan[T]]:
         operations = TxnOperations(core, retries.is_pessimistic, timeout, retries.deadline, None, True, retries)

@@ -111,6 +111,10 @@ class TxnState:
     reads: ReadSet | None = None
     """Serializable: what it has read. None: snapshot isolation."""
 
+    is_one_call: bool = False
+    """It runs within one call of the program, so its commit may lie anywhere after ``start_ts``. Other commits take a
+    new timestamp, to follow all that the program has seen end meanwhile."""
+
     is_abandoned: bool = False
     """Its caller has left it, or its object was collected: the keeper gives up what it still has."""
 

@@ -30,7 +30,7 @@ def compute_sums(core: TxnCore, txn: TxnState, counters: list[bytes], deadline_m
 
     Errors: RequestRefusedError for a value that is no counter, or an overflow; those of lock_keys.
     """
-    attempt, read = txn.attempt, _read_among(txn, counters)
+    attempt, read = txn.attempt, read_among(txn, counters)
     unlocked = [key for key in counters if key not in attempt.locks]
     yield from _lock_in_order(core, txn, unlocked, read.__contains__, deadline_ms)
     now_ms = yield from _time_for_expiry(core, attempt, counters, deadline_ms)
@@ -44,7 +44,7 @@ def compute_sums(core: TxnCore, txn: TxnState, counters: list[bytes], deadline_m
         attempt.sums[key] = Sum(add.to(key, value), expiry, valid_until_ms)
 
 
-def _read_among(txn: TxnState, counters: list[bytes]) -> set[bytes]:
+def read_among(txn: TxnState, counters: list[bytes]) -> set[bytes]:
     """The counters that it has read. The scans of a serializable transaction are left to their validation."""
     passed, noted = NO_RANGES.plus(txn.passed), () if txn.reads is None else txn.reads.keys
     read = {key for key in counters if key in txn.read_keys or key in noted or key in passed}

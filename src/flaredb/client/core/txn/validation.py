@@ -14,11 +14,12 @@ from flaredb.client.core.scans import BEYOND_ALL_KEYS
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.key_errors import AGAIN
-from flaredb.client.core.txn.read_set import ReadRange, ReadSet, RowsDigest, mark_of
+from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.regions import TxnCore, run_together
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.tallies import count_others
 from flaredb.client.core.txn.view import ReadView, SeenTxns
+from flaredb.txn.terms import RowsDigest, mark_of
 
 
 def needs_validation(txn: TxnState, locked: Container[bytes]) -> bool:
@@ -26,12 +27,17 @@ def needs_validation(txn: TxnState, locked: Container[bytes]) -> bool:
     return txn.reads is not None and not txn.reads.is_within(locked)
 
 
+def keys_to_check(all_reads: ReadSet, locked: Container[bytes]) -> list[bytes]:
+    """The keys whose values the commit must compare."""
+    return [key for key in all_reads.keys if key not in locked or key in all_reads.required]
+
+
 def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline: Deadline) -> Plan[None]:
     """Check that the transaction's reads hold at ``ts``. Errors: ConflictError; other ClientErrors."""
     assert txn.reads is not None
     view = _view_at(txn, ts)
     plans = [_check_range(core, view, txn.reads, each, deadline) for each in txn.reads.ranges]
-    keys = [key for key in txn.reads.keys if key not in locked or key in txn.reads.required]
+    keys = keys_to_check(txn.reads, locked)
     if keys:
         plans.append(_check_keys(core, view, txn.reads, keys, deadline.ms))
     if len(plans) == 1:
@@ -75,8 +81,7 @@ def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes
     for key in keys:
         expires_ms = view.expiries.get(key, 0)
         if mark_of(found.get(key)) != before.keys[key] or expires_ms != before.expiries.get(key, expires_ms):
-            before.is_outdated = True
-            raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
+            raise value_changed(before, key)
 
 
 def _check_range(
@@ -95,9 +100,18 @@ def _check_range(
             now.add(rows, before.own_keys)
         has_changed = now.value() != expected
     if has_changed:
-        all_reads.is_outdated = True
-        end = f"up to {shown(high)}" if high and high != BEYOND_ALL_KEYS else "on"
-        raise ConflictError(
-            f"the rows from {shown(low)} {end} have changed since this transaction scanned them: {AGAIN}",
-            key=low,
-        )
+        raise range_changed(all_reads, low, high)
+
+
+def value_changed(all_reads: ReadSet, key: bytes) -> ConflictError:
+    """Note that a read no longer holds, and return the error."""
+    all_reads.is_outdated = True
+    return ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
+
+
+def range_changed(all_reads: ReadSet, low: bytes, high: bytes) -> ConflictError:
+    """The same for a scan."""
+    all_reads.is_outdated = True
+    end = f"up to {shown(high)}" if high and high != BEYOND_ALL_KEYS else "on"
+    text = f"the rows from {shown(low)} {end} have changed since this transaction scanned them: {AGAIN}"
+    return ConflictError(text, key=low)

@@ -1,0 +1,185 @@
+"""Decides a conditional write: its conditions, its new values and its commit, all at one timestamp (ADR 87)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flaredb.model.commands import Operation
+from flaredb.model.modify import KEEPING_EXPIRY, Action, Modified, modify
+from flaredb.txn.answers import ConflictReason, Locked, PairsAnswer, PrewriteAnswer, TxnKeyError, WriteConflict
+from flaredb.txn.commands import ConditionalWrite, KvBatchGet, KvScan, Mutation, Op
+from flaredb.txn.decision import Decision
+from flaredb.txn.effects import commit, roll_back, store_long_value
+from flaredb.txn.reads import SLICE_BYTES, read_slices
+from flaredb.txn.requests import check_conditional_write
+from flaredb.txn.rows import (
+    ABSENT,
+    EXPIRES_MS_MAX,
+    Lock,
+    Version,
+    decode_lock,
+    decode_version,
+    encode_key,
+    expiry_of,
+    has_value,
+)
+from flaredb.txn.span_view import SpanView, for_readers
+from flaredb.txn.terms import Change, RowsDigest, Terms, mark_of
+from flaredb.txn.times import physical_ms
+from flaredb.txn.versions import ROLLED_BACK, UNKNOWN, newest_record, outcome, value_of, version_row
+from flaredb.txn.view import View
+
+SLICES_MAX = 12
+"""The conditions are read in one step of the store, so they may take only so many slices, and SLICE_BYTES in all."""
+
+
+class _Declined(Exception):
+    """The general commit must do this one. It can wait and read in slices, and it has the text for each error."""
+
+
+def decide_conditional(command: ConditionalWrite, view: View, max_ts: int, safe_point: int) -> Decision:
+    """Commit all mutations, or none. Pre: no commit that has its timestamp is under way on the conditions' keys."""
+    refusal = check_conditional_write(command, safe_point)
+    if refusal is not None:
+        return _refused(refusal)
+    try:
+        return _decide(command, view, max_ts)
+    except _Declined:
+        return declined()
+
+
+def declined() -> Decision:
+    """The decision that sends the client to the general commit."""
+    return Decision([], PrewriteAnswer())
+
+
+def _decide(command: ConditionalWrite, view: View, max_ts: int) -> Decision:
+    start_ts, mutations, terms = command.start_ts, command.mutations, command.terms
+    keys = [encode_key(mutation.key) for mutation in mutations]
+    rows, locks = view.multi_get("txn-latest", keys), view.multi_get("txn-lock", keys)
+    versions = [ABSENT if row is None else decode_version(row) for row in rows]
+
+    earlier = outcome(view, keys[0], versions[0], start_ts)
+    if earlier == ROLLED_BACK:
+        return Decision([], PrewriteAnswer(is_cancelled=True))
+    if earlier != UNKNOWN:
+        return _repeated(command, view, keys[0], rows[0], earlier)
+    held = [decode_lock(row).info(each.key) for each, row in zip(mutations, locks, strict=True) if row is not None]
+    if any(lock.start_ts == start_ts for lock in held):
+        raise _Declined
+    if terms.cancels:
+        return Decision(roll_back(keys[0], None, start_ts), PrewriteAnswer(is_cancelled=True))
+
+    commit_ts = max(max_ts + 1, start_ts + 1, command.min_commit_ts)
+    for at, version in enumerate(versions):
+        if version.newest_ts > start_ts and at not in terms.changes:
+            record = newest_record(view, keys[at], version)
+            return _conflict(command, mutations[at].key, record, ConflictReason.OPTIMISTIC)
+        commit_ts = max(commit_ts, version.newest_ts + 1)
+    if held:
+        return _refused(*map(Locked, held))
+    if 0 < command.max_commit_ts < commit_ts:
+        raise _Declined
+    if terms.has_conditions:
+        for key in _Conditions(view, commit_ts).failing(terms):
+            return _conflict(command, key, ABSENT, ConflictReason.RC_CHECK_TS)
+    return _commit(command, view, keys, rows, commit_ts)
+
+
+def _commit(command: ConditionalWrite, view: View, keys: list[bytes], rows: list[bytes | None], ts: int) -> Decision:
+    terms, result = command.terms, None
+    operations: list[Operation] = []
+    for at, (mutation, encoded, row) in enumerate(zip(command.mutations, keys, rows, strict=True)):
+        op, value, expires_ms = mutation.op, _value_in(mutation), mutation.expires_ms
+        if at in terms.ttls_ms:
+            expires_ms = min(physical_ms(ts) + terms.ttls_ms[at], EXPIRES_MS_MAX)
+        if (change := terms.changes.get(at)) is not None and change.reads:
+            before = value_of(view, encoded, row) if has_value(row, ts) else None
+            after = _changed(change, mutation, before)
+            if before is not None and change.action in KEEPING_EXPIRY:
+                expires_ms = expiry_of(row)
+            if terms.wants_result:
+                result = after.answer
+                if not _writes(change, before, after.value, bool(expires_ms or expiry_of(row))):
+                    return Decision([], PrewriteAnswer(result=result, is_unchanged=True))
+            op, value = Op.DELETE if after.value is None else Op.PUT, after.value
+        lock = Lock(op, command.start_ts, command.primary, 0, value=value, expires_ms=expires_ms)
+        operations += store_long_value(encoded, lock)
+        operations += commit(encoded, lock, row, ts)
+    answer = PrewriteAnswer(one_pc_commit_ts=ts, result=result)
+    return Decision(operations, answer, ts, ts if terms.has_conditions else 0)
+
+
+def _repeated(command: ConditionalWrite, view: View, encoded: bytes, latest: bytes | None, commit_ts: int) -> Decision:
+    """The first response again. The version before the commit is there while ``start_ts`` is above the safe point."""
+    answer = PrewriteAnswer(one_pc_commit_ts=commit_ts)
+    if command.terms.wants_result:
+        row = version_row(view, encoded, latest, commit_ts - 1)
+        before = value_of(view, encoded, row) if has_value(row, commit_ts) else None
+        answer.result = _changed(command.terms.changes[0], command.mutations[0], before).answer
+    return Decision([], answer)
+
+
+def _value_in(mutation: Mutation) -> bytes | None:
+    return mutation.value if mutation.op == Op.PUT else None
+
+
+def _changed(change: Change, mutation: Mutation, before: bytes | None) -> Modified:
+    if change.action is None:
+        return Modified(before, _value_in(mutation))
+    after = modify(change.action, before, mutation.value)
+    if after.error or 0 < change.size_bytes_max < len(after.value or b""):
+        raise _Declined
+    return after
+
+
+def _writes(change: Change, before: bytes | None, after: bytes | None, has_expiry: bool) -> bool:
+    """Whether a single call makes a new version. ``has_expiry``: the value expires, before it or afterwards."""
+    if change.action is None:
+        return (before,) == change.expected
+    if change.action == Action.EXPIRE:
+        return before is not None and has_expiry
+    return after != before or change.action == Action.REPLACE
+
+
+def _refused(*errors: TxnKeyError) -> Decision:
+    return Decision([], PrewriteAnswer(list(errors)))
+
+
+def _conflict(command: ConditionalWrite, key: bytes, record: Version, reason: ConflictReason) -> Decision:
+    return _refused(WriteConflict(command.start_ts, record.start_ts, record.commit_ts, key, command.primary, reason))
+
+
+class _Conditions:
+    """Checks conditions by ordinary reads at the commit timestamp."""
+
+    def __init__(self, view: View, ts: int) -> None:
+        self._rows, self._spans = (view.rows, view.spans) if isinstance(view, SpanView) else (view, None)
+        self._ts = ts
+        self._slices = self._size_bytes = 0
+
+    def failing(self, terms: Terms) -> Iterator[bytes]:
+        """The key, or the start of the range, of each condition that does not hold."""
+        rows, expiries = self._read(KvBatchGet([each.key for each in terms.values], self._ts))
+        for each in terms.values:
+            if mark_of(rows.get(each.key)) != each.mark or each.expires_ms not in (None, expiries.get(each.key, 0)):
+                yield each.key
+        for scan in terms.ranges:
+            rows, _ = self._read(KvScan(scan.low, scan.high, scan.rows + 1, self._ts, scan.reverse, scan.keys_only))
+            digest = RowsDigest()
+            digest.add(rows.items(), ())
+            if digest.value() != scan.digest:
+                yield scan.low
+
+    def _read(self, read: KvBatchGet | KvScan) -> tuple[dict[bytes, bytes], dict[bytes, int]]:
+        slices = read_slices(read, for_readers(self._rows, self._spans, read))
+        try:
+            while self._slices <= SLICES_MAX and self._size_bytes <= SLICE_BYTES:
+                self._size_bytes += next(slices)
+                self._slices += 1
+        except StopIteration as end:
+            answer: PairsAnswer = end.value
+            rows = {key: value for key, value in answer.pairs if type(value) is bytes}
+            if len(rows) == len(answer.pairs):  # none is locked
+                return rows, answer.expiries
+        raise _Declined

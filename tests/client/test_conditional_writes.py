@@ -1,0 +1,188 @@
+"""Common writes take one request to a store, do what a transaction would, and apply once whatever is lost."""
+
+from copy import deepcopy
+from dataclasses import dataclass
+from random import Random
+
+import pytest
+
+import flaredb
+from flaredb.errors import ConflictError, KeyExistsError, RequestRefusedError, UniqueError
+from flaredb.model.outcomes import ResponseLost
+from flaredb.recipes import Queue
+from flaredb.testing import MemoryDatabase
+from flaredb.testing.memory_txn import MemoryTransactions
+from flaredb.txn.answers import Abort, PrewriteAnswer
+from flaredb.txn.commands import ConditionalWrite
+from tests.client.test_txn_expiry import Clock
+from tests.client.test_txn_plans import Interrupted
+
+LOST = ResponseLost("the test says so")
+ONE_WRITE = ["timestamp", "ConditionalWrite"]
+
+
+@dataclass
+class Order:
+    id: int
+    slug: str
+    customer: int = 0
+
+
+def open_database(clock):
+    """Its time stands still, and it knows the features of its store."""
+    store = Interrupted()
+    store._txns = MemoryTransactions(clock)
+    db = MemoryDatabase(store)
+    db._client._core.now_ms = lambda: int(clock.now * 1000)
+    db.put_many({b"a": b"1", b"b": b"1"})
+    return db
+
+
+@pytest.fixture
+def db():
+    with open_database(Clock()) as opened:
+        yield opened
+
+
+def requests_of(db, call):
+    sent, timestamp = [], db.store._txns.timestamp
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(db.store, "before", lambda command: sent.append(type(command).__name__))
+        patch.setattr(db.store._txns, "timestamp", lambda: sent.append("timestamp") or timestamp())
+        call()
+    return sent
+
+
+def at_next_write(db, happen):
+    def before(command):
+        if isinstance(command, ConditionalWrite):
+            db.store.before = lambda _command: None
+            return happen(deepcopy(command))
+        return None
+
+    db.store.before = before
+
+
+CALLS = {
+    "put": lambda db: db.put(b"a", b"7"),
+    "put with ttl": lambda db: db.put(b"a", b"3", ttl=2),
+    "long put": lambda db: db.put(b"a", b"x" * 300),
+    "put_many": lambda db: db.put_many({b"a": b"1", b"b": b"2"}, ttl=3),
+    "delete": lambda db: db.delete(b"a"),
+    "increment": lambda db: db.increment(b"a", ttl=2),
+    "add": lambda db: db.add(b"a", 2, ttl=4),
+    "maximum": lambda db: db.maximum(b"a", 2),
+    "append": lambda db: db.append(b"a", b"0"),
+    "swap": lambda db: db.compare_and_swap(b"a", b"1", b"2", ttl=5),
+    "swap to none": lambda db: db.compare_and_swap(b"a", b"1", None),
+    "swap from none": lambda db: db.compare_and_swap(b"a", None, b""),
+    "get_and_delete": lambda db: db.get_and_delete(b"a"),
+    "expire": lambda db: db.expire(b"a", 3),
+    "persist": lambda db: db.persist(b"a"),
+}
+
+
+@pytest.mark.parametrize("name", CALLS)
+def test_a_single_call_is_one_request(db, name):
+    assert requests_of(db, lambda: CALLS[name](db)) == ONE_WRITE
+
+
+def test_the_leader_does_what_a_transaction_does():
+    clock, rng = Clock(), Random(1)
+    calls = [*CALLS.values(), lambda db: db.delete_range(b"a", b"c")]
+
+    def outcome(db, call):
+        try:
+            result = call(db)
+        except RequestRefusedError as error:
+            result = str(error)
+        return result, db.get(b"a"), db.ttl(b"a")
+
+    with open_database(clock) as short, open_database(clock) as general:
+        general._operations.core().has_conditional_writes = False
+        short._operations.core().small_range_keys = 0
+        for call in rng.choices(calls, k=600):
+            clock.now += rng.choice((0, 0, 1, 2))
+            assert outcome(short, call) == outcome(general, call)
+
+
+@pytest.mark.parametrize("name", ["increment", "append", "swap", "swap to none", "get_and_delete", "put", "add"])
+def test_a_repeated_request_applies_once_and_has_the_same_result(db, name):
+    def lose_response(command):
+        db.store._txns.answer(command)
+        MemoryDatabase(db.store).put(b"a", b"100")
+        return LOST
+
+    at_next_write(db, lose_response)
+    assert CALLS[name](db) == CALLS[name](open_database(Clock()))
+    assert db.get(b"a") == b"100"
+
+
+def test_a_swap_that_was_reported_as_failed_cannot_arrive_late(db):
+    delayed = []
+    at_next_write(db, lambda command: delayed.append(command) or LOST)
+    assert not db.compare_and_swap(b"a", b"2", b"late")
+    db.put(b"a", b"2")
+    assert db.store._txns.answer(*delayed).is_cancelled
+    assert db.get(b"a") == b"2"
+
+
+def test_a_store_that_refuses_it_gets_the_general_commit(db):
+    at_next_write(db, lambda _: PrewriteAnswer([Abort("assertion level 100 does not exist here")]))
+    assert db.increment(b"a") == 2
+
+
+@pytest.mark.parametrize("changed", [None, b"b", b"r/new"])
+def test_checked_reads_are_conditions_of_the_same_request(db, changed):
+    with db.transaction() as txn:
+        assert (txn.get(b"b"), list(txn.scan(prefix=b"r/"))) == (b"1", [])
+        txn.put(b"a", b"2")
+        if changed:
+            db.put(changed, b"2")
+            with pytest.raises(ConflictError, match=r"changed since this transaction (read|scanned)"):
+                txn.commit()
+        else:
+            assert requests_of(db, txn.commit) == ONE_WRITE
+    assert db.get(b"a") == (b"1" if changed else b"2")
+
+
+def orders_in(db, **indexes):
+    table = db.table("orders", Order, key=("id",), indexes=indexes)
+    table.build_indexes()
+    table.put(Order(0, "zero"))
+    table.put(Order(1, "one"))
+    return table
+
+
+def test_an_insert_reads_nothing_and_still_refuses_duplicates(db):
+    table = orders_in(db, slug=flaredb.Unique("slug"), by=("customer",))
+    assert requests_of(db, lambda: table.insert(Order(2, "two"))) == ONE_WRITE
+    with pytest.raises(UniqueError):
+        table.insert(Order(3, "two"))
+    with pytest.raises(KeyExistsError, match="already has a row"):
+        table.insert(Order(2, "other"))
+    assert [order.slug for order in table.index("slug").scan()] == ["one", "two", "zero"]
+
+
+@pytest.mark.parametrize("is_conditional", [False, True])
+def test_a_wrong_assumption_leaves_no_index_wrong(db, is_conditional):
+    db._operations.core().has_conditional_writes = is_conditional
+    table = orders_in(db)
+    newer = orders_in(db, slug=flaredb.Unique("slug"))
+    for number in range(2, 9):
+        table.insert(Order(number, f"s{number}"))
+    table.put(Order(8, "replaced"))
+    assert sorted(order.id for order in newer.index("slug").scan()) == list(range(9))
+    table.insert(Order(9, "s8"))
+
+
+def test_a_job_takes_eight_requests(db, monkeypatch):
+    monkeypatch.setattr("flaredb.recipes.database_jobs.SWEEP_S", 3_600)
+    jobs = Queue(db, b"jobs/")
+
+    def work():
+        jobs.put(b"data")
+        jobs.claim(0).done()
+
+    work()
+    assert requests_of(db, work) == [*ONE_WRITE, "timestamp", "KvScan", "KvBatchGet", "ConditionalWrite", *ONE_WRITE]

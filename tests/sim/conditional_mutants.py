@@ -1,0 +1,46 @@
+"""Known bugs of conditional writes, inserted as mutant.py does it."""
+
+from dataclasses import replace
+
+from flaredb.sim.options import Workload
+from flaredb.store.txn import hot_keys
+from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.txn import conditional
+from flaredb.txn.versions import UNKNOWN
+from flaredb.txn.view import Overlay
+
+from .database_mutants import DATABASE
+from .mutant import Mutant
+from .shapes import with_faults
+
+
+def IMPATIENT(options):
+    """Clients repeat many requests before their responses come."""
+    load = Workload(writers=1, once=0, pinned=0, think_ms=20, serializable=8, read_try_ms=5)
+    return replace(with_faults()(options), workload=load)
+
+
+class _Unchanged(Overlay):
+    def apply(self, operations):
+        pass
+
+
+CONDITIONAL_MUTANTS = tuple(
+    Mutant(name, lambda patch=patch: [patch], 20, told, shape, seconds=8)
+    for name, patch, told, shape in [
+        (
+            "conditions that always hold",
+            (conditional._Conditions, "failing", lambda *_: ()),
+            "not serializable",
+            DATABASE,
+        ),
+        (
+            "a condition beside a commit under way",
+            (RegionTxns, "is_committing", lambda *_: False),
+            "was decided as",
+            DATABASE,
+        ),
+        ("a hot key's writes that miss each other", (hot_keys, "Overlay", _Unchanged), "was decided as", DATABASE),
+        ("a repeated conditional write", (conditional, "outcome", lambda *_: UNKNOWN), "was reported as", IMPATIENT),
+    ]
+)

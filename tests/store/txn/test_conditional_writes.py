@@ -1,0 +1,104 @@
+"""Conditional writes on stores: hot keys share an entry, and conditions count as reads."""
+
+from copy import deepcopy
+
+import pytest
+
+from flaredb.model.features import STORE_VERSION
+from flaredb.model.modify import Action
+from flaredb.txn.answers import Abort, PrewriteAnswer
+from flaredb.txn.commands import ConditionalWrite, Mutation, Op
+from flaredb.txn.terms import Change, RangeCondition, RowsDigest, Terms, ValueCondition
+from tests.store.txn.rig import KEY, OTHER, Rig, prewrite, write
+
+
+@pytest.fixture
+def rig():
+    made = Rig()
+    made.leader.store.features.learn(STORE_VERSION)
+    made.put(b"first")
+    return made
+
+
+def timestamps(rig, count, spare=50):
+    """As PD gives them to a client, whose signature shows the store the spare ones."""
+    taken = [rig.take_ts() for _ in range(count + spare)]
+    rig.leader.store.read_times.issued_ts = taken[-1]
+    return taken[:count]
+
+
+def conditional(ts, key, value, terms):
+    return write(ConditionalWrite([Mutation(Op.PUT, key, value)], key, ts, 0, try_one_pc=True, terms=terms))
+
+
+def increment(ts):
+    return conditional(ts, KEY, b"1", Terms({0: Change(Action.INCREMENT)}, wants_result=True))
+
+
+def absent(key):
+    return Terms(values=[ValueCondition(key, None)])
+
+
+def empty(key):
+    return Terms(ranges=[RangeCondition(key, key + b"z", False, False, 0, RowsDigest().value())])
+
+
+def together(rig, commands):
+    return [rig.answered(token) for token in [rig.ask(command) for command in commands]]
+
+
+def test_the_increments_of_a_hot_key_share_an_entry_and_keep_their_versions(rig):
+    peer = rig.leader.store.peers[1]
+    before = peer.last_index
+    answers = together(rig, map(increment, timestamps(rig, 20)[::-1]))
+    assert peer.last_index - before <= 2
+    sums = [b"%d" % number for number in range(1, 21)]
+    assert [each.result for each in answers] == [rig.read(KEY, each.one_pc_commit_ts) for each in answers] == sums
+
+
+def test_a_duplicate_in_the_same_queue_is_applied_once(rig):
+    commands = list(map(increment, timestamps(rig, 5)))
+    answers = together(rig, [*commands, *deepcopy(commands[::-1])])
+    assert answers == answers[::-1]
+    assert rig.read() == b"5"
+
+
+def test_a_hot_key_does_not_run_ahead_of_pd(rig):
+    for token in [rig.ask(increment(ts)) for ts in timestamps(rig, 20, spare=0)[::-1]]:
+        assert 0 < rig.answered(token).one_pc_commit_ts <= rig.leader.store.read_times.issued_ts + 1
+    assert rig.read() == b"20"
+
+
+@pytest.mark.parametrize("condition", [absent, empty])
+def test_two_writes_cannot_each_miss_the_other(rig, condition):
+    first, second = timestamps(rig, 2)
+    commands = [conditional(first, KEY, b"v", condition(OTHER)), conditional(second, OTHER, b"v", condition(KEY))]
+    assert [bool(each.one_pc_commit_ts) for each in together(rig, commands)] == [True, False]
+
+
+def test_a_later_write_of_a_key_commits_after_the_condition_that_read_it(rig):
+    early, late = timestamps(rig, 2)
+    read_at = rig.do(conditional(late, KEY, b"v", absent(OTHER))).one_pc_commit_ts
+    assert 0 < read_at < rig.do(prewrite(early, OTHER, try_one_pc=True)).one_pc_commit_ts
+
+
+@pytest.mark.parametrize("condition", [absent, empty])
+def test_a_condition_on_a_locked_key_is_declined(rig, condition):
+    early, late = timestamps(rig, 2)
+    assert not rig.do(prewrite(early, OTHER)).errors
+    assert rig.do(conditional(late, KEY, b"v", condition(OTHER))) == PrewriteAnswer()
+
+
+@pytest.mark.parametrize(
+    "terms",
+    [
+        Terms(wants_result=True),
+        Terms({0: Change(expected=(None,))}),
+        Terms(ttls_ms={0: -1}),
+        Terms(values=[ValueCondition(OTHER, None)] * 257),
+        Terms(ranges=[RangeCondition(b"", b"", False, False, -2, b"")]),
+    ],
+)
+def test_wrong_terms_are_refused(rig, terms):
+    assert isinstance(rig.do(conditional(*timestamps(rig, 1), KEY, b"v", terms)).errors[0], Abort)
+    assert rig.read() is None
