@@ -123,7 +123,9 @@ class DatabaseClients:
             stems.pop()
         keys = [stem + b"%d" % number for stem in stems for number in range(KEYS_OF_A_PREFIX)]
         dice, key = rng.random(), rng.choice(keys)
-        if rng.random() < COUNTING:
+        if record.number // TRANSACTIONS_OF_A_GROUP % 5 == 2:  # a hot key
+            yield from self._change_one(core, record, keys[0])
+        elif rng.random() < COUNTING:
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
             yield from counters.count(txn, record, rng, lambda: self._beside_adds(txn, record, stems, keys))
         elif dice < 0.2:

@@ -137,7 +137,7 @@ def _feature_of_call(request: Request, result: object) -> Feature:
     command = request.command.command if isinstance(request.command, TxnRead | TxnWrite) else None
     if isinstance(command, KvGet) and command.version == MAX_TS and command.isolation is Isolation.RC_CHECK_TS:
         return Feature.SINGLE_GETS
-    if isinstance(command, ConditionalWrite) and getattr(result, "one_pc_commit_ts", 0):
+    if isinstance(command, ConditionalWrite) and getattr(result, "one_pc_commit_ts", None):
         return Feature.CONDITIONAL_WRITES
     if isinstance(command, Prewrite) and any(mutation.expires_ms for mutation in command.mutations):
         return Feature.EXPIRING_VERSIONS
