@@ -154,7 +154,8 @@ class _Conditions:
     """Checks conditions by ordinary reads at the commit timestamp."""
 
     def __init__(self, view: View, ts: int) -> None:
-        self._rows, self._spans = (view.rows, view.spans) if isinstance(view, SpanView) else (view, None)
+        self._rows = view.rows if isinstance(view, SpanView) else view
+        self._spans = view.spans if isinstance(view, SpanView) else None
         self._ts = ts
         self._slices = self._size_bytes = 0
 

@@ -205,6 +205,7 @@ def _read_conditional_write(request: pb.PrewriteRequest, mutations: list[c.Mutat
     _check_primary(mutations[0].key)
     if terms.has_conditions:
         _check_asked([bound for bounds in terms.read_ranges() for bound in bounds])
+    context = read_context(request.context)  # type: ignore[arg-type]
     return c.ConditionalWrite(
         mutations,
         mutations[0].key,
@@ -213,7 +214,8 @@ def _read_conditional_write(request: pb.PrewriteRequest, mutations: list[c.Mutat
         min_commit_ts=request.min_commit_ts,
         try_one_pc=True,
         max_commit_ts=request.max_commit_ts,
-        may_wait=read_context(request.context).may_wait,  # type: ignore[arg-type]
+        may_wait=context.may_wait,
+        may_use_reserve=context.may_use_reserve,
         terms=terms,
     )
 

@@ -104,7 +104,7 @@ def _write_for(core: TxnCore, txn: TxnState) -> ConditionalWrite | None:
             if add.expiry is not None:
                 expiries[key] = add.expiry
     command = write_of(mutations, expiries, terms)
-    command.max_commit_ts = last_commit_ts(txn)
+    command.max_commit_ts, command.may_use_reserve = last_commit_ts(txn), txn.may_use_reserve
     return command
 
 
