@@ -90,7 +90,7 @@ def test_one_sync_covers_all_calls_of_a_step_and_a_later_one_the_earlier() -> No
     assert [effect.result for effect in driver.step(SyncDone(2)) if isinstance(effect, Answer)] == [
         1,
         7,
-        Timestamps(WALL_MS, 0, 1),
+        Timestamps(WALL_MS, 0, 1, spare=127),
     ]
 
 

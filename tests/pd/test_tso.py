@@ -19,23 +19,23 @@ DAY_MS = 24 * HOUR_MS
 
 def test_a_batch_is_answered_by_its_last_timestamp() -> None:
     driver = Driver()
-    assert driver.ask(TakeTimestamps(10)) == Timestamps(WALL_MS, 9, 10)
-    assert driver.ask(TakeTimestamps(1)) == Timestamps(WALL_MS, 10, 1)
+    assert driver.ask(TakeTimestamps(10)) == Timestamps(WALL_MS, 9, 10, spare=127)
+    assert driver.ask(TakeTimestamps(1)) == Timestamps(WALL_MS, 10 + 127, 1, spare=127)
     driver.wall_ms += 1
-    assert driver.ask(TakeTimestamps(1)) == Timestamps(WALL_MS + 1, 0, 1)
+    assert driver.ask(TakeTimestamps(1)) == Timestamps(WALL_MS + 1, 0, 1, spare=127)
 
 
 def test_a_full_millisecond_is_followed_by_the_next_one() -> None:
     driver = Driver()
     driver.ask(TakeTimestamps(TIMESTAMPS_PER_MS - 1))
-    assert driver.ask(TakeTimestamps(2)) == Timestamps(WALL_MS + 1, 1, 2)
+    assert driver.ask(TakeTimestamps(2)) == Timestamps(WALL_MS + 1, 1, 2, spare=127)
 
 
 def test_the_counter_tells_the_microsecond_of_the_call() -> None:
     driver, asked_us = Driver(), WALL_MS * 1_000 + 700
     stamp = driver.ask(TakeTimestamps(1, asked_us))
     assert stamp.physical_ms << 18 | stamp.logical == first_timestamp(asked_us)
-    assert driver.ask(TakeTimestamps(1, asked_us - 1)).logical == stamp.logical + 1
+    assert driver.ask(TakeTimestamps(1, asked_us - 1)).logical == stamp.logical + stamp.spare + 1
     driver.pass_time(1)
     assert driver.ask(TakeTimestamps(1, asked_us)).logical == 0
 
@@ -46,7 +46,7 @@ def test_a_new_leader_waits_for_the_bound_instead_of_leaping_to_it(down_ms: int)
     driver.timestamps()
     driver = driver.restart()
     driver.pass_time(down_ms)
-    assert driver.timestamps() == Timestamps(driver.wall_ms, 0, 1)
+    assert driver.timestamps() == Timestamps(driver.wall_ms, 0, 1, spare=127)
     assert driver.wall_ms == WALL_MS + max(down_ms, 500)
 
 
@@ -102,7 +102,7 @@ def test_a_clock_that_was_ahead_while_nobody_asked_leaves_no_offset() -> None:
         driver.wall_ms += jump_ms
         driver.settle()
         driver.pass_time(1_000)
-    assert driver.timestamps() == Timestamps(WALL_MS + 2_000, 0, 1)
+    assert driver.timestamps() == Timestamps(WALL_MS + 2_000, 0, 1, spare=127)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -136,7 +136,7 @@ def test_an_offset_shrinks_until_it_is_gone(by_ms: int, gone_after_ms: int) -> N
     driver.pass_time(gone_after_ms // 2)
     assert driver.timestamps().physical_ms == driver.wall_ms + by_ms // 2
     driver.pass_time(gone_after_ms // 2)
-    assert driver.timestamps() == Timestamps(driver.wall_ms, 0, 1)
+    assert driver.timestamps() == Timestamps(driver.wall_ms, 0, 1, spare=127)
 
 
 @pytest.mark.parametrize("has_expiring", [False, True])

@@ -92,6 +92,12 @@ OWN = {
     "pdpb.TsoResponse 1001 signed_ts bytes",
     "pdpb.GetMinTSResponse 1001 signing_key bytes",
     "pdpb.GetMinTSResponse 1002 gc_safe_point uint64",
+    "pdpb.GetMinTSResponse 1003 spare uint32",
+    "kvrpcpb.PrewriteRequest 1001 terms bytes",
+    "kvrpcpb.PrewriteResponse 1001 result repeated:bytes",
+    "kvrpcpb.PrewriteResponse 1002 unchanged bool",
+    "kvrpcpb.PrewriteResponse 1003 cancelled bool",
+    "kvrpcpb.PrewriteResponse 1004 cluster_version string",
     *(
         f"kvrpcpb.{name}Request 1100 signed_ts bytes"
         for name in (
