@@ -127,6 +127,22 @@ def test_a_swap_that_was_reported_as_failed_cannot_arrive_late(db):
     assert db.get(b"a") == b"2"
 
 
+def test_a_call_that_meets_a_lock_takes_none_itself(db):
+    sent = []
+    with MemoryDatabase(db.store) as other, other.transaction(pessimistic=True) as holder:
+        holder.put(b"a", b"10")
+        assert not db.compare_and_swap(b"a", None, b"needs no lock")
+
+        def before(command):
+            sent.append(type(command).__name__)
+            if sent[-1] == "ConditionalWrite" and len(sent) > 1:
+                holder.commit()
+
+        db.store.before = before
+        assert db.increment(b"a") == 11
+    assert "PessimisticLock" not in sent
+
+
 def test_a_store_that_refuses_it_gets_the_general_commit(db):
     at_next_write(db, lambda _: PrewriteAnswer([Abort("assertion level 100 does not exist here")]))
     assert db.increment(b"a") == 2

@@ -7,7 +7,6 @@ from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn import conditional
 from flaredb.txn.versions import UNKNOWN
-from flaredb.txn.view import Overlay
 
 from .database_mutants import DATABASE
 from .mutant import Mutant
@@ -18,11 +17,6 @@ def IMPATIENT(options):
     """Clients repeat many requests before their responses come."""
     load = Workload(writers=1, once=0, pinned=0, think_ms=20, serializable=8, read_try_ms=5)
     return replace(with_faults()(options), workload=load)
-
-
-class _Unchanged(Overlay):
-    def apply(self, operations):
-        pass
 
 
 CONDITIONAL_MUTANTS = tuple(
@@ -40,7 +34,12 @@ CONDITIONAL_MUTANTS = tuple(
             "was decided as",
             DATABASE,
         ),
-        ("a hot key's writes that miss each other", (hot_keys, "Overlay", _Unchanged), "was decided as", DATABASE),
+        (
+            "a hot key's writes that miss each other",
+            (hot_keys._WithoutHistory, "apply", lambda *_: None),
+            "was decided as",
+            DATABASE,
+        ),
         ("a repeated conditional write", (conditional, "outcome", lambda *_: UNKNOWN), "was reported as", IMPATIENT),
     ]
 )

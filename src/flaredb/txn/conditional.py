@@ -75,8 +75,12 @@ def _decide(command: ConditionalWrite, view: View, max_ts: int) -> Decision:
         if version.newest_ts > start_ts and at not in terms.changes:
             record = newest_record(view, keys[at], version)
             return _conflict(command, mutations[at].key, record, ConflictReason.OPTIMISTIC)
+        if at and version.newest_ts > start_ts and outcome(view, keys[at], version, start_ts) != UNKNOWN:
+            raise _Declined  # two versions of one start_ts would share the row of a long value
         commit_ts = max(commit_ts, version.newest_ts + 1)
     if held:
+        if terms.wants_result and not _commit(command, view, keys, rows, commit_ts).operations:
+            raise _Declined  # it probably only reads, and a read can pass the lock
         return _refused(*map(Locked, held))
     if 0 < command.max_commit_ts < commit_ts:
         raise _Declined

@@ -54,8 +54,9 @@ def check_conditional_write(command: ConditionalWrite, safe_point: int) -> Abort
         if (change := terms.changes.get(at)) is not None:
             if change.action not in (None, Action.REMOVE) and mutation.op != Op.PUT:
                 return Abort(f"the change of key {mutation.key!r} can add data, so its operation must be a put")
-            if change.expected is not None and not terms.wants_result:
-                return Abort("a compare-and-swap must ask for its result")
+            is_simple = change.expected is None and change.action in (None, Action.INCREMENT)
+            if not is_simple and not terms.wants_result:
+                return Abort("a change that can read a long value must be alone, and ask for its result")
     if terms.wants_result and (len(mutations) > 1 or 0 not in terms.changes or terms.has_conditions):
         return Abort("only a single change without conditions has a result")
     if terms.has_conditions:

@@ -63,6 +63,22 @@ def test_a_duplicate_in_the_same_queue_is_applied_once(rig):
     assert rig.read() == b"5"
 
 
+def test_an_earlier_commit_is_recognised_behind_a_new_write(rig):
+    commands = list(map(increment, timestamps(rig, 7)))
+    answers = together(rig, deepcopy(commands[:3]))
+    for old, new in ((2, 3), (0, 5)):
+        assert together(rig, [*commands[new : new + 2], commands[old]])[2] == answers[old]
+    assert rig.read() == b"7"
+
+
+def test_one_start_ts_cannot_commit_a_key_twice(rig):
+    (ts,) = timestamps(rig, 1)
+    assert rig.do(conditional(ts, OTHER, b"v" * 300, Terms())).one_pc_commit_ts
+    again = conditional(ts, KEY, b"v", Terms({1: Change()}))
+    again.command.mutations.append(Mutation(Op.PUT, OTHER, b"w" * 300))
+    assert rig.do(again) == PrewriteAnswer()
+
+
 def test_a_hot_key_does_not_run_ahead_of_pd(rig):
     for token in [rig.ask(increment(ts)) for ts in timestamps(rig, 20, spare=0)[::-1]]:
         assert 0 < rig.answered(token).one_pc_commit_ts <= rig.leader.store.read_times.issued_ts + 1
@@ -94,6 +110,7 @@ def test_a_condition_on_a_locked_key_is_declined(rig, condition):
     [
         Terms(wants_result=True),
         Terms({0: Change(expected=(None,))}),
+        Terms({0: Change(Action.APPEND)}),
         Terms(ttls_ms={0: -1}),
         Terms(values=[ValueCondition(OTHER, None)] * 257),
         Terms(ranges=[RangeCondition(b"", b"", False, False, -2, b"")]),

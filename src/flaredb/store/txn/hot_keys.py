@@ -7,13 +7,17 @@ at all. A command that would write nothing keeps waiting for its latch, since it
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import takewhile
+from typing import Any
 
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.read_times import ReadTimes
-from flaredb.txn.commands import ConditionalWrite
+from flaredb.txn.commands import MAX_TS, ConditionalWrite
 from flaredb.txn.decide import decide
 from flaredb.txn.decision import Decision
+from flaredb.txn.rows import decode_version, encode_key, version_key
 from flaredb.txn.span_view import with_spans
+from flaredb.txn.versions import latest_version
 from flaredb.txn.view import Overlay, View
 
 SUCCESSORS_MAX = 63
@@ -21,12 +25,17 @@ SUCCESSORS_MAX = 63
 
 def decide_successors(queue: list[Pending], rows: View, times: ReadTimes) -> Iterator[tuple[Pending, Decision]]:
     """Decide the commands behind the first of a key's queue. Pre: that is a conditional write which commits."""
-    first, after = queue[0], Overlay(rows)
-    operations = first.operations
-    for pending in queue[1 : SUCCESSORS_MAX + 1]:
+    first, after = queue[0], _WithoutHistory(rows)
+    operations, successors = first.operations, list(takewhile(_can_follow, queue[1 : SUCCESSORS_MAX + 1]))
+    if not successors:
+        return
+    committed = _writers_since(rows, encode_key(first.keys[0]), min(each.command.start_ts for each in successors))
+    committed.add(first.command.start_ts)
+    for pending in successors:
         command = pending.command
-        if type(command) is not ConditionalWrite or len(pending.keys) > 1 or command.terms.has_conditions:
+        if command.start_ts in committed:
             return
+        committed.add(command.start_ts)
         after.apply(operations)
         pending.spans, pending.max_ts = first.spans, times.max_ts
         decision = decide(command, with_spans(after, pending.spans), times.max_ts, times.safe_point)
@@ -34,3 +43,21 @@ def decide_successors(queue: list[Pending], rows: View, times: ReadTimes) -> Ite
             return
         yield pending, decision
         operations = decision.operations
+
+
+def _can_follow(pending: Pending) -> bool:
+    command = pending.command
+    return type(command) is ConditionalWrite and len(pending.keys) == 1 and not command.terms.has_conditions
+
+
+def _writers_since(rows: View, encoded: bytes, ts: int) -> set[int]:
+    """The start_ts of at least all transactions that have committed the key after ``ts``."""
+    older = rows.scan("txn-history", version_key(encoded, MAX_TS), version_key(encoded, ts))
+    return {latest_version(rows, encoded).start_ts, *(decode_version(row).start_ts for _, row in older)}
+
+
+class _WithoutHistory(Overlay):
+    """For commands that are known to be no repetitions. Each would search all versions since its start for its own."""
+
+    def scan(self, *_arguments: Any, **_named: Any) -> Iterator[tuple[bytes, bytes]]:
+        return iter(())

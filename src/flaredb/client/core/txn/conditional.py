@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from flaredb.client.core.errors import ConflictError, RequestRefusedError, shown
+from flaredb.client.core.errors import ConflictError, RequestRefusedError, TimeoutError, shown
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import Plan
@@ -17,6 +17,7 @@ from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.expiry import TOLERANCE_MS_MIN, last_commit_ts
 from flaredb.client.core.txn.features import probe_features
 from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, error_of
+from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.protocol import LARGE_BYTES, MAYBE_DONE, WAITING_LEFT_MS
 from flaredb.client.core.txn.read_set import ReadSet
 from flaredb.client.core.txn.regions import TxnCore
@@ -27,7 +28,7 @@ from flaredb.client.core.txn.view import Expiry
 from flaredb.model.features import Feature
 from flaredb.model.modify import Action
 from flaredb.model.region import Region
-from flaredb.txn.answers import Abort, ConflictReason, PrewriteAnswer, WriteConflict
+from flaredb.txn.answers import Abort, ConflictReason, Locked, PrewriteAnswer, WriteConflict
 from flaredb.txn.commands import ConditionalWrite, Mutation, Op
 from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX, Change, RangeCondition, Terms, ValueCondition
 
@@ -136,6 +137,8 @@ def send(
     history = History(core.now_ms())
     try:
         answer = yield from _ask(core, attempt, command, history, deadline_ms, is_one_call)
+        if answer.errors:
+            answer = yield from _await_locks(core, attempt, command, answer, history, deadline_ms)
         if not answer.one_pc_commit_ts and history.has(*MAYBE_DONE):
             final = yield from _cancel(core, command, deadline_ms)
             answer = final if final.one_pc_commit_ts else replace(answer, is_cancelled=True)
@@ -185,6 +188,27 @@ def _ask(
             return PrewriteAnswer()
         except Moved:
             continue
+
+
+def _await_locks(
+    core: TxnCore,
+    attempt: Attempt,
+    command: ConditionalWrite,
+    answer: PrewriteAnswer,
+    history: History,
+    deadline_ms: int,
+) -> Plan[PrewriteAnswer]:
+    """Ask again until the keys are free. The general way would lock a hot key, and send later callers there too."""
+    waits = LockWait()
+    while locks := [error.lock for error in answer.errors if isinstance(error, Locked)]:
+        yield from clear_way(core, locks, waits, deadline_ms)
+        try:
+            answer = yield from _ask(core, attempt, command, history, deadline_ms, is_one_call=False)
+        except TimeoutError as error:
+            if not history.has(*MAYBE_DONE):
+                waits.blame(error)
+            raise waits.explain(error) from error.__cause__
+    return answer
 
 
 def _cancel(core: TxnCore, command: ConditionalWrite, deadline_ms: int) -> Plan[PrewriteAnswer]:
