@@ -66,7 +66,7 @@ def test_a_failed_listing_costs_no_backup(storage, monkeypatch, code, number):
         keep_newest(storage, backups[-1], 2)
     assert fault.called
     assert [verify(storage, each) for each in backups[1:]] == [[], []]
-    assert len(known_chunks(storage)) == (2 if code == errno.EIO else 3)
+    assert len(known_chunks(storage)) == (2 if code in (errno.EIO, errno.ENOENT) else 3)
 
 
 @pytest.mark.parametrize("folder", ["backups/", "running/"])
@@ -221,3 +221,15 @@ def test_a_stalled_request_is_repeated_with_more_patience(monkeypatch):
     S3Storage.open("s3://bucket").put("x", b"1")
     stored.assert_called_once_with(Bucket="bucket", Key="x", Body=b"1")
     assert max(made[0].read_timeout, made[0].connect_timeout) * made[0].retries["total_max_attempts"] <= 5
+
+
+def test_a_folder_that_is_created_while_it_is_listed(tmp_path, monkeypatch):
+    def scandir(path, true=os.scandir):
+        try:
+            return true(path)
+        finally:
+            os.makedirs(path, exist_ok=True)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", scandir)
+        assert [*DirectoryStorage(tmp_path).names("backups/")] == []

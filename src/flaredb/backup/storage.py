@@ -170,9 +170,9 @@ def _files(directory: Path) -> Iterator[Path]:
     try:
         entries = os.scandir(directory)
     except FileNotFoundError:
-        if os.path.lexists(directory):
-            raise
-        return
+        if not os.path.lexists(directory):
+            return
+        entries = os.scandir(directory)  # it has just been created, or is a broken link
     with entries:
         for entry in entries:
             if not entry.name.startswith("."):
