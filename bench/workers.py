@@ -63,6 +63,7 @@ class Child:
         self.send(role)
 
     def send(self, request: Any) -> None:
+        self._is_busy = True
         print(json.dumps(request), file=self._process.stdin, flush=True)
 
     def receive(self, after_seconds: float = 0) -> Any:
@@ -73,9 +74,12 @@ class Child:
             raise SystemExit(f"process {self._process.pid} has not responded for {RESPONSE_SECONDS_MAX} s")
         if not (line := output.readline()):
             raise SystemExit(f"process {self._process.pid} has ended with status {self._process.wait()}")
+        self._is_busy = False
         return json.loads(line)
 
     def close(self) -> None:
+        if self._is_busy:  # the measurement was interrupted, and a call may take long
+            self._process.terminate()
         with self._process:
             try:
                 self._process.communicate(timeout=STOP_SECONDS_MAX)
