@@ -13,6 +13,7 @@ from flaredb.security.rights import Caller
 from flaredb.server.turns.budgets import Budgets
 from flaredb.server.turns.limiter import DELAYED_BYTES_MAX, Limiter
 from flaredb.store.messages import RequestsReceived
+from flaredb.txn.answers import PrewriteAnswer
 from flaredb.txn.commands import BatchRollback, Commit, KvScan, TxnHeartBeat
 from flaredb.wire.link_metadata import link_metadata
 
@@ -114,9 +115,10 @@ def test_a_request_that_became_late_while_the_store_paused_is_refused():
     assert (len(rig.in_store), len(rig.results)) == (1, 2)
 
 
-def test_the_values_that_writes_return_count():
+@pytest.mark.parametrize("answer", [CasResult(succeeded=False, previous=bytes(MIB)), PrewriteAnswer(result=bytes(MIB))])
+def test_the_values_that_writes_return_count(answer):
     rig = Limited(size_bytes=MIB)
-    results = rig.repeat(put(10), value=CasResult(succeeded=False, previous=bytes(MIB)))
+    results = rig.repeat(put(10), value=answer)
     rig.run(30)
     assert len(results) == pytest.approx(30, abs=3)
 
