@@ -110,7 +110,7 @@ class LoadWindow:
             by_region[sample.region_id].append(sample)
         for region_id, its in by_region.items():
             if (peer := self._peers.get(region_id)) is not None and peer.is_leader:
-                peer.stats.traffic.key_samples = self.sampler.merged(peer.stats.traffic.key_samples, its, stride)
+                peer.stats.traffic.keep_samples(self.sampler.merged(peer.stats.traffic.key_samples, its, stride))
 
     def _mean(self) -> CpuLoad:
         measured = [period.cpu for period in self._periods]

@@ -62,6 +62,10 @@ class Traffic:
         self.bytes_read += bytes_read
         self.keys_read += keys_read
 
+    def keep_samples(self, samples: tuple[KeySample, ...]) -> None:
+        """Replace the samples of where the traffic was."""
+        self.key_samples = samples
+
     def take(self, now_s: int) -> Traffic:
         """Return the counts and start again from zero."""
         taken = replace(self)
