@@ -10,6 +10,7 @@ A store that joins gets four replicas per COPY_MS, so its share of 100,000 regio
 from __future__ import annotations
 
 import argparse
+import gc
 import resource
 import time
 from collections import deque
@@ -28,6 +29,7 @@ from flaredb.pd.cluster.messages import Bootstrap, Call, Called, PutStore, Repor
 from flaredb.pd.cluster.schedule_messages import SendOrder
 from flaredb.pd.cluster.settings import ReplicationConfig
 from flaredb.pd.core import PdCore
+from flaredb.server.process import GC_THRESHOLDS
 
 TICK_MS = 100
 REGION_BEAT_MS = 60_000
@@ -195,6 +197,7 @@ def main(argv: list[str]) -> None:
     parser.add_argument("--replicas", type=int, default=3)
     parser.add_argument("--cpu-seconds", type=float, default=300, help="give up a phase after so much CPU time")
     arguments = parser.parse_args(argv)
+    gc.set_threshold(*GC_THRESHOLDS)  # as in PD's process
     before_mib = _resident_mib()
     model = Model(arguments.stores, arguments.regions, arguments.zones, arguments.replicas)
     print(f"first heartbeat of a region: {model.report_all() / arguments.regions * 1e6:.0f} us", flush=True)
