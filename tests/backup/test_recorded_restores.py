@@ -162,3 +162,17 @@ def test_an_import_counts_as_a_restore_and_pd_remembers(old, tmp_path):
         cluster.restart_pd()
         assert min(tokens(db)) > max(last)
         assert wait_until(lambda: "a restore is unfinished" in status(shop), HANG_S)
+
+
+@pytest.mark.thorough
+def test_transactions_restore_values_as_large_as_the_stores_allow(tmp_path, monkeypatch):
+    monkeypatch.setattr("flaredb.cli.backup.restore.is_logged", lambda *_: True)
+    with (
+        Cluster(1, config={"raftstore": {"raft-entry-max-size": "10MiB"}}) as cluster,
+        flaredb.open(cluster.url, timeout=HANG_S, options=flaredb.ClientOptions(write_size_bytes_max=10 << 20)) as db,
+    ):
+        shop = Shop(cluster, db)
+        db.put(b"order/large", bytes(9 << 20))
+        shop.backup("create", tmp_path)
+        shop.backup("restore", tmp_path, *PREFIX, "--replace")
+        assert len(db.get(b"order/large")) == 9 << 20

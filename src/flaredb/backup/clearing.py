@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
 from flaredb.backup.cluster_rows import PATIENCE_S, ClusterRows
 from flaredb.client.aio_client import Client
 from flaredb.client.core.errors import LimitError, RequestRefusedError
+from flaredb.client.core.limits import ClientOptions
 from flaredb.client.txn.upkeep import finish_dependent_locks
 from flaredb.model.commands import TXN_CFS, TXN_LOCK
 from flaredb.model.keys import rows_range
@@ -65,4 +67,5 @@ async def client_of(pd: PdClient) -> Client:
     """A patient client of the same cluster, with the same certificate."""
     await pd.min_ts()  # finds PD's current leader
     files = pd.tls.files
-    return Client(await pd.leader(), ca=files.ca, cert=files.cert, key=files.key, timeout=PATIENCE_S)
+    options = ClientOptions(write_size_bytes_max=sys.maxsize)  # the stores may allow more than the default
+    return Client(await pd.leader(), ca=files.ca, cert=files.cert, key=files.key, timeout=PATIENCE_S, options=options)
