@@ -5,9 +5,9 @@ import os
 import pytest
 
 from flaredb.backup.log_upkeep import LogUpkeep, Pace
-from flaredb.backup.manifest import backup_ids, chunk_name, known_chunks
-from flaredb.backup.storage import DirectoryStorage
-from flaredb.backup.upkeep import keep_last_good
+from flaredb.backup.manifest import backup_ids, chunk_name, known_chunks, write_manifest
+from flaredb.backup.storage import DirectoryStorage, StorageError
+from flaredb.backup.upkeep import keep_last_good, verify
 from flaredb.engine.ballast import FileSystem
 from flaredb.model.limits import MIB
 from flaredb.testing import Cluster
@@ -61,3 +61,19 @@ def test_a_log_that_has_stopped_is_pruned_down_to_its_last_base(tmp_path):
         add_base(storage, ts(second))
     LogUpkeep(storage, Pace()).prune(7, ts(1_000))
     assert spans(storage) == [(6, 9)]
+
+
+@pytest.mark.process
+def test_a_manifest_that_arrives_after_its_backup_has_failed_finds_its_chunks(tmp_path, monkeypatch):
+    late = []
+
+    def time_out(*arguments):
+        late.extend(arguments)
+        raise StorageError("no response")
+
+    monkeypatch.setattr("flaredb.backup.create.write_manifest", time_out)
+    with Cluster(1) as cluster, cluster.connect(timeout=HANG_S) as db:
+        db.put(b"key", b"value")
+        assert "no response" in run("backup", "create", str(tmp_path), "--pd", cluster.url).err
+    write_manifest(*late)
+    assert not verify(*late)

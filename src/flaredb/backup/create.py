@@ -33,7 +33,7 @@ from flaredb.backup.outcomes import Inquiry, holds
 from flaredb.backup.reuse import EarlierBackups
 from flaredb.backup.sections import Spool, stored_sections
 from flaredb.backup.selection import Selection
-from flaredb.backup.storage import Storage, StorageError
+from flaredb.backup.storage import LocationFull, Storage, StorageError
 from flaredb.backup.upkeep import discard_chunks
 from flaredb.backup.windows import end_of_log
 from flaredb.model.cluster import StoreMeta
@@ -133,13 +133,14 @@ class _Moment:
 async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Manifest:
     """Back up the cluster. Returns the manifest once it is written. Pre: ``pd`` is connected.
 
-    A backup that fails deletes the chunks that it has written.
+    A backup that fails deletes the chunks that it has written, unless its manifest may still arrive.
 
     Errors: BackupFailed if the regions have no leaders for long, or stores fail again and again; BackupDenied;
     StorageError; PdError.
     """
     marker = BackupMarker(storage)
     unpublished: set[str] = set()
+    may_be_published = False
     try:
         copy = _Copy(storage, options, await asyncio.to_thread(marker.set), unpublished)
         for attempt in range(1, ATTEMPTS_MAX + 1):
@@ -149,9 +150,12 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
                 moment.log_since = log_since
                 try:
                     manifest = await _copy_moment(pd, copy, moment, marker.backup_id, options)
+                    may_be_published = True
                     await asyncio.to_thread(_publish, storage, manifest, marker)
-                    unpublished.clear()
                     return manifest
+                except LocationFull:
+                    may_be_published = False
+                    raise
                 except FlareDBError as error:
                     if not error.retryable or attempt == ATTEMPTS_MAX:
                         raise
@@ -159,7 +163,8 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
         raise AssertionError("the last attempt returns or raises")
     finally:
         await asyncio.to_thread(marker.remove, options.warn)
-        await asyncio.to_thread(discard_chunks, storage, unpublished, options.warn)
+        if not may_be_published:
+            await asyncio.to_thread(discard_chunks, storage, unpublished, options.warn)
 
 
 async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: str, options: Options) -> Manifest:
