@@ -23,6 +23,10 @@ import time
 time.time_ns = lambda true=time.time_ns: true() + 86_400 * 10**9
 time.time = lambda: time.time_ns() / 1e9
 """
+WITHOUT_TIMELINE = """
+from flaredb.local import directory_timeline
+directory_timeline.timeline_of = lambda *_: ""
+"""
 
 
 def command(directory, *words):
@@ -87,3 +91,17 @@ def test_copies_at_the_same_log_index_share_no_rows(tmp_path):
         regions += find_backup(DirectoryStorage(place), "").regions
         shutil.rmtree(place / "owners")
     assert regions[0].chunks != regions[1].chunks
+
+
+def test_an_upgraded_directory_claims_its_location_before_a_backup_is_due(tmp_path, monkeypatch):
+    shop, place = tmp_path / "shop", tmp_path / "safe"
+    (tmp_path / "sitecustomize.py").write_text(WITHOUT_TIMELINE)
+    with monkeypatch.context() as patch:
+        python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
+        patch.setenv("FLAREDB_PYTHON", python)
+        with opened(shop):
+            assert command(shop, "ctl", "config", "set", "backup-place", place).code == 0
+            assert wait_until(lambda: "a backup is complete" in (shop / "servers.log").read_text(), HANG_S)
+    shutil.rmtree(place / "owners")
+    put(shop, b"upgraded")
+    assert "another copy" in command(shutil.copytree(shop, tmp_path / "copy"), "backup", "create", place).err

@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from flaredb.client.directory import layout
 from flaredb.local.directory_timeline import timeline_of
+from flaredb.model.errors import ConfigError
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.messages import DeleteGcBarrier, EndBackup, PdError, SetGcBarrier, SetTimeline
 from flaredb.rpc.background import Background
@@ -48,10 +49,14 @@ class DirectoryBackups:
         """Find out whether this is a copy, and keep the versions that the log lacks. Call it before any collection."""
         schedule = self._schedule
         if (timeline := timeline_of(layout.PD, schedule.timeline)) != schedule.timeline:
-            if schedule.timeline:
+            if is_copy := bool(schedule.timeline):
                 log_event(log, logging.INFO, "the directory is a copy, so the backups of the original do not count")
                 await self._loop.call(DeleteGcBarrier(BARRIER))
             await self._loop.call(SetTimeline(timeline))
+            if not is_copy and schedule.place and not schedule.window_ms:
+                # A location of 0.4 has no owner, and no follower claims it. A copy's backup would be due before ours.
+                with suppress(ConfigError):  # the next backup reports it
+                    await self._worker.try_place(schedule.place, schedule.has_used_place)
         if schedule.window_ms and (ts := schedule.log.record.written_ts):
             pause_s = max(0, int(time.time()) - self._loop.core.time.time_ms // 1_000)  # PD may not believe it yet
             with suppress(PdError):  # they are gone

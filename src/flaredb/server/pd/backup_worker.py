@@ -86,12 +86,12 @@ class BackupWorker:
         is_new = is_local and place.name not in os.listdir(place.parent)
         return replace(writer, has_used_place=False) if is_new else writer
 
-    async def try_place(self, place: str) -> bool:
-        """Create and claim a location. True if it has no backups. Errors: ConfigError if they cannot be kept there."""
+    async def try_place(self, place: str, is_used: bool = False) -> bool:
+        """Claim a location (backup/trial.py). True if it has no backups. Errors: ConfigError if it is unusable."""
         ScheduleConfig(backup_place=place).validate()
         deadline_s = time.monotonic() + TRIAL_SECONDS_MAX
         command = ["flaredb.backup.trial", place, str(self._loop.cluster_id), self._loop.core.backups.timeline]
-        ended = await self._run_process(command, lambda: time.monotonic() < deadline_s)
+        ended = await self._run_process(command + ["used"] * is_used, lambda: time.monotonic() < deadline_s)
         if ended is None:
             raise ConfigError(f"{place} did not answer within {TRIAL_SECONDS_MAX:g} s")
         status, output, errors = ended
