@@ -67,7 +67,8 @@ def bucket(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 def _make_bucket() -> bool:
     try:
         boto3.client("s3").create_bucket(Bucket="bucket")
-        boto3.client("s3").put_object(Bucket="bucket", Key="probe", Body=b"x")
+        for _ in range(3):  # the first may succeed although the server is still creating its volumes
+            boto3.client("s3").put_object(Bucket="bucket", Key="probe", Body=b"x")
     except (BotoCoreError, ClientError):
         return False
     return True

@@ -47,7 +47,8 @@ FOLLOW_AGAIN_SECONDS = 2.0
 STOP_SECONDS_MAX = 2.0
 """Time for a process to tidy up before it is killed."""
 
-TRIAL_SECONDS_MAX = 10.0
+TRIAL_SECONDS_MAX = 18.0
+"""Commands wait 20 s for PD. A SeaweedFS that has just started can delay writes for 15 s."""
 
 log = logging.getLogger(__name__)
 
