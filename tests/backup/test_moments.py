@@ -168,6 +168,29 @@ def test_nothing_is_deleted_unless_the_log_can_be_read(shop, db, tmp_path, monke
 
 
 @process
+def test_a_log_that_lacks_its_first_segments_is_reported(shop, db, tmp_path):
+    db.put(b"order/1", b"1")
+    log = Log(shop, db, tmp_path)
+    db.put(b"order/2", b"2")
+    late, pairs = log.save()
+    for segment in list_segments(log.storage):
+        log.storage.delete(segment.name)
+    write_segment(log.storage, Segment("one", late, late + 1, 0), [])
+    latest = ("restore", tmp_path, "--as-of", "latest")
+    assert "lacks the changes that follow backup" in shop.backup("verify", tmp_path, code=65)
+    assert "name that backup" in shop.backup(*latest, "--replace", code=65)
+    assert with_times(shop) == pairs
+    assert "later changes cannot be restored" in shop.backup(*latest, "--into-prefix", "then/")
+    shop.backup(*latest, "--replace", json.loads(shop.backup("show", tmp_path, "-o", "json"))["id"])
+    assert shop.committed() == {b"order/1": b"1"}
+
+
+def test_list_tells_a_missing_location_from_an_empty_one(tmp_path):
+    assert "does not exist" not in run("backup", "list", str(tmp_path)).out
+    assert "does not exist" in run("backup", "list", str(tmp_path / "typo")).out
+
+
+@process
 def test_an_interrupted_restore_is_repeated(shop, db, tmp_path, monkeypatch):
     async def write(self, rows, true=ClusterRows.write):
         await true(self, rows[:1])

@@ -79,9 +79,9 @@ def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster
     return found[-1]
 
 
-def ends_at_hole(storage: Storage, window: Window) -> bool:
-    """True if its log goes on behind missing segments. Errors: StorageError."""
-    return any(series[0].since > window.until for series in unbroken(list_segments(storage, window.log)))
+def has_hole_after(storage: Storage, log: str, ts: int) -> bool:
+    """True if the log lacks segments after ``ts``, and goes on behind them. Errors: StorageError."""
+    return bool(log) and any(series[0].since > ts for series in unbroken(list_segments(storage, log)))
 
 
 def span_of(storage: Storage, window: Window) -> tuple[str, str]:

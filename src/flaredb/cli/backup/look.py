@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import click
 from msgspec.structs import replace
 
 from flaredb.backup.as_of import shown_time
-from flaredb.backup.choice import span_of
+from flaredb.backup.choice import has_hole_after, span_of
 from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup
 from flaredb.backup.plan import read_plan
-from flaredb.backup.storage import Storage, open_storage
+from flaredb.backup.storage import DirectoryStorage, Storage, open_storage
 from flaredb.backup.upkeep import verify as verify_backup
 from flaredb.backup.upkeep import verify_logs
 from flaredb.backup.windows import base_of
@@ -73,7 +74,8 @@ def list_backups(session: Session, place: str) -> None:
                 "The database can be restored to any moment in a window. Raw data is only in the periodic backups.",
             ]
         )
-    session.show(raw, table if raw else "there is no backup here yet")
+    is_missing = isinstance(storage, DirectoryStorage) and not Path(place).exists()
+    session.show(raw, table if raw else "there is no backup here yet" + ": the directory does not exist" * is_missing)
 
 
 @click.command("show", cls=CommonCommand)
@@ -153,7 +155,11 @@ def verify(session: Session, place: str, backup_id: str) -> None:
     find_backup(storage, manifest.id)
     wrong = []
     if plan and plan.has_log:  # a damaged manifest may be that of a base
-        wrong = [*plan.damaged.values(), *verify_logs(storage)]
+        wrong = [*plan.damaged.values(), *verify_logs(storage)] or [
+            f"log/{each.log} lacks the changes that follow backup {each.id}"  # pruning never deletes those
+            for each in plan.newest_of_all_data().values()
+            if has_hole_after(storage, each.log, base_of(each).since)
+        ]
     elif manifest.log:
         wrong = verify_logs(storage, manifest.log, base_of(manifest).since)
     if wrong:

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 import click
 
-from flaredb.backup.choice import Choice, Moment, choose, ends_at_hole, exact_time, span_of
+from flaredb.backup.choice import Choice, Moment, choose, exact_time, has_hole_after, span_of
 from flaredb.backup.live_rows import KINDS, other_backup
 from flaredb.backup.manifest import BackupDamaged, Manifest
 from flaredb.backup.new_prefix import NewPrefix
@@ -17,7 +17,7 @@ from flaredb.backup.outcomes import holds
 from flaredb.backup.restore import CannotRestore, Options, Told, restore_backup
 from flaredb.backup.storage import Storage, open_storage
 from flaredb.backup.times import timestamp_of
-from flaredb.backup.windows import find_windows
+from flaredb.backup.windows import base_of, find_windows
 from flaredb.cli.backup.gaps import is_logged, note_restore, set_gaps
 from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
@@ -104,11 +104,8 @@ def restore(
     manifest, as_of_ts, replay, raw_source = choice = choose(storage, as_of, backup_id, cluster or 0)
     if as_of is None and not backup_id:
         _tell_of_window(storage, manifest)
-    if replay and not as_of_ts and ends_at_hole(storage, replay.window):
-        hole = f"segments of log/{replay.window.log} are missing after {exact_time(replay.ts, replay.offset)}"
-        if replace:
-            raise BackupDamaged(f"{hole}, so nothing was changed. To go back there, write --as-of {replay.ts}")
-        warn(f"{hole}: later changes cannot be restored")
+    if as_of and as_of.kind == "latest" and (replay or not backup_id):
+        _check_end_of_log(storage, choice, replace)
     if replace and manifest.is_empty and not replay:
         other = other_backup(storage, low, high, KINDS, as_of_ts, time.time_ns() // 1_000_000)
         raise CannotRestore(f"backup {manifest.id} is empty: --replace would only delete. {other}")
@@ -172,6 +169,20 @@ def _new_prefix(start: bytes, end: bytes, new: bytes | None, replaces: bool) -> 
             "choose another --into-prefix, or delete them first"
         )
     return found
+
+
+def _check_end_of_log(storage: Storage, choice: Choice, replace: bool) -> None:
+    """Warn if "latest" stops at missing segments. Errors: BackupDamaged instead, if newer data would be deleted."""
+    manifest, replay = choice.manifest, choice.replay
+    if replay:
+        ts, end, words = replay.ts, exact_time(replay.ts, replay.offset), f"write --as-of {replay.ts}"
+    else:
+        ts, end, words = base_of(manifest).since, f"backup {manifest.id}", "name that backup"
+    if has_hole_after(storage, manifest.log, ts):
+        hole = f"segments of log/{manifest.log} are missing after {end}"
+        if replace:
+            raise BackupDamaged(f"{hole}, so nothing was changed. To go back there, {words}")
+        warn(f"{hole}: later changes cannot be restored")
 
 
 def _tell_of_window(storage: Storage, manifest: Manifest) -> None:
