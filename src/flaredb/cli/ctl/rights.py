@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -9,8 +10,9 @@ import click
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.notation import KEY
 from flaredb.cli.output import Column, Table
+from flaredb.cli.terminal import echo
 from flaredb.model.keys import format_key
-from flaredb.status.pd_http import PdRefused
+from flaredb.status.pd_http import PdRefused, PdUnreachable
 from flaredb.status.words import named
 
 _PREFIX = click.option(
@@ -78,7 +80,10 @@ def grant_rights(session: Session, name: str, prefixes: tuple[bytes, ...], write
     if not prefixes and (write or not gc):
         raise click.UsageError("give the keys with --prefix; --prefix '' means all keys")
     body = {"name": name, "prefixes": [prefix.hex() for prefix in prefixes], "write": write, "gc": gc}
-    return _change(session, "grant", body, "granted")
+    status = _change(session, "grant", body, "granted")
+    if prefixes and not write:
+        _warn_of_wider_grants(session, name, prefixes, only_writing=True)
+    return status
 
 
 @rights.command("revoke")
@@ -89,7 +94,25 @@ def grant_rights(session: Session, name: str, prefixes: tuple[bytes, ...], write
 def revoke_rights(session: Session, name: str, prefixes: tuple[bytes, ...], gc: bool) -> int:
     """Revoke grants of NAME; without options, all of them."""
     body = {"name": name, "prefixes": [prefix.hex() for prefix in prefixes], "gc": gc}
-    return _change(session, "revoke", body, "revoked")
+    status = _change(session, "revoke", body, "revoked")
+    if prefixes:
+        _warn_of_wider_grants(session, name, prefixes, only_writing=False)
+    return status
+
+
+def _warn_of_wider_grants(session: Session, name: str, prefixes: tuple[bytes, ...], *, only_writing: bool) -> None:
+    """Grants add up, so the change may have left a right that it seems to take away."""
+    with suppress(PdRefused, PdUnreachable):  # the change itself has succeeded
+        own = [
+            each for grant in session.pd.get("/rights")["grants"] if grant["name"] == name for each in grant["prefixes"]
+        ]
+        held = sorted((not each["write"], bytes.fromhex(each["prefix"])) for each in own)
+        for prefix in prefixes:
+            for is_read_only, wider in held:
+                if prefix.startswith(wider) and not (only_writing and is_read_only):
+                    right = f"{'read' if is_read_only else 'read and write'} {format_key(prefix)}"
+                    echo(f'flaredb: warning: "{name}" may still {right}, by its grant of {format_key(wider)}', err=True)
+                    break
 
 
 @rights.command("enable")
