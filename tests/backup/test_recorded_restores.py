@@ -58,8 +58,10 @@ def test_an_unfinished_restore_shows_until_it_is_repeated(shop, old):
     assert "restore" not in status(shop), "one that was refused has not begun"
 
 
-def test_an_unfinished_restore_is_abandoned(shop, old):
+def test_an_unfinished_restore_is_abandoned(shop, old, tmp_path):
     kill_restore(shop, old / "all", *PREFIX, "--into-prefix", "then/")
+    assert "may lack rows" in shop.backup("create", tmp_path / "new")
+    assert "may lack rows" not in shop.backup("create", tmp_path / "new", *PREFIX)
     assert "then/" not in shop.backup("abandon", *PREFIX)
     assert "then/" in shop.backup("abandon")
     assert "restore" not in status(shop)

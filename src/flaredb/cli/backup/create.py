@@ -12,7 +12,7 @@ from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.manifest import Manifest, backup_ids, known_chunks
 from flaredb.backup.storage import LocationFull, Storage, StorageError, open_storage
 from flaredb.backup.upkeep import keep_last_good, keep_newest
-from flaredb.cli.backup.gaps import read_gaps
+from flaredb.cli.backup.gaps import ask_members, read_gaps
 from flaredb.cli.backup.location import owned
 from flaredb.cli.backup.running import bounds_of, run_with_pd, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
@@ -60,6 +60,7 @@ def create(
     storage, writer = owned(location, place, session.pd, leader)
     backup_ids(storage)  # a location that has vanished, or is another's, fails here
     prune_before = partial(_prune_before, storage, (cluster_id, low.hex(), high.hex()), writer.window_since)
+    restores = ask_members(session.pd, leader, lambda members: members.backups().restores) or ()
     gone: list[str] = []
     with Progress("backed up", "row") as progress:
 
@@ -85,6 +86,9 @@ def create(
                 prune_before(keep)
             raise
         summary = progress.summary(manifest.rows)
+    for each in restores:
+        if (not high or each.start_key < high.hex()) and (not each.end_key or low.hex() < each.end_key):
+            warn(f"the restore of {each.shown_range} was unfinished, so this backup may lack rows")
     if not low and not high:
         _tell_pd(session, manifest.timestamp)
     gone += _prune(storage, manifest, keep) if keep is not None else []
