@@ -34,12 +34,12 @@ def _added_again_after_a_read():
 
 
 def _reads_of_counters_trusted():
-    return [(sums, "_read_among", lambda *_: set())]
+    return [(sums, "read_among", lambda *_: set())]
 
 
 def _trusted_with_snapshot_isolation():
-    true = sums._read_among
-    return [(sums, "_read_among", lambda txn, keys: set() if txn.reads is None else true(txn, keys))]
+    true = sums.read_among
+    return [(sums, "read_among", lambda txn, keys: set() if txn.reads is None else true(txn, keys))]
 
 
 def _exempt_for_good():
