@@ -55,6 +55,16 @@ def at_prewrites(times, disturb, make):
     return disturbed
 
 
+def on_older_stores(make):
+    """Only there can a single call have a conflict."""
+
+    def general(client):
+        client.txns.has_conditional_writes = False
+        return make(client)
+
+    return general
+
+
 def overtake(client):
     if not any(lock.key == b"a" for lock in client.locks()):
         Stepped(client).write({b"a": b"1"})
@@ -91,8 +101,9 @@ def increment(client):
 READ, PUT, CLEAR = ("get", b"read"), ("put_many", BOTH), ("delete_range", b"l", b"o", None)
 KINDS = {
     "lone write": (lone_put, ONE, {}),
-    "lone write after conflicts": (at_prewrites(3, overtake, lone_put), ONE, {}),
-    "one phase": (block(("get", b"a"), ("put_many", ONE)), ONE, {}),
+    "lone write after conflicts": (on_older_stores(at_prewrites(3, overtake, lone_put)), ONE, {}),
+    "increment": (increment, ONE, {}),
+    "one phase": (on_older_stores(block(("get", b"a"), ("put_many", ONE))), ONE, {}),
     "conditional": (block(("get", b"l/1"), ("add", b"a", 1)), ONE, {}),
     "async": (block(PUT), BOTH, {}),
     "two phases": (block(PUT), BOTH, TWO_PHASES),
@@ -106,7 +117,7 @@ KINDS = {
     "adds": (block(("add", b"a", 1), ("add", b"z", 1)), BOTH, {}),
     "turn": (at_prewrites(2, overtake, block(PUT)), BOTH, {}),
     "wait for a range lock": (behind_a_count(block(READ, PUT)), BOTH, {}),
-    "single call again": (at_prewrites(1, overtake, increment), ONE, {}),
+    "single call again": (on_older_stores(at_prewrites(1, overtake, increment)), ONE, {}),
     "run_transaction": (
         at_prewrites(2, overtake, lambda it: run_transaction(it.txns, transfer, False, True)),
         BOTH,

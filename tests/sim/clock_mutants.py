@@ -87,7 +87,7 @@ CLOCK_MUTANTS = (
         "gone before its ttl",
         LEASES,
         10,
-        first_seed=10,
+        first_seed=11,
     ),
     Mutant("no time passes while PD is down", _time_stands_still_without_a_leader, 10, "in true time", LEASES, 10),
     Mutant("expiry by the leader's clock", _store_trusts_its_clock, 10, "judges expiry", WRONG_CLOCKS, seconds=8),

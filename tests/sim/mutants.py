@@ -518,9 +518,7 @@ MUTANTS = (
     Mutant("an epoch that is not compared when applied", _epoch_not_checked_at_apply, 40, "", SPLITS, is_slow=True),
     Mutant("a write delayed over a split", _delayed_writes_pass_no_gate, 20, "", DELAYED_SPLITS, is_slow=True),
     Mutant("a read of a region split meanwhile", _read_of_a_split_region, 20, "of the range", SPLITS),
-    Mutant(
-        "a split whose states come apart", _split_metadata_not_atomic, 20, "overlaps", SPLITS_CUT_SHORT, first_seed=20
-    ),
+    Mutant("a split whose states come apart", _split_metadata_not_atomic, 20, "overlaps", SPLITS_CUT_SHORT),
     Mutant("PD takes an older epoch", _pd_accepts_older_epoch, 20, "goes back", EVERYTHING),
     Mutant("PD hands out ids again", _pd_repeats_ids, 20, "twice", with_faults(pd_crash_ms=2_000)),
     Mutant("PD on an old copy does not listen", _pd_does_not_listen, 20, "twice", OLD_COPIES),
