@@ -6,7 +6,7 @@ import ast
 import inspect
 import re
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import fields
 from pathlib import Path
 from types import ModuleType
@@ -25,6 +25,7 @@ from flaredb.server.settings import profiles, settings
 from flaredb.wire.errors import MEMBERS
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
+_PLAIN_TYPE = re.compile(r"^(true or false$|a (string|list of strings|duration|size|(whole )?number)( of| that is)?)")
 
 
 def table(head: Sequence[str], rows: Iterator[Sequence[str]]) -> str:
@@ -71,31 +72,51 @@ def shown(name: str, value: Any) -> str:
     return f'`"{value}"`' if isinstance(value, str) else f"`{value}`"
 
 
-def setting_tables(kind: type[Section], path: str = "") -> Iterator[str]:
-    """A heading, an introduction and a table for a section and for each below it."""
-    infos = msgspec.structs.fields(kind)
-    plain = [info for info in infos if not is_section(info.type)]
+def meaning(info: msgspec.structs.FieldInfo, note: str) -> str:
+    """A setting's docstring, and the values that it allows if its default does not show them."""
+    limits = _PLAIN_TYPE.sub("", allowed(info.name, info.type)).strip()
+    return f"{note} Allowed: {limits}." if note and limits else note
+
+
+def sections_of(kind: type[Section], path: str = "") -> Iterator[tuple[str, type[Section]]]:
+    """A section and each below it, with their names in the file."""
+    yield path, kind
+    for info in msgspec.structs.fields(kind):
+        if is_section(info.type):
+            yield from sections_of(info.type, f"{path}.{toml_key(info.name)}" if path else toml_key(info.name))
+
+
+def setting_rows(kind: type[Section]) -> list[Sequence[str]]:
+    """The settings of one section."""
     notes = notes_of(kind)
-    if plain:
+    return [
+        (f"`{toml_key(info.name)}`", shown(info.name, default_of(info)), meaning(info, notes.get(info.name, "")))
+        for info in msgspec.structs.fields(kind)
+        if not is_section(info.type)
+    ]
+
+
+def shared_rows() -> dict[str, list[Sequence[str]]]:
+    """The settings that are the same for a store and for PD, by section."""
+    of_pd = {path: setting_rows(kind) for path, kind in sections_of(settings.PdSettings)}
+    return {
+        path: [row for row in setting_rows(kind) if row in of_pd.get(path, ())]
+        for path, kind in sections_of(settings.StoreSettings)
+        if path
+    }
+
+
+def setting_tables(root: type[Section], listed: Mapping[str, list[Sequence[str]]]) -> Iterator[str]:
+    """A heading, an introduction and a table for each section. Rows that are ``listed`` already are left out."""
+    for path, kind in sections_of(root):
+        rows = [row for row in setting_rows(kind) if row not in listed.get(path, ())]
+        if not rows:
+            continue
         yield f"### {f'[{path}]' if path else 'Above all sections'}\n\n"
         _, _, about = first_paragraph(kind).partition(": ")
-        if about and path:
+        if about and path and not listed.get(path):
             yield about[0].upper() + about[1:] + "\n\n"
-        yield table(
-            ("key", "default", "allowed", "meaning"),
-            (
-                (
-                    f"`{toml_key(info.name)}`",
-                    shown(info.name, default_of(info)),
-                    allowed(info.name, info.type),
-                    notes.get(info.name, ""),
-                )
-                for info in plain
-            ),
-        )
-    for info in infos:
-        if is_section(info.type):
-            yield from setting_tables(info.type, f"{path}.{toml_key(info.name)}" if path else toml_key(info.name))
+        yield table(("key", "default", "meaning"), iter(rows))
 
 
 def default_of(info: msgspec.structs.FieldInfo) -> Any:
@@ -109,19 +130,18 @@ def is_section(kind: Any) -> bool:
 
 
 def profile_rows() -> Iterator[Sequence[str]]:
-    """Every value that a profile sets."""
+    """The values that each profile sets, a row for each section."""
     for name, tables in profiles.PROFILES.items():
         for section, values in tables.items():
-            for key, value in values.items():
-                yield f"`{name}`", f"`{section}.{key}`", f"`{value}`"
+            yield f"`{name}`", f"`[{section}]`", ", ".join(f"`{key}` {value}" for key, value in values.items())
 
 
 def configuration() -> str:
     """docs/configuration.md."""
     return CONFIGURATION.format(
-        store="".join(setting_tables(settings.StoreSettings)),
-        profiles=table(("profile", "key", "value"), profile_rows()),
-        pd="".join(setting_tables(settings.PdSettings)),
+        store="".join(setting_tables(settings.StoreSettings, {})),
+        profiles=table(("profile", "section", "values"), profile_rows()),
+        pd="".join(setting_tables(settings.PdSettings, shared_rows())),
         client=table(("option", "default", "meaning"), client_rows()),
     )
 
@@ -226,23 +246,26 @@ CONFIGURATION = """\
 
 # Settings
 
-This page lists every setting of a store and of PD. Settings are read from a TOML file (`flaredb server --config FILE`,
+This page lists every setting of a store and of PD. They are read from a TOML file (`flaredb server --config FILE`,
 `flaredb pd --config FILE`). A flag overrides the file, the file overrides its profile, and the profile overrides the
 default. An unknown key is refused, and the error suggests the closest one. `flaredb config check FILE` checks a file,
 `flaredb config show --diff` shows what differs from the defaults, and `GET /config` on a store's status address returns
 the settings in effect.
 
 Keys have the same names as in TiKV and its PD where the meaning is the same. Remarks such as "TiKV: 1s" or "PD: 3s"
-give the default there. Write durations as strings such as `"10s"` or `"500ms"`, and sizes such as `"8MiB"`.
+give the default there. A value has the type of its default. Write durations as strings such as `"10s"` or `"500ms"`,
+and sizes such as `"8MiB"`. Lists contain strings.
 
 ## A store
 
 {store}### Profiles
 
-A profile is a named set of values, which the file and the flags override: `profile = "tikv"` or `--profile tikv`.
-`default` sets nothing.
+Choose a profile with `profile = "tikv"` or `--profile tikv`. `default` sets nothing.
 
 {profiles}## PD
+
+PD also takes the keys of a store's [`[security]`](#security), [`[log]`](#log) and [`[log.file]`](#logfile), except for
+`ca-path`.
 
 {pd}## The Python client
 
