@@ -40,7 +40,7 @@ def test_some_are_played_on_processes_too(number: int) -> None:
 
 
 def test_the_table_of_the_documentation_names_each_file_once() -> None:
-    rows = re.findall(r"^\| R(\d+) \|.*?\]\(\.\./tests/scenarios/(\w+\.py)\)", TABLE, re.MULTILINE)
+    rows = re.findall(r"^\| \[R(\d+)\]\(\.\./tests/scenarios/(\w+\.py)\)", TABLE, re.MULTILINE)
     here = {int(path.name[6:8]): path.name for path in HERE.glob("test_r[01][0-9]_*.py")}
     assert {int(number): name for number, name in rows} == here
     assert [int(number) for number, _ in rows] == list(NUMBERS)
