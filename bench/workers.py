@@ -10,6 +10,7 @@ regions      the same with the accounts in three regions, against one region
 contended    transfers among 20 accounts
 queue        put, claim and done of a job; in PostgreSQL by SKIP LOCKED, without deadlines
 insert       a record into a table with two indexes, one of them unique
+spread       the same with the definition, the indexes and the rows in three regions, against one region
 page         50 records by an index
 scan         1,000 pairs; from here on, rate and CPU time count rows
 load         1,000 new pairs in one transaction; in PostgreSQL by executemany, not by COPY
@@ -38,7 +39,8 @@ from bench.ratios import middle, ratio, spread
 from bench.workers_calls import BATCH
 
 IN_BATCHES = ("scan", "load", "load_table")
-WORKS = ("get", "put", "increment", "transfer", "regions", "contended", "queue", "insert", "page", *IN_BATCHES)
+IN_REGIONS = {"regions": "transfer", "spread": "insert"}
+WORKS = ("get", "put", "increment", "transfer", "contended", "queue", "insert", *IN_REGIONS, "page", *IN_BATCHES)
 SOURCE = ROOT / "src"
 RESPONSE_SECONDS_MAX = 180
 STOP_SECONDS_MAX = 30
@@ -109,9 +111,9 @@ class Side:
         return figures_of([worker.receive(seconds) for worker in self._workers], BATCH if call in IN_BATCHES else 1)
 
 
-def flare_side(stack: ExitStack, name: str, source: Path, regions: int, processes: int) -> Side:
-    """Start a cluster and its workers."""
-    url = stack.enter_context(closing(Child(source, regions=regions))).receive()
+def flare_side(stack: ExitStack, name: str, source: Path, processes: int, split_for: str = "") -> Side:
+    """Start a cluster and its workers. ``split_for``: the call whose keys lie in three regions."""
+    url = stack.enter_context(closing(Child(source, split_for=split_for))).receive()
     return Side(stack, name, source, url, processes)
 
 
@@ -130,7 +132,7 @@ def figures_of(results: list[dict[str, Any]], rows_per_call: int) -> Figures:
 
 def compare(work: str, sides: list[Side], rounds: int, seconds: float) -> None:
     """Print a line for each side, with its ratio to the first."""
-    call = "transfer" if work == "regions" else work
+    call = IN_REGIONS.get(work, work)
     runs: dict[Side, list[Figures]] = {side: [] for side in sides}
     for side in sides:
         side.run(call, seconds * WARM_UP_SHARE)
@@ -164,6 +166,7 @@ def _arguments(argv: list[str] | None) -> argparse.Namespace:
     parser.add_argument("--processes", type=int, default=8, help="workers of each side")
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--seconds", type=float, default=1.5, help="of one side in one round")
+    parser.add_argument("--rows", type=int, default=0, help="load so many more pairs first, except into three regions")
     parser.add_argument("--before", type=Path, metavar="SRC", help="add a side: src of another checkout, from 0.4 on")
     parser.add_argument(
         "--postgres",
@@ -194,16 +197,20 @@ def main(argv: list[str] | None = None) -> None:
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
         url, version = stack.enter_context(postgres_cluster(arguments.postgres))
         postgres = Side(stack, "PostgreSQL", SOURCE, url, processes)
-        ours = [flare_side(stack, name, source, 1, processes) for name, source in sources.items()]
+        ours = [flare_side(stack, name, source, processes) for name, source in sources.items()]
+        for side in (postgres, *ours):
+            for _ in range(arguments.rows // BATCH):
+                side.call_once("load")
         print(f"PostgreSQL {version}; {processes} processes, {rounds} rounds of {seconds:g} s")
         _print_row("work", "side", "per second", "ratio (spread)", "median ms", "longest ms", "client CPU µs")
         for work in arguments.work:
-            if work != "regions":
+            if work not in IN_REGIONS:
                 compare(work, [postgres, *ours], rounds, seconds)
                 continue
             for side in ours:
                 with ExitStack() as briefly:  # even an idle cluster takes CPU time from the others
-                    split = flare_side(briefly, f"{side.name}, 3 regions", sources[side.name], 3, processes)
+                    name, source = f"{side.name}, 3 regions", sources[side.name]
+                    split = flare_side(briefly, name, source, processes, IN_REGIONS[work])
                     compare(work, [side, split], rounds, seconds)
 
 

@@ -16,11 +16,17 @@ from bench.workers_calls import ACCOUNTS, FlareCalls, PostgresCalls, account
 
 from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster
+from flaredb.tuples import pack
+
+SPLIT_KEYS = {
+    "transfer": [account(ACCOUNTS // 3), account(ACCOUNTS * 2 // 3)],
+    "insert": [pack(("table", "orders", part)) for part in ("index", "row")],
+}
 
 
-def own_cluster(regions: int) -> None:
-    """Run three stores with default settings, whose regions have equal shares of the accounts."""
-    firsts = (account(ACCOUNTS * number // regions) for number in range(1, regions))
+def own_cluster(split_for: str) -> None:
+    """Run three stores with default settings, and one region or three."""
+    firsts = SPLIT_KEYS.get(split_for, [])
     with Cluster(split_keys=["hex:" + encode_memcomparable(key).hex() for key in firsts]) as cluster:
         _respond(cluster.url)
         sys.stdin.read()
@@ -49,7 +55,7 @@ def _respond(result: Any) -> None:
 
 if __name__ == "__main__":
     role = json.loads(sys.stdin.readline())
-    if "regions" in role:
+    if "split_for" in role:
         own_cluster(**role)
     else:
         work(**role)
