@@ -5,7 +5,7 @@ from dataclasses import replace
 from flaredb.sim.options import Workload
 from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.txn import conditional
+from flaredb.txn import conditional, decide, prewriting
 from flaredb.txn.versions import UNKNOWN
 
 from .database_mutants import DATABASE
@@ -16,6 +16,11 @@ from .shapes import with_faults
 def IMPATIENT(options):
     """Clients repeat many requests before their responses come."""
     load = Workload(writers=1, once=0, pinned=0, think_ms=20, serializable=8, read_try_ms=5)
+    return replace(with_faults()(options), workload=load)
+
+
+def TABLES(options):
+    load = Workload(writers=1, once=0, pinned=0, table_writers=3)
     return replace(with_faults()(options), workload=load)
 
 
@@ -41,5 +46,12 @@ CONDITIONAL_MUTANTS = tuple(
             DATABASE,
         ),
         ("a repeated conditional write", (conditional, "outcome", lambda *_: UNKNOWN), "was reported as", IMPATIENT),
+        (
+            "a read lease that ends by force",
+            (decide, "honouring_leases", lambda operations, *_: operations),
+            "was not the definition",
+            TABLES,
+        ),
+        ("an insert that checks nothing", (prewriting._Prewriting, "_exists", lambda *_: False), "twice", TABLES),
     ]
 )

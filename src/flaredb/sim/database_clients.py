@@ -17,6 +17,7 @@ from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.modify import Action
 from flaredb.sim import counters
+from flaredb.sim.definitions import Definitions
 from flaredb.sim.expiring_versions import ExpiringVersions
 from flaredb.sim.history import Outcome
 from flaredb.sim.leases import Leases
@@ -47,6 +48,7 @@ class DatabaseClients:
         self._running = 0
         self.expiring = ExpiringVersions(cluster, self._connect)
         self.leases = Leases(cluster, self._connect)
+        self.definitions = Definitions(cluster, self._connect)
 
     def start(self) -> None:
         """Start the clients."""
@@ -54,6 +56,7 @@ class DatabaseClients:
         if workload.serializable and workload.expiring:
             self.expiring.start()
             self.leases.start()
+        self.definitions.start()
         for number in range(workload.serializable):
             self._think(f"d{number}", None)
 
@@ -62,6 +65,7 @@ class DatabaseClients:
         world, results = self._world, list[Any]()
         self.expiring.check()
         self.leases.check()
+        self.definitions.check()
         if not self.observed or self._cluster.drift.missed_us:
             return
         world.run_until(world.now_us + SETTLE_SECONDS * SECOND, lambda: not self._running)

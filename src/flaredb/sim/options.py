@@ -192,6 +192,9 @@ class Workload:
     serializable: int = 0
     """Clients of a database, with serializable transactions and single calls (database_clients.py)."""
 
+    table_writers: int = 0
+    """Clients that insert rows across regions while the definition of their table changes (definitions.py)."""
+
     database_watchers: int = 0
     """Clients that keep a copy of a range of the database by a watch (database_watchers.py)."""
 
@@ -417,6 +420,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.client_deaths = rng.choice((0.0, 0.02, 0.1))
         workload.meetings = workload.fast_clocks = 1
         workload.serializable = rng.choice((3, 6))
+        workload.table_writers = 2 * (workload.transactional == 3)
         workload.database_watchers = rng.choice((0, 1, 2))
         workload.long_lived = rng.random() < 0.5
         workload.ranges = rng.choice((2, 3, 5))

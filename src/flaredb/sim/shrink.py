@@ -46,7 +46,16 @@ FAULTS = (
     "merge_ms",
     "split_ms",
 )
-CLIENTS = ("transactional", "serializable", "ranges", "expiring", "watchers", "database_watchers", "once")
+CLIENTS = (
+    "transactional",
+    "serializable",
+    "table_writers",
+    "ranges",
+    "expiring",
+    "watchers",
+    "database_watchers",
+    "once",
+)
 WEATHER = ("loss", "doubling", "reordering", "stragglers")
 SHARES = ("scans", "swaps", "deletes", "range_deletes", "batches")
 

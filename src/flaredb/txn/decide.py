@@ -45,6 +45,7 @@ from flaredb.txn.locking import decide_pessimistic_lock, decide_pessimistic_roll
 from flaredb.txn.prewriting import decide_prewrite
 from flaredb.txn.range_garbage import decide_collect_range
 from flaredb.txn.range_locking import decide_among_spans, decide_lock_range
+from flaredb.txn.read_leases import honouring_leases
 from flaredb.txn.span_view import SpanView
 from flaredb.txn.status import decide_secondary_locks, decide_txn_status
 from flaredb.txn.view import View
@@ -67,13 +68,18 @@ _DECIDERS: dict[type, Callable[[Any, View], Decision]] = {
 def decide(command: WriteCommand, view: View, max_ts: int = 0, safe_point: int = 0) -> Decision:
     """Decide ``command`` by the rows in ``view``, which must show every write to its keys.
 
-    ``max_ts`` is the largest timestamp of any read on this store; only asynchronous and one-phase commits use it.
+    ``max_ts`` is the largest timestamp of any read on this store: async and one-phase commits use it, and read leases.
     Transactions that began below ``safe_point``, PD's GC safe point, can lock nothing any more.
     The result depends on the rows and the arguments alone.
     """
-    if type(view) is SpanView and range_of(command) is None:
-        return decide_among_spans(command, view, lambda part, shown: _decide(part, shown, max_ts, safe_point))
-    return _decide(command, view, max_ts, safe_point)
+    if type(view) is not SpanView:
+        return _decide(command, view, max_ts, safe_point)
+    if range_of(command) is None:
+        decision = decide_among_spans(command, view, lambda part, shown: _decide(part, shown, max_ts, safe_point))
+    else:
+        decision = _decide(command, view, max_ts, safe_point)
+    decision.operations = honouring_leases(decision.operations, view.spans, max_ts)
+    return decision
 
 
 def _decide(command: WriteCommand, view: View, max_ts: int, safe_point: int) -> Decision:

@@ -38,6 +38,7 @@ from flaredb.txn.commands import (
     WriteCommand,
 )
 from flaredb.txn.decision import Decision
+from flaredb.txn.read_leases import is_lease
 from flaredb.txn.requests import check_pessimistic_lock
 from flaredb.txn.rows import (
     ABSENT,
@@ -90,7 +91,7 @@ def decide_lock_range(command: LockRange, view: View, safe_point: int) -> Decisi
         return _refused(obstacle)
     held = [] if is_placed and is_delete else _locks_of_others(view, new)
     errors: list[TxnKeyError] = [Locked(lock) for lock in held[:NAMED_LOCKS_MAX]]
-    if is_placed or (held and is_delete):
+    if is_placed or (held and (is_delete or is_lease(new))):
         return Decision([], PessimisticLockAnswer(errors))
     awaited = tuple(sorted({lock.start_ts for lock in held}))
     lock = Span(new.start, end, command.mode, start_ts, 0, command.primary, command.lock_ttl, awaited)

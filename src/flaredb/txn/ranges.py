@@ -8,6 +8,7 @@ from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, Ra
 from flaredb.txn.confined import bounds_of
 from flaredb.txn.garbage import read_rows
 from flaredb.txn.range_garbage import ROWS_MAX, next_range
+from flaredb.txn.read_leases import is_lease
 from flaredb.txn.rows import (
     SUFFIX_BYTES,
     decode_key,
@@ -84,6 +85,8 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes, amon
 
 
 def _ends(command: ResolveLock | PessimisticRollback, span: Span) -> bool:
+    if is_lease(span):  # it may have to stay, and would be found again and again
+        return False
     if isinstance(command, ResolveLock):
         return span.start_ts in command.txns
     return span.start_ts == command.start_ts and span.kind != RangeMode.DELETE and command.for_update_ts == MAX_TS

@@ -61,7 +61,7 @@ class _Guard:
         if self.unfinished:
             raise TableError("a write to a table has failed half way, so its transaction cannot commit")
         if not txn.join().has_written(self._key):
-            txn.join().require_value(self._key, self._value)
+            txn.join().require_value(self._key, self._value, is_stable=True)
 
 
 class Rows(Generic[R]):

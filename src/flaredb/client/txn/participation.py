@@ -103,11 +103,16 @@ class Participation(Generic[Order]):
         """A ``ttl`` for this very Unix time. Pre: the transaction has read, so it knows the offset of timestamps."""
         return None if unix_ms is None else Expiry(self._core.offset().physical_ms(unix_ms), is_from_commit=False)
 
-    def require_value(self, key: bytes, value: bytes | None) -> None:
-        """Let the commit fail unless the key has this value then. Errors: ConflictError if it has read another."""
+    def require_value(self, key: bytes, value: bytes | None, is_stable: bool = False) -> None:
+        """Let the commit fail unless the key has this value then. Errors: ConflictError if it has read another.
+
+        ``is_stable``: the key rarely changes, and whoever changes it can wait for the end of a read lease.
+        """
         reads = self._reads()
         reads.note(key, value)
         reads.required.add(key)
+        if is_stable:
+            reads.stable.add(key)
         if reads.keys[key] != mark_of(value):
             raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
 

@@ -14,6 +14,7 @@ from msgspec import Struct, field
 from flaredb.client.core.errors import UndeterminedError, shown
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.view import Expiry
+from flaredb.txn.commands import MAX_TS
 
 LOCK_TTL_MS = 20_000
 """How long the locks of a pessimistic transaction outlive its client."""
@@ -90,6 +91,10 @@ class Attempt(Struct, eq=False):
     commit_key: bytes | None = None
     """The primary that its prewrites name; None before they begin."""
 
+    leased: tuple[bytes, ...] = ()
+    leased_until_ts: int = MAX_TS
+    """Keys that it need not check if it commits by this timestamp (read_leases.py)."""
+
     prewritten: set[bytes] = field(default_factory=set)
     """Keys that are prewritten, or may be."""
 
@@ -121,6 +126,10 @@ class Attempt(Struct, eq=False):
     def limit_locks(self, ttl_ms: int) -> None:
         """Let the locks that it takes from now on last only so long."""
         self.lock_ttl_ms = ttl_ms
+
+    def rely_on_lease(self, key: bytes, last_ts: int) -> None:
+        """Note that a key has the value which the transaction has read, from ``start_ts`` up to ``last_ts``."""
+        self.leased, self.leased_until_ts = (*self.leased, key), min(self.leased_until_ts, last_ts)
 
     @property
     def newest_ts(self) -> int:

@@ -5,6 +5,7 @@ Each attempt goes through the same stages:
 1. **Queue.** A small optimistic transaction waits for its client's other commits of the same keys. One that has read
    nothing, and has lost before, takes its turn instead (retries.py).
 2. **One request.** If it holds no lock and lies in one region, the leader decides all the rest (conditional.py).
+   Keys under a read lease do not count for that (read_leases.py).
 3. **Lock.** An attempt that holds any lock, or needs one, locks all of its keys, and then its counters (sums.py).
 4. **Prewrite and commit**, by the quickest protocol that suits it (protocol.py).
 5. **Clean up**, in the background.
@@ -26,6 +27,7 @@ from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.locking import every_key, lock_keys
 from flaredb.client.core.txn.protocol import clean_up, run_phases, ttl_ms_for
 from flaredb.client.core.txn.range_locks import protect
+from flaredb.client.core.txn.read_leases import rely_on_leases
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.releasing import release, release_all
 from flaredb.client.core.txn.retries import RetryPolicy
@@ -119,6 +121,7 @@ def _attempt(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool)
             yield from _lock_since_snapshot(core, txn, retries.awaited_key, deadline_ms)
         else:
             yield from retries.queue(core, txn, has_read)
+            yield from rely_on_leases(core, txn)
             yield from commit_at_once(core, txn, deadline_ms)
             if attempt.commit_ts:
                 return None

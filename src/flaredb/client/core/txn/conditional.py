@@ -87,7 +87,7 @@ def _write_for(core: TxnCore, txn: TxnState) -> ConditionalWrite | None:
     keys, counters = {*buffer.writes, *buffer.checked, *buffer.adds}, buffer.counters() if buffer.adds else []
     if len(keys) > core.options.batch_keys_max or (counters and read_among(txn, counters)):
         return None
-    terms = Terms() if txn.reads is None else _conditions(txn.reads, keys)
+    terms = Terms() if txn.reads is None else _conditions(txn.reads, keys, attempt.leased)
     if terms is None:
         return None
     mutations, expiries = [], dict(buffer.expiries)
@@ -105,12 +105,13 @@ def _write_for(core: TxnCore, txn: TxnState) -> ConditionalWrite | None:
             if add.expiry is not None:
                 expiries[key] = add.expiry
     command = write_of(mutations, expiries, terms)
-    command.max_commit_ts, command.may_use_reserve = last_commit_ts(txn), txn.may_use_reserve
+    command.max_commit_ts = min(last_commit_ts(txn), attempt.leased_until_ts)
+    command.may_use_reserve = txn.may_use_reserve
     return command
 
 
-def _conditions(reads: ReadSet, written: set[bytes]) -> Terms | None:
-    keys, scans = keys_to_check(reads, written), list(reads.ranges)
+def _conditions(reads: ReadSet, written: set[bytes], leased: tuple[bytes, ...]) -> Terms | None:
+    keys, scans = [key for key in keys_to_check(reads, written) if key not in leased], list(reads.ranges)
     if len(scans) > RANGES_MAX or len(keys) + sum(scan.digest.rows for scan in scans) > CHECKED_ROWS_MAX:
         return None
     terms = Terms(values=[ValueCondition(key, reads.keys[key], reads.expiries.get(key)) for key in keys])

@@ -9,6 +9,7 @@ transaction is committed as soon as all of its keys are locked (asynchronous com
 others, and the servers have chosen the commit timestamp.
 
 A serializable transaction that has read keys which it does not lock takes both phases, and validates its reads between.
+It need not do so for keys under a read lease, nor for those that it inserts, whose absence the prewrite checks.
 
 So does one that deletes whole ranges: it prewrites them in each of their regions (range_locks.py).
 
@@ -48,7 +49,7 @@ from flaredb.client.core.txn.range_locks import finish_deletes, prewrite_deletes
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_together
 from flaredb.client.core.txn.releasing import release_all, release_ranges
 from flaredb.client.core.txn.state import Phase, TxnState
-from flaredb.client.core.txn.validation import needs_validation, validate
+from flaredb.client.core.txn.validation import needs_validation, validate, value_changed
 from flaredb.client.core.txn.view import Expiry
 from flaredb.model.errors import DENIED
 from flaredb.model.limits import MIB
@@ -56,6 +57,7 @@ from flaredb.model.outcomes import Cause
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import (
     Abort,
+    AlreadyExist,
     CommitTsExpired,
     Locked,
     LockInfo,
@@ -215,9 +217,21 @@ def _make_job(core: TxnCore, txn: TxnState, deadline: Deadline) -> _Job:
     for key in (*buffer.checked, *attempt.locks):
         mutations.setdefault(key, Mutation(Op.DELETE if key in buffer.deleted else Op.LOCK, key))
     mutations = dict(sorted(mutations.items()))
-    protocol = choose_protocol(core.options, mutations, bool(buffer.deleted), needs_validation(txn, mutations))
+    inserted = _inserted(txn)
+    for key in inserted:
+        mutations[key].op = Op.INSERT
+    validates = needs_validation(txn, mutations, {*inserted, *attempt.leased})
+    protocol = choose_protocol(core.options, mutations, bool(buffer.deleted), validates)
     primary = next(iter(mutations)) if attempt.primary is None else attempt.primary
     return _Job(txn, attempt, mutations, expiries, primary, protocol, deadline)
+
+
+def _inserted(txn: TxnState) -> list[bytes]:
+    """The keys that it puts on the condition that they have no value. Only an optimistic prewrite checks that."""
+    reads, writes = txn.reads, txn.buffer.writes
+    if reads is None or txn.attempt.for_update_ts or txn.buffer.deleted:
+        return []
+    return [key for key in reads.required if reads.keys[key] is None and writes.get(key) is not None]
 
 
 def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None]:
@@ -227,7 +241,7 @@ def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None
     # The servers may choose a timestamp just above the last read of these keys. It must not be below that of a
     # transaction that has ended before this commit began, nor below the one from which ttls count.
     servers_choose = protocol.is_async or protocol.tries_one_phase
-    if not attempt.start_ts or late_ms or (servers_choose and not has_timestamp):
+    if not attempt.start_ts or late_ms or (servers_choose and not has_timestamp and not job.txn.is_one_call):
         now_ts = yield from core.timestamp(job.deadline.ms)
         attempt.begin(now_ts, core.now_ms())
     if job.expiries:
@@ -237,7 +251,8 @@ def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None
     if not protocol.validates:  # each push would undo the validation
         job.min_commit_ts = (now_ts or attempt.newest_ts) + 1
     if servers_choose:
-        job.max_commit_ts = min(job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS), job.timely_ts, last_commit_ts(job.txn))
+        limits = job.timely_ts, last_commit_ts(job.txn), attempt.leased_until_ts
+        job.max_commit_ts = min(job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS), *limits)
 
 
 def _with_deletes(core: TxnCore, job: _Job, keys: Plan[object]) -> Plan[None]:
@@ -320,9 +335,10 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
         locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
         if len(locks) < len(answer.errors):
             refusal = next(error for error in answer.errors if not isinstance(error, Locked))
-            attempt.is_refused |= isinstance(
-                refusal, WriteConflict
-            )  # other refusals say nothing about earlier attempts
+            # Other refusals say nothing about earlier requests.
+            attempt.is_refused |= isinstance(refusal, WriteConflict | AlreadyExist)
+            if isinstance(refusal, AlreadyExist) and txn.reads is not None:
+                raise value_changed(txn.reads, refusal.key)
             if attempt.locks and isinstance(refusal, Abort) and not refusal.text.startswith(DENIED):
                 raise rolled_back(items[0][0])  # a pessimistic lock has expired and was removed
             raise error_of(refusal, items[0][0])
@@ -391,7 +407,7 @@ def _commit_timestamp(core: TxnCore, job: _Job) -> Plan[int]:
     """Result: a new timestamp, at which the reads of a serializable transaction hold. Errors: ConflictError."""
     commit_ts = yield from core.timestamp(job.deadline.ms)
     check_unexpired(job.txn, commit_ts)
-    if job.protocol.validates:
+    if job.protocol.validates or commit_ts > job.attempt.leased_until_ts:
         yield from validate(core, job.txn, job.mutations, commit_ts, job.deadline)
     if commit_ts > job.timely_ts:
         yield from _prolong(core, job, commit_ts)

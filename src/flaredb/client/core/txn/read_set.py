@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
 from dataclasses import field
 
 from flaredb.client.core.results import Row
@@ -52,6 +51,9 @@ class ReadSet:
     required: set[bytes] = field(default_factory=set)
     """Keys whose values count even if the commit locks them, because their expiry is not known."""
 
+    stable: set[bytes] = field(default_factory=set)
+    """Those of them that rarely change, and so are worth a lease (read_leases.py)."""
+
     key_bytes: int = 0
     is_outdated: bool = False
     """A validation has found a change, so another one would too."""
@@ -72,7 +74,3 @@ class ReadSet:
     def size_bytes(self) -> int:
         """About how much it takes to read all of it again."""
         return self.key_bytes + (sum(each.digest.size_bytes for each in self.ranges) if self.ranges else 0)
-
-    def is_within(self, keys: Container[bytes]) -> bool:
-        """True if nothing but ``keys`` was read, and their locks are enough."""
-        return not self.ranges and not self.required and all(key in keys for key in self.keys)

@@ -24,6 +24,7 @@ from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
 from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
+from flaredb.client.core.txn.state import KnownValue
 from flaredb.client.core.txn.view import ReadView
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import Region
@@ -37,8 +38,10 @@ OWN_PAGE_ROWS = 256
 """A page has up to so many rows more than were fetched for it."""
 
 
-def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
+def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, uses_lease: bool = True) -> Plan[bytes | None]:
     """Read a value."""
+    if core.read_leases and uses_lease and (known := _leased(core, key, view.ts)) is not None:
+        return known.value
     seen = view.seen
     waits: LockWait | None = None
 
@@ -63,12 +66,22 @@ def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int)
     """Read the pairs that exist."""
     if not keys:
         return {}
+    for key in [key for key in keys if key in core.read_leases] if core.read_leases else ():
+        if (known := _leased(core, key, view.ts)) is not None:
+            others = yield from get_many(core, view, [each for each in keys if each != key], deadline_ms)
+            return others | {key: known.value}
 
     def read(items: Items) -> Plan[dict[bytes, bytes]]:
         return _get_part(core, view, [key for (key,) in items], deadline_ms)
 
     found = yield from run_by_region(core, [(key,) for key in sorted(set(keys))], read, deadline_ms)
     return {key: value for pairs in found for key, value in pairs.items()}
+
+
+def _leased(core: TxnCore, key: bytes, ts: int) -> KnownValue | None:
+    lease = core.read_leases.get(key)
+    known = None if lease is None else lease.known
+    return known if known is not None and known.covers(ts) else None
 
 
 def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int) -> Plan[dict[bytes, bytes]]:

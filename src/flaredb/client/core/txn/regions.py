@@ -13,7 +13,7 @@ from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T, Together
 from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.local_latches import LocalLatches
-from flaredb.client.core.txn.state import Barrier, TxnState
+from flaredb.client.core.txn.state import Barrier, ReadLease, TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
 from flaredb.model.keys import plain_key_from
@@ -49,6 +49,9 @@ class TxnCore(Core):
         self._finished: dict[int, int] = {}
         self.kept: dict[str, TxnState] = {}
         """Transactions with heartbeats, by id: see keeping.py."""
+
+        self.read_leases: dict[bytes, ReadLease] = {}
+        """By key: see read_leases.py."""
 
         self.next_probe_ms = 0
         """When a single call may ask again for the ``features``."""

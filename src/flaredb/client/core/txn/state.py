@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import field
 from enum import Enum
 
+from msgspec import Struct
+
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.txn.adds import Summing
@@ -52,6 +54,31 @@ class Barrier:
 
     kept_from: int = 0
     """PD's txn safe point at its last response."""
+
+
+class KnownValue(Struct, frozen=True):
+    """What a key holds at all timestamps from the first to the last."""
+
+    value: bytes
+    first_ts: int
+    last_ts: int
+    until_ms: int
+    """About when PD will reach the last one, by this machine's clock."""
+
+    def covers(self, ts: int) -> bool:
+        """Whether a read at ``ts`` finds the value."""
+        return self.first_ts <= ts <= self.last_ts
+
+
+class ReadLease(Struct):
+    """A client's lease on one key, and how much it is needed (read_leases.py)."""
+
+    counted_from_ms: int
+    commits: int = 0
+    asked_ts: int = 0
+    """The ``start_ts`` of its newest lock."""
+
+    known: KnownValue | None = None
 
 
 @dataclass(slots=True, eq=False)

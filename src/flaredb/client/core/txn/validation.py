@@ -22,9 +22,14 @@ from flaredb.client.core.txn.view import ReadView, SeenTxns
 from flaredb.txn.terms import RowsDigest, mark_of
 
 
-def needs_validation(txn: TxnState, locked: Container[bytes]) -> bool:
-    """True if the transaction is serializable and has read more than the keys that its commit locks."""
-    return txn.reads is not None and not txn.reads.is_within(locked)
+def needs_validation(txn: TxnState, locked: Container[bytes], assured: Container[bytes] = ()) -> bool:
+    """True if the transaction is serializable and has read more than the keys that its commit locks.
+
+    ``assured``: keys whose values the commit makes sure of in another way.
+    """
+    if txn.reads is None:
+        return False
+    return bool(txn.reads.ranges) or any(key not in assured for key in keys_to_check(txn.reads, locked))
 
 
 def keys_to_check(all_reads: ReadSet, locked: Container[bytes]) -> list[bytes]:

@@ -1,0 +1,76 @@
+"""Leases on keys that many commits depend on, and that rarely change, such as a table's definition (ADR 93).
+
+While a lease holds, reads of its key need no request (reads.py), and a commit need not check it. A lease only saves
+requests: nobody waits for one, and a commit that comes after its end checks the key as always.
+"""
+
+from __future__ import annotations
+
+from flaredb.client.core.steps import Background, Plan, Wait
+from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.locks import CLEANUP_MS, status_of
+from flaredb.client.core.txn.regions import TxnCore, ask_region
+from flaredb.client.core.txn.state import KnownValue, ReadLease, TxnState
+from flaredb.client.core.txn.view import ReadView
+from flaredb.model.features import Feature
+from flaredb.txn.answers import LockInfo
+from flaredb.txn.commands import MAX_TS, Op
+from flaredb.txn.read_leases import LEASE_MS, PRIMARY_SUFFIX, last_ts_of, lease_request
+from flaredb.txn.terms import mark_of
+
+RENEWAL_MS = 700
+COMMITS_PER_S_MIN = 10
+"""A lease costs a log entry and a read, so a client with fewer commits that depend on the key takes none."""
+
+KEYS_MAX = 1_024
+
+
+def rely_on_leases(core: TxnCore, txn: TxnState) -> Plan[None]:
+    """Tell the attempt which conditions leases cover, and take the leases that later commits will need."""
+    attempt, buffer, now_ms = txn.attempt, txn.buffer, core.now_ms()
+    if txn.reads is None or not txn.reads.stable or not buffer.writes:
+        return
+    low, high = min(buffer.writes), max(buffer.writes)
+    for key in txn.reads.stable:
+        route = core.cache.find(key, now_ms)
+        if route is None or (route.region.contains(low) and route.region.contains(high)):
+            continue  # the leader checks it with the writes
+        lease = core.read_leases.get(key) or _add(core, key, now_ms)
+        known = lease.known
+        if known is not None and mark_of(known.value) == txn.reads.keys[key] and key not in txn.reads.expiries:
+            if now_ms < known.until_ms and known.first_ts <= (attempt.start_ts or MAX_TS):
+                attempt.rely_on_lease(key, known.last_ts)
+        lease.commits += 1
+        if (elapsed_ms := now_ms - lease.counted_from_ms) >= RENEWAL_MS:
+            is_busy = lease.commits * 1000 >= COMMITS_PER_S_MIN * elapsed_ms
+            lease.commits, lease.counted_from_ms = 0, now_ms
+            if is_busy and core.features.has(Feature.CONDITIONAL_WRITES):
+                yield Background(_hold(core, key, lease), is_finished=False)
+
+
+def _add(core: TxnCore, key: bytes, now_ms: int) -> ReadLease:
+    if len(core.read_leases) >= KEYS_MAX:
+        core.read_leases.clear()
+    return core.read_leases.setdefault(key, ReadLease(now_ms))
+
+
+def _hold(core: TxnCore, key: bytes, lease: ReadLease) -> Plan[None]:
+    """Take a lease, and remove its lock when it is over. The next lease of any client would do that too."""
+    if len(key + PRIMARY_SUFFIX) >= core.options.key_size_bytes_max:
+        return
+    until_ms = core.now_ms() + LEASE_MS
+    command = lease_request(key, (yield from core.timestamp(until_ms)))
+    lease.asked_ts = command.start_ts
+    answer = yield from ask_region(core, [(key,), (command.primary,)], lambda: command, until_ms)
+    if answer.errors:
+        return
+    view = ReadView((yield from core.timestamp(until_ms)))  # it sees all commits that came before the lock
+    value = yield from reads.get(core, view, key, until_ms, uses_lease=False)
+    if value is not None and not view.expiries.get(key):
+        earlier = lease.known
+        first_ts = earlier.first_ts if earlier and earlier.covers(view.ts) and earlier.value == value else view.ts
+        lease.known = KnownValue(value, first_ts, last_ts_of(command.start_ts), until_ms)
+    yield Wait(LEASE_MS + RENEWAL_MS)
+    if lease.asked_ts == command.start_ts:
+        lock = LockInfo(key, command.primary, command.start_ts, LEASE_MS, 0, Op.PESSIMISTIC_LOCK)
+        yield from status_of(core, lock, 0, core.now_ms() + CLEANUP_MS)

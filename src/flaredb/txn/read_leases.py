@@ -1,0 +1,49 @@
+"""Read leases: a shared range lock that promises a key no commit for a fixed time (ADR 93).
+
+Other range locks may lapse unnoticed. This one ends only once the store's ``max_ts`` has passed its time, whoever asks,
+and every later commit of the key comes after ``max_ts``. So the promise rests on timestamps, and on no clock.
+"""
+
+from __future__ import annotations
+
+from flaredb.model.commands import CHANGE_SPANS, Operation
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.txn.commands import LockRange, Mutation, Op, RangeMode
+from flaredb.txn.span_changes import Release, as_operation
+from flaredb.txn.spans import Span, Spans
+from flaredb.txn.times import physical_ms
+
+LEASE_MS = 1_000
+PRIMARY_SUFFIX = b"\x00\x00lease"
+"""A lock with this ttl, whose primary ends like this, is a lease."""
+
+
+def lease_request(key: bytes, start_ts: int) -> LockRange:
+    """The command that takes a lease. It waits for nobody."""
+    primary, mutations = key + PRIMARY_SUFFIX, [Mutation(Op.PESSIMISTIC_LOCK, key)]
+    end_key = primary + b"\x00"
+    return LockRange(
+        mutations, primary, start_ts, LEASE_MS, start_ts, wait_timeout=-1, end_key=end_key, mode=RangeMode.SHARED
+    )
+
+
+def last_ts_of(start_ts: int) -> int:
+    """The last timestamp of a lease, after which its lock has expired."""
+    return ((physical_ms(start_ts) + LEASE_MS + 1) << LOGICAL_BITS) - 1
+
+
+def is_lease(lock: Span) -> bool:
+    """Whether a range lock is a read lease."""
+    return lock.ttl == LEASE_MS and lock.kind == RangeMode.SHARED and lock.primary.endswith(PRIMARY_SUFFIX)
+
+
+def honouring_leases(operations: list[Operation], spans: Spans, max_ts: int) -> list[Operation]:
+    """A decision's operations without the end of a lease that still holds.
+
+    If they change the spans, they also end all leases that are over. A writer so waits only once for dead holders.
+    """
+    if not any(operation[0] == CHANGE_SPANS for operation in operations):
+        return operations
+    ends = {as_operation(Release(span.start_ts)): span for span in spans.protecting if is_lease(span)}
+    others = [operation for operation in operations if operation[0] != CHANGE_SPANS or operation not in ends]
+    return others + [end for end, span in ends.items() if max_ts > last_ts_of(span.start_ts)]

@@ -1,0 +1,65 @@
+"""A table that spans regions, on real processes: its writers lease the definition, and other programs change it."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from itertools import count
+from threading import Event
+
+import pytest
+
+import flaredb
+from flaredb.client.core.txn import read_leases
+from flaredb.model.keys import encode_memcomparable
+from flaredb.testing import Cluster
+from flaredb.tuples import pack
+from tests.client.tables.issues import declare, issue
+from tests.integration.test_upgrade import RELEASES, environment_of
+from tests.patience import HANG_S
+from tests.tidy.sources import ROOT
+
+pytestmark = [pytest.mark.process, pytest.mark.thorough]
+
+
+@pytest.mark.parametrize("release", [None, "0.4.0"])
+def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, monkeypatch):
+    monkeypatch.setattr(read_leases, "COMMITS_PER_S_MIN", 0)
+    environment = os.environ | (environment_of(RELEASES[release], tmp_path) if release else {})
+    cuts = ["hex:" + encode_memcomparable(pack(("table", "issues", part))).hex() for part in ("index", "row")]
+    numbers, is_over = count(), Event()
+
+    def write(db, has_lease):
+        issues = declare(db, {})
+
+        def work(txn):
+            issues.within(txn).put(issue(next(numbers)))
+            return txn
+
+        while not is_over.wait(0.02):
+            if db.run_transaction(work, timeout=HANG_S)._operations.txn.attempt.leased:
+                has_lease.set()
+
+    with Cluster(stores=1, split_keys=cuts) as cluster, ExitStack() as stack:
+        clients = [stack.enter_context(flaredb.open(cluster.url, timeout=HANG_S)) for _ in range(2)]
+        pool, leases = stack.enter_context(ThreadPoolExecutor()), [Event(), Event()]
+        stack.callback(is_over.set)
+        declare(clients[0], {}).put(issue(next(numbers)))
+        writers = [pool.submit(write, *each) for each in zip(clients, leases, strict=True)]
+        assert all(each.wait(HANG_S) for each in leases)
+        command = [sys.executable, "-m", "tests.client.tables.programs", "build", cluster.url, "0"]
+        subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, timeout=HANG_S, check=True)
+        for each in leases:
+            each.clear()
+            assert each.wait(HANG_S)
+        is_over.set()
+        for writer in writers:
+            writer.result()
+        issues = declare(clients[0])
+        assert issues.check()
+        assert issues.index("slug").count() == issues.count() > 0
+        issues.drop()
+        assert not declare(clients[1], {}).count()
