@@ -7,6 +7,10 @@ SEED    ?= 1
 RUNS    ?= 10000
 SIM_SECONDS ?= 20
 ROUNDS ?= 5
+# More arguments for pytest, a mark that narrows `make thorough`, and the clients that `make interop` must run.
+ARGS    =
+ONLY    =
+CLIENTS =
 .SHELLFLAGS := -eu -o pipefail -c
 SHELL := /bin/bash
 
@@ -18,7 +22,7 @@ RUN    := $(VENV)/.installed-run
 DEV    := $(VENV)/.installed-dev
 BENCH  := $(VENV)/.installed-bench
 PIP     = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
-PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-reorder
+PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-reorder $(ARGS)
 
 # Python must keep its bytecode: otherwise each of the hundreds of processes in the tests compiles all modules again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -56,15 +60,18 @@ test-all: $(DEV) ## the same, long runs on real processes, more random runs, kno
 	@$(PYTEST)
 
 thorough: $(DEV) ## only what test-all adds to test
-	@$(PYTEST) -m 'thorough and not soak and not nightly'
+	@$(PYTEST) -m 'thorough and not soak and not nightly$(if $(ONLY), and $(ONLY))'
 
-nightly: $(DEV) ## what CI leaves out: new seeds of the simulator, trial runs of bench/, then `newest`
-	@$(PYTEST) -m nightly
+nightly: $(DEV) ## what CI leaves out: new seeds of the simulator, trial runs of bench/, PD's failover, then `newest`
+	@$(PYTEST) -m 'nightly and not timed'
+	@$(PYTEST) -m timed -n 0
 	@$(MAKE) --no-print-directory newest
 
 # Other versions of what FlareDB runs on, in environments of their own: the tests that meet those packages.
+# These environments have no protobuf compiler.
 VERSIONS_TESTS := tests/wire tests/engine tests/server/pd tests/server/grpc tests/cli/test_shell.py \
-	tests/cli/test_on_a_cluster.py tests/client/test_journey.py tests/integration/test_hand_over.py
+	tests/cli/test_on_a_cluster.py tests/client/test_journey.py tests/integration/test_hand_over.py \
+	--deselect tests/wire/test_proto_matches.py::test_generated_code_matches_proto
 define try_versions
 	@echo "installing the $@ versions of what FlareDB runs on ..."
 	@rm -rf $(VENV) && $(PYTHON) -m venv $(VENV)
@@ -123,7 +130,7 @@ seeds: $(RUN) ## many runs of the simulator, on two cores: make seeds SEED=1 RUN
 	@$(BIN)/flaredb sim --seed $(SEED) --runs $(RUNS) --seconds $(SIM_SECONDS) --jobs 2
 
 interop: $(RUN) ## official Go, Java and Rust clients, and JuiceFS, against a demo cluster, as far as they are installed
-	@VENV=$(VENV) scripts/interop.sh
+	@VENV=$(VENV) scripts/interop.sh $(CLIENTS)
 
 clean: ## remove the virtual environment and caches
 	@rm -rf $(VENV) build dist src/*.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

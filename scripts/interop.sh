@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs other languages' TiKV clients against a demo cluster, without and with TLS; see interop/README.md.
-# usage: interop.sh [go] [java] [rust] [juicefs]   default: all whose tools are installed
+# usage: interop.sh [go] [java] [rust] [juicefs]   default: all whose tools are installed; one that is named must run
 set -eu
 cd "$(dirname "$0")/.."
 python=${VENV:-.venv}/bin/python
@@ -55,6 +55,7 @@ for language in ${@:-go java rust juicefs}; do
     done
     if [ -z "$missing" ]; then languages+=("$language"); else skipped+=" $language (not installed:$missing)"; fi
 done
+[ $# -eq 0 ] || [ -z "$skipped" ] || { echo "interop: cannot run$skipped" >&2; exit 2; }
 [ ${#languages[@]} -gt 0 ] || { echo "interop: nothing was run; skipped:$skipped" >&2; exit 2; }
 for language in "${languages[@]}"; do build "$language"; done
 

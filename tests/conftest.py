@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import memory_files
+from tests import memory_files, skips
 
 # As in the Makefile: without bytecode, each of the hundreds of processes compiles all modules again.
 sys.dont_write_bytecode = False
@@ -33,6 +33,7 @@ settings.load_profile("flaredb")
 def pytest_configure(config: pytest.Config) -> None:
     if "TMPDIR" not in os.environ and memory_files.has_room():
         config.pluginmanager.register(memory_files.MemoryFiles())
+    skips.pytest_configure(config)
 
 
 @pytest.fixture
@@ -133,6 +134,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.thorough)
         if (folder := item.path.parent).name not in ALONE:
             item.add_marker(pytest.mark.xdist_group(str(folder if folder.name in TOGETHER else item.path)))
+        if folder.name == "sim" and not _starts_processes(item):
+            item.add_marker(pytest.mark.simulated)
     starts_processes = {item.path for item in items if _starts_processes(item)}
     items.sort(key=lambda item: (item.path.parent.name not in ("sim", *TOGETHER), item.path not in starts_processes))
 

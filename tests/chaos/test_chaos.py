@@ -118,7 +118,8 @@ def _arena(directory: Path, faults: list[Fault], seed: int, stores: int = 3) -> 
     )
 
 
-@pytest.mark.thorough
-def test_pd_keeps_its_promises_while_its_leaders_fail() -> None:
+@pytest.mark.parametrize("call_s", [30, pytest.param(5, marks=[pytest.mark.nightly, pytest.mark.timed])])
+def test_pd_keeps_its_promises_while_its_leaders_fail(call_s: int) -> None:
+    """A call may take 5 s during a failover. Beside other tests it gets more, because they take the CPU."""
     needs.skip_without()
-    assert pd_soak.main(["--kills", "3", "--cuts", "3", "--pauses", "3", "--call-seconds", "30"]) == 0
+    assert pd_soak.main(["--kills", "3", "--cuts", "3", "--pauses", "3", "--call-seconds", str(call_s)]) == 0

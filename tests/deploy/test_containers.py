@@ -24,6 +24,7 @@ from flaredb.local.ports import PortPicker
 from flaredb.local.waiting import wait_until
 from flaredb.security.certificates import create_ca, create_node
 from tests.patience import HANG_S
+from tests.skips import NO_KUBERNETES
 from tests.tidy.sources import ROOT
 
 DEPLOY = ROOT / "deploy"
@@ -177,7 +178,7 @@ def test_docker_compose_accepts_its_file() -> None:
 
 @pytest.mark.process
 @pytest.mark.thorough
-@pytest.mark.skipif(shutil.which("kube-apiserver") is None, reason="a Kubernetes API server is not installed")
+@pytest.mark.skipif(shutil.which("kube-apiserver") is None, reason=NO_KUBERNETES)
 def test_kubernetes_accepts_the_manifests(tmp_path: Path) -> None:
     picker = PortPicker()
     etcd, port = f"http://127.0.0.1:{picker.pick()}", picker.pick()

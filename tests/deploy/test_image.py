@@ -13,6 +13,7 @@ import flaredb
 from flaredb.local.waiting import wait_until
 from tests.deploy.test_containers import DEPLOY
 from tests.patience import HANG_S
+from tests.skips import NO_CONTAINER_ENGINE
 
 NETWORK = "172.31.80."
 """Not the one of compose.yaml, which may be in use."""
@@ -67,7 +68,7 @@ def project() -> Iterator[Project]:
 
 @pytest.mark.process
 @pytest.mark.thorough
-@pytest.mark.skipif(not has_image(), reason="needs a container engine with the image: see deploy/Dockerfile")
+@pytest.mark.skipif(not has_image(), reason=NO_CONTAINER_ENGINE)
 def test_a_cluster_of_containers(project: Project) -> None:
     project.start()
     with flaredb.connect(f"{NETWORK}11:2379") as db:

@@ -58,6 +58,7 @@ HASH = "import sys; from tests.sim.fresh import check; print(check(int(sys.argv[
 
 
 @pytest.mark.parametrize("seed", range(5))
+@pytest.mark.process
 def test_a_seed_runs_the_same_in_every_process(seed: int) -> None:
     hashes = set()
     for hash_seed in ("1", "2"):
