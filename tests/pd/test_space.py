@@ -193,6 +193,27 @@ def _disk(rig, store_id, free_mib, **more):
     rig.store(store_id, capacity_bytes=4 * GIB, available_bytes=free_mib * MIB, reserve_bytes=200 * MIB, **more)
 
 
+@pytest.mark.parametrize(("next_free_mib", "leaves"), [(850, False), (550, True)], ids=["freed", "taken by others"])
+def test_free_space_that_is_older_than_the_used_size_sends_no_replica_away(next_free_mib, leaves):
+    """The marks are at 819 and 614 MiB. Three of six replicas of 100 MiB must leave."""
+    rig = Rig()
+
+    def must_leave_after(free_mib, used_mib):
+        _disk(rig, 1, free_mib, used_size_bytes=used_mib * MIB)
+        rig.scheduling.on_store(rig.stores.get(1).stats)
+        space.review_disks(rig.view)
+        return space.must_leave(rig.view, 1)
+
+    for region_id in range(1, 7):
+        rig.region(region_id, [1, 2, 3], size_mib=100)
+    assert must_leave_after(550, 600)
+    for region_id in range(1, 4):
+        rig.region(region_id, [4, 2, 3], size_mib=100)
+    assert not must_leave_after(550, 600)
+    assert not must_leave_after(550, 300)
+    assert must_leave_after(next_free_mib, 300) == leaves
+
+
 def test_a_store_gets_no_region_whose_snapshot_does_not_fit():
     rig = Rig()
     _disk(rig, 4, 3_000)

@@ -23,3 +23,11 @@ class Disks:
         self.reliefs: dict[StoreId, Relief] = {}
         self.relieved_ms: dict[StoreId, int] = {}
         """When replicas last had to leave each store."""
+        self.freed_bytes: dict[StoreId, int] = {}
+        """By how much each store's used size fell with its last heartbeat. Its free space may not show that yet."""
+        self._used_bytes: dict[StoreId, int] = {}
+
+    def report(self, store_id: StoreId, used_bytes: int) -> None:
+        """Note the used size in a store's heartbeat."""
+        self.freed_bytes[store_id] = max(self._used_bytes.get(store_id, 0) - used_bytes, 0)
+        self._used_bytes[store_id] = used_bytes

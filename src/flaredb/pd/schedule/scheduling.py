@@ -118,6 +118,7 @@ class Scheduling:
     def on_store(self, stats: StoreStats) -> None:
         """Handle a store's heartbeat."""
         self.view.loads.report(stats.store_id, stats.cpu, self.view.now_ms)
+        self.view.disks.report(stats.store_id, stats.used_size_bytes)
 
     def on_settings(self) -> None:
         """Handle a change of settings, stores or schedulers: run everything soon."""

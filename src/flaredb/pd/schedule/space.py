@@ -162,7 +162,7 @@ def review_disks(view: View) -> bool:
                 bytes_per_mib = sum(each.used_size_bytes for each in disk) / max(held_mib, 1)
                 reliefs[store_id] = Relief(relief.since_ms if relief else view.now_ms, view.now_ms, bytes_per_mib)
                 has_begun = True
-        elif relief is not None and not must_leave(view, store_id):
+        elif relief is not None and not _holds_too_much(view, store_id, 0):
             del reliefs[store_id]
         if store_id in reliefs:
             view.disks.relieved_ms[store_id] = view.now_ms
@@ -171,6 +171,20 @@ def review_disks(view: View) -> bool:
 
 def must_leave(view: View, store_id: StoreId) -> bool:
     """True if one more replica should leave the store.
+
+    The free space in a heartbeat is older than its used size. So what has just been freed counts as free until the next
+    heartbeat, unless the store is full.
+    """
+    store = view.store(store_id)
+    stats = _report(store) if store is not None and store_id in view.disks.reliefs else None
+    if stats is None:
+        return False
+    freed_bytes = sum(view.disks.freed_bytes.get(each.store_id, 0) for each in _on_same_disk(view, stats))
+    return _holds_too_much(view, store_id, 0 if stats.is_full else freed_bytes)
+
+
+def _holds_too_much(view: View, store_id: StoreId, unseen_bytes: int) -> bool:
+    """True if the replicas that stay do not fit above the upper mark, with so much more free space than reported.
 
     Space returns some time after a replica has left. So this compares the replicas that stay with the room for data,
     which is the same before and after that.
@@ -181,7 +195,7 @@ def must_leave(view: View, store_id: StoreId) -> bool:
         return False
     disk = _on_same_disk(view, stats)
     staying_mib = sum(view.tally(each.store_id).peer_mib - view.controller.removing_mib(each.store_id) for each in disk)
-    lacking_bytes = _mark_bytes(view, stats) - stats.available_bytes
+    lacking_bytes = _mark_bytes(view, stats) - stats.available_bytes - unseen_bytes
     room_bytes = sum(each.used_size_bytes for each in disk) - lacking_bytes
     return lacking_bytes > 0 and staying_mib * relief.bytes_per_mib > room_bytes
 
