@@ -19,6 +19,8 @@ from tests.client.test_txn_plans import Interrupted
 
 LOST = ResponseLost("the test says so")
 ONE_WRITE = ["timestamp", "ConditionalWrite"]
+ONE_READ = ["KvGet", "timestamp"]
+"""The store takes this timestamp."""
 
 
 @dataclass
@@ -192,13 +194,31 @@ def test_a_wrong_assumption_leaves_no_index_wrong(db, is_conditional):
     table.insert(Order(9, "s8"))
 
 
-def test_a_job_takes_eight_requests(db, monkeypatch):
+@pytest.mark.parametrize("is_own", [False, True])
+def test_a_job_takes_eight_requests_at_most(db, monkeypatch, is_own):
     monkeypatch.setattr("flaredb.recipes.database_jobs.SWEEP_S", 3_600)
     jobs = Queue(db, b"jobs/")
+    producer, reads = (jobs, []) if is_own else (Queue(db, b"jobs/"), ["KvBatchGet"])
 
     def work():
-        jobs.put(b"data")
+        producer.put(b"data")
         jobs.claim(0).done()
 
     work()
-    assert requests_of(db, work) == [*ONE_WRITE, "timestamp", "KvScan", "KvBatchGet", "ConditionalWrite", *ONE_WRITE]
+    assert requests_of(db, work) == [*ONE_WRITE, "timestamp", "KvScan", *reads, "ConditionalWrite", *ONE_WRITE]
+
+
+def test_a_view_of_bytes_exchanges_by_one_write(db):
+    view, found = db.view(b"", flaredb.codecs.binary()), []
+    assert requests_of(db, lambda: found.append(view.get_and_set(b"a", b"2", ttl=5))) == ONE_WRITE
+    assert db.ttl(b"a") == pytest.approx(5)
+    assert requests_of(db, lambda: found.append(view.get_and_delete(b"a"))) == ONE_WRITE
+    assert (found, db.get(b"a")) == ([b"1", b"2"], None)
+
+
+def test_a_view_creates_a_list_without_reading_twice(db):
+    view = db.view("v/", "json")
+    view.get("list")
+    assert requests_of(db, lambda: view.append("list", [1], ttl=5)) == [*ONE_READ, *ONE_WRITE]
+    view.append("list", [2], ttl=50)
+    assert (view.get("list"), view.ttl("list")) == ([1, 2], pytest.approx(5))

@@ -33,6 +33,13 @@ HORIZON_S = 5
 """How far a waiting worker looks ahead for jobs that will be due."""
 
 PAGE_JOBS = 16
+"""Workers that race spread over so many jobs, or runs of jobs."""
+
+RUN_JOBS_MAX = 8
+PACE_PER_JOB = 4
+AHEAD_BYTES_MAX = 16 * 1024
+"""A worker reads a run of jobs at once if its recent ones were quick, and no larger than this."""
+
 CLAIMED_MAX = 1_024
 SLOW_COMMIT_BYTES = 256 * 1024
 """A larger commit may take longer than LAG_S. It holds the head back by a place without a job: a pin."""
@@ -61,6 +68,18 @@ class _State(NamedTuple):
 
     def encoded(self) -> bytes:
         return b"%b %d %b" % self
+
+
+class _Offer(NamedTuple):
+    """A place, and the values that its claim depends on."""
+
+    place: bytes
+    listed: bytes | None
+    state: bytes | None
+    data: bytes | None
+
+
+_NO_OFFER = _Offer(b"", None, None, None)
 
 
 def _state_in(value: bytes | None) -> _State:
@@ -134,6 +153,12 @@ class DatabaseJobs:
         self._crowded_until_s = 0.0
         """Other workers have reached for the same job a moment ago."""
         self._random = random.SystemRandom()
+        self._pace = 0
+        """Counts claims, and is halved at each sweep."""
+        self._ahead: list[_Offer] = []
+        """The rest of the last run, in reverse. Nothing is reserved: other workers can claim these jobs."""
+        self._own = _NO_OFFER
+        """The last job that this object has put."""
 
     # ------------------------------------------------ adding
 
@@ -143,7 +168,10 @@ class DatabaseJobs:
         def work(txn: Transaction) -> bytes:
             if not txn.start_ts:  # else it has waited for its turn
                 txn.join().make_one_call(txn.new_id())
-            return self.put_in(txn, data, delay)
+            job_id = self.put_in(txn, data, delay)
+            if not delay and len(data) <= AHEAD_BYTES_MAX:
+                self._own = _Offer(_place(txn.start_ts, job_id), b"job", None, data)
+            return job_id
 
         return self._db.run_transaction(work, timeout=self._timeout)
 
@@ -253,6 +281,8 @@ class DatabaseJobs:
 
     def claim(self, claims: list[Claim], due_s: float | None) -> None:
         """Wait until a job is claimed and added to ``claims``, or until ``due_s``."""
+        if self._take_ahead(claims):
+            return
         alarm = Alarm(self._db, self._due, prefix_end(self._due))
         search = _Search(self._due, self._position)
         while True:
@@ -281,52 +311,109 @@ class DatabaseJobs:
     def _look(self, claims: list[Claim], search: _Search, looks_ahead: bool) -> bool:
         """Claim a job that is due, from ``search.start`` on. False if there is none."""
         while True:
+            limit = PAGE_JOBS * (self._run_jobs if self._is_crowded else 1)
             with self._db.snapshot() as now:
                 head = self._head_in(now) if search.start is None else None
                 search.ts = now.ts
                 search.next_ts = now.ts + (HORIZON_S * SECOND if looks_ahead else 1)
                 low, high = self._due + (search.start or head or b""), self._due + _place(search.next_ts)
-                keys = now.scan(low, high, keys_only=True, limit=PAGE_JOBS)
+                keys = now.scan(low, high, keys_only=True, limit=limit)
                 places = [key.removeprefix(self._due) for key in keys]
             due = [place for place in places if _ts_of(place) <= search.ts]
+            is_sweep = head is not None and now_s() >= self._sweep_s
             if head is not None:
                 checks = looks_ahead or 0 < self._sweep_s <= now_s()
-                if now_s() >= self._sweep_s:
-                    self._sweep_s = now_s() + SWEEP_S
+                if is_sweep:
+                    self._sweep_s, self._pace = now_s() + SWEEP_S, self._pace // 2
                     new = self._move_head(head, due, search.ts)
                     checks |= _ts_of(new) // (CHECK_S * SECOND) > _ts_of(head) // (CHECK_S * SECOND)
                 if checks and self._move_head_back(head):
                     continue
             self._position = search.start = due[0] if due else _place(search.ts)
-            if self._take_one(claims, due, search.ts if head is None else 0):
+            if self._take_one(claims, due, search.ts if head is None else 0, is_sweep):
                 return True
             if not due:
                 search.next_ts = _ts_of(places[0]) if places else search.next_ts
                 return False
             search.start = due[-1] + b"\x00"
 
-    def _take_one(self, claims: list[Claim], due: list[bytes], fresh_ts: int) -> bool:
+    @property
+    def _is_crowded(self) -> bool:
+        return now_s() < self._crowded_until_s
+
+    @property
+    def _run_jobs(self) -> int:
+        return max(1, min(RUN_JOBS_MAX, self._pace // PACE_PER_JOB))
+
+    def _take_ahead(self, claims: list[Claim]) -> bool:
+        """Claim the next job of the last run. If another worker has got there, the run is left to that one."""
+        try:
+            offer = self._ahead.pop()
+        except IndexError:
+            return False
+        if now_s() < self._sweep_s:
+            try:
+                if whole(self._take, claims, offer, 0):
+                    return True
+            except (ConflictError, LockTimeoutError):
+                if self._is_crowded:
+                    self._crowded_until_s = now_s() + SWEEP_S
+                else:  # workers that only take turns keep the order
+                    self._pace = 0
+        self._ahead = []
+        return False
+
+    def _take_one(self, claims: list[Claim], due: list[bytes], fresh_ts: int, is_sweep: bool) -> bool:
         """``fresh_ts``: that of the look, if the first try can begin with it."""
         places = [place for place in due if place[ID_AT:]]
-        pins = {_place(_ts_of(place)) for place in places}.intersection(due)
+        pins = {_place(_ts_of(place)) for place in places}.intersection(due) if len(places) < len(due) else ()
         if pins:  # their jobs have come
             self._db.delete_many([self._due + pin for pin in pins])
         while places:
-            is_crowded = now_s() < self._crowded_until_s
-            place = places.pop(self._random.randrange(len(places)) if is_crowded else 0)
-            start_ts, fresh_ts = 0 if pins else fresh_ts, 0
+            wanted = self._choose(places, is_sweep)
+            start_ts, fresh_ts, is_sweep = 0 if pins else fresh_ts, 0, False
             try:
-                if whole(self._take, claims, place, start_ts):
+                if whole(self._take, claims, wanted, start_ts):
                     return True
             except (ConflictError, LockTimeoutError):
                 self._crowded_until_s = now_s() + SWEEP_S
         return False
 
-    def _take(self, claims: list[Claim], place: bytes, start_ts: int) -> bool:
-        job_id, owner = place[ID_AT:], secrets.token_hex(8).encode()
+    def _choose(self, places: list[bytes], is_sweep: bool) -> _Offer | list[bytes]:
+        """What to try next; its first place is removed from ``places``. A sweep tries the oldest job."""
+        at, size, own = 0, self._run_jobs, self._own
+        if self._is_crowded:
+            size = max(1, min(size, len(places) // PAGE_JOBS))
+            if not is_sweep:
+                at = places.index(own.place) if own.place in places else self._random.randrange(0, len(places), size)
+        run = [places.pop(at), *places[at : at + size - 1]]
+        if run != [own.place]:
+            return run
+        self._own = _NO_OFFER
+        return own
+
+    def _keys_of(self, place: bytes) -> list[bytes]:
+        return [self._due + place, self._state + place[ID_AT:], self._job + place[ID_AT:]]
+
+    def _read_run(self, txn: Transaction, run: list[bytes]) -> tuple[_Offer, list[_Offer]]:
+        """The offer of the first place, and in reverse those of the others that are still listed."""
+        values = txn.get_many([key for place in run for key in self._keys_of(place)])
+        first, *rest = (_Offer(place, *values[3 * at : 3 * at + 3]) for at, place in enumerate(run))
+        return first, [offer for offer in reversed(rest) if offer.listed is not None]
+
+    def _take(self, claims: list[Claim], wanted: _Offer | list[bytes], start_ts: int) -> bool:
+        """Claim an offer if it still holds, or read a run of places and claim the first."""
         with self._db.transaction(isolation="snapshot") as txn:
-            txn.join().make_one_call(start_ts)
-            listed, state, data = txn.get_many([self._due + place, self._state + job_id, self._job + job_id])
+            if isinstance(wanted, _Offer):
+                offer, ahead = wanted, None
+                txn.join().make_one_call(start_ts or txn.new_id())
+                for key, value in zip(self._keys_of(offer.place), offer[1:], strict=True):
+                    txn.join().require_value(key, value)
+            else:
+                txn.join().make_one_call(start_ts)
+                offer, ahead = self._read_run(txn, wanted)
+            place, listed, state, data = offer
+            job_id, owner = place[ID_AT:], secrets.token_hex(8).encode()
             if listed is None:
                 raise ConflictError("another worker was quicker")
             known = _state_in(state)
@@ -344,6 +431,8 @@ class DatabaseJobs:
             later = _place(_later(txn.start_ts, self._deadline), job_id)
             self._move(txn, place, _State(later, tries, owner))
         claims.append(Claim(job_id, data, tries, owner))
+        self._pace = self._pace + 1 if len(data) <= AHEAD_BYTES_MAX else 0
+        self._ahead = ahead or self._ahead
         if len(self._claimed) >= CLAIMED_MAX:
             self._claimed.clear()
         self._claimed[owner] = _State(later, tries, owner)

@@ -406,7 +406,8 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """Replace or, for None, remove a value, but only one that decodes (by ``other``, if given). Returns it."""
         coding, calls, write = other or self._coding, self._calls, dict(options, ttl=ttl)
         check_exact_ttl(ttl)
-        if hasattr(calls, "_repeated") and options.keys() <= {"timeout", "cf"}:  # a database
+        is_database = hasattr(calls, "_repeated") and options.keys() <= {"timeout", "cf"}
+        if is_database and not coding.reads_everything:  # the leader cannot tell whether the value decodes
             old: V | None = await calls._repeated(
                 lambda txn: coding.exchange(txn, name, data, ttl), options["timeout"], options.get("cf")
             )
@@ -464,7 +465,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     ) -> bool:
         """Compare and swap, where ``ttl`` applies only if there was no value."""
         calls, cf, timeout = self._calls, options.get("cf"), options["timeout"]
-        if hasattr(calls, "_repeated"):  # a database
+        if before is not None and hasattr(calls, "_repeated"):  # a database, whose single swap would not keep it
             swap = methodcaller("compare_and_swap", name, before, data, ttl, keeps_expiry=True)
             return bool(await calls._repeated(swap, timeout, cf))
         if before is not None:

@@ -1,0 +1,185 @@
+"""How many requests the recipes take on a database, alone and beside others."""
+
+import itertools
+from collections import Counter as Tally
+from random import Random
+
+import pytest
+
+from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
+from flaredb.recipes.lease import Lease
+from tests.client.test_conditional_writes import ONE_READ, ONE_WRITE, at_next_write, open_database, requests_of
+from tests.client.test_txn_expiry import Clock
+
+LOOK = ["timestamp", "KvScan"]
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock = Clock()
+    monkeypatch.setattr(database_jobs, "now_s", lambda: clock.now)
+    monkeypatch.setattr(database_jobs.random, "SystemRandom", lambda seeds=itertools.count(): Random(next(seeds)))
+    return clock
+
+
+@pytest.fixture
+def db(clock):
+    with open_database(clock) as opened:
+        yield opened
+
+
+def backlog(db, jobs, padding=0):
+    producer = Queue(db, b"q/")
+    return [producer.put(b"%d" % number + b" " * padding) for number in range(jobs)]
+
+
+def numbers(worker, jobs):
+    return [int(worker.claim(0).data) for _ in range(jobs)]
+
+
+def busy_worker(db):
+    """It has claimed the jobs before 9, and has read the next one ahead."""
+    worker = Queue(db, b"q/")
+    assert numbers(worker, 9) == list(range(9))
+    return worker
+
+
+def lose_a_race(db, worker, rival):
+    answer = db.store.before
+
+    def claim_first(_write):
+        with open_other(db) as other:
+            rival.append(Queue(other, b"q/").claim(0))
+
+    at_next_write(db, claim_first)
+    job = worker.claim(0)
+    db.store.before = answer
+    return job
+
+
+def open_other(db):
+    return type(db)(db.store)
+
+
+def test_a_busy_worker_claims_most_jobs_by_one_write(db):
+    backlog(db, 200)
+    worker = Queue(db, b"q/")
+    assert numbers(worker, 40) == list(range(40))
+    got = []
+    sent = Tally(requests_of(db, lambda: got.extend(numbers(worker, 160))))
+    assert got == list(range(40, 200))
+    assert sent == {"timestamp": 160, "ConditionalWrite": 160, "KvScan": 20, "KvBatchGet": 20}
+
+
+@pytest.mark.parametrize(("padding", "pause_s"), [(database_jobs.AHEAD_BYTES_MAX, 0), (0, 1)], ids=["large", "slow"])
+def test_large_or_slow_jobs_are_not_read_ahead(db, clock, padding, pause_s):
+    backlog(db, 20, padding)
+    worker, read = Queue(db, b"q/"), []
+    db.store.before = lambda command: read.extend(getattr(command, "keys", ()))
+    for _ in range(20):
+        worker.claim(0)
+        clock.now += pause_s
+    assert sum(key.startswith(b"q/job/") for key in read) == 20
+
+
+@pytest.mark.parametrize("change", ["claimed", "done", "given back", "data removed"])
+def test_a_job_that_has_changed_since_it_was_read_ahead_is_passed(db, change):
+    ids = backlog(db, 11)
+    worker = busy_worker(db)
+    if change == "data removed":
+        db.delete(b"q/job/" + ids[9])
+    else:
+        job = Queue(db, b"q/").claim(0)
+        {"claimed": lambda: None, "done": job.done, "given back": job.retry}[change]()
+    assert numbers(worker, 1) == [10]
+    last = worker.claim(0)
+    assert (last and (last.id, last.tries)) == ((ids[9], 2) if change == "given back" else None)
+
+
+def test_a_claim_that_was_read_ahead_has_its_whole_deadline(db, clock):
+    backlog(db, 10)
+    worker = busy_worker(db)
+    clock.now += 0.5
+    assert requests_of(db, lambda: worker.claim(0)) == ONE_WRITE
+    clock.now += 59.75
+    other = Queue(db, b"q/")
+    assert (sorted(numbers(other, 9)), other.claim(0)) == (list(range(9)), None)
+
+
+def test_workers_that_never_race_keep_the_order(db):
+    backlog(db, 100)
+    workers = [Queue(db, b"q/") for _ in range(2)]
+    assert [number for _ in range(50) for worker in workers for number in numbers(worker, 1)] == list(range(100))
+
+
+def test_eight_workers_spread_over_a_backlog(db):
+    backlog(db, 800)
+    workers, rivals = [Queue(db, b"q/") for _ in range(8)], []
+    got = [int(lose_a_race(db, worker, rivals).data) for worker in workers] + [int(job.data) for job in rivals]
+
+    def work(rounds):
+        got.extend(number for _ in range(rounds) for worker in workers for number in numbers(worker, 1))
+
+    work(30)
+    assert len(requests_of(db, lambda: work(40))) < 3 * 8 * 40
+    assert len(got) == len(set(got))
+
+
+def test_the_oldest_job_comes_next_after_a_second_of_races(db, clock):
+    backlog(db, 100)
+    worker = Queue(db, b"q/")
+    worker.claim(0)
+    clock.now += 0.75 * database_jobs.SWEEP_S
+    lose_a_race(db, worker, [])
+    clock.now += 0.25 * database_jobs.SWEEP_S
+    oldest = next(db.scan(prefix=b"q/due/", keys_only=True))
+    assert oldest.endswith(worker.claim(0).id)
+
+
+def test_racing_workers_prefer_the_jobs_that_they_have_put(db):
+    backlog(db, 10)
+    worker, got = Queue(db, b"q/"), []
+    lose_a_race(db, worker, [])
+    worker.put(b"77")
+    assert requests_of(db, lambda: got.extend(numbers(worker, 1))) == [*LOOK, "ConditionalWrite"]
+    assert got == [77]
+
+
+def test_an_own_job_that_another_worker_has_given_back_is_claimed(db):
+    worker = Queue(db, b"q/")
+    worker.put(b"own")
+    Queue(db, b"q/").claim(0).retry()
+    assert worker.claim(0).tries == 2
+
+
+def test_a_lease_is_taken_renewed_and_released_by_one_write_each(db):
+    lease = Lease(db, b"lease", 10)
+    assert [requests_of(db, call) for call in (lease.take, lease.renew, lease.release)] == [ONE_WRITE] * 3
+
+
+@pytest.mark.parametrize(
+    ("make", "writes"), [(lambda db: Lock(db, b"l", ttl=3_000), 3), (lambda db: Semaphore(db, b"s", 2, ttl=3_000), 1)]
+)
+def test_a_free_lock_or_slot_takes_only_single_writes(db, make, writes):
+    """A lock also draws its token, and then confirms its lease. An election is a lock."""
+    holder = make(db)
+    with holder:
+        pass
+    sent = Tally(requests_of(db, holder.acquire))
+    assert requests_of(db, holder.release) == ONE_WRITE
+    assert (sent["ConditionalWrite"], sent["Prewrite"]) == (writes, 0)
+
+
+def test_counting_is_one_write(db):
+    assert requests_of(db, Counter(db, b"n").add) == ONE_WRITE
+    assert requests_of(db, lambda: RateLimiter(db, b"r/", 5, 60).allow("ada")) == ONE_WRITE
+
+
+def test_a_cache_reads_once_and_writes_once(db):
+    cached = Cache(db, b"c/", ttl=60)(lambda: 7)
+    db.get(b"a")
+    assert [requests_of(db, call) for call in (cached, cached, cached.forget)] == [
+        [*ONE_READ, *ONE_WRITE],
+        ONE_READ,
+        ONE_WRITE,
+    ]
