@@ -94,5 +94,5 @@ class Leases:
             renews = isinstance(result, SwapResult) and result and self._rng.random() < RENEWED_SHARE
             self._pause(name, client, value if renews else None)
 
-        plan = single_calls.repeated(core, lambda txn: txn.compare_and_swap(KEY, held, value, ttl_ms / 1000), None)
+        plan = single_calls.SingleCalls(core).compare_and_swap(KEY, held, value, ttl_ms / 1000, None, None)
         driver.start(plan, ended)
