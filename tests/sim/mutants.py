@@ -178,9 +178,9 @@ def _epoch_not_checked_at_apply() -> Patches:
 
 
 def _delayed_writes_pass_no_gate() -> Patches:
-    from flaredb.store.writes.delays import WriteDelay
+    from flaredb.store.writes import proposing
 
-    return [(WriteDelay, "passed_for", lambda *_: True)]
+    return [(proposing, "_is_check_outdated", lambda peer: not peer.is_leader)]
 
 
 def _split_metadata_not_atomic() -> Patches:

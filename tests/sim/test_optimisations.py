@@ -33,11 +33,9 @@ from flaredb.store.replication.early_messages import EarlyMessages
 from flaredb.store.replication.outbox import Outbox
 from flaredb.store.replication.raft_storage import RaftStorage
 from flaredb.store.store import Store
-from flaredb.store.txn import deciding
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.single_gets import SingleGets
-from flaredb.store.writes import write
-from flaredb.store.writes.delays import WriteDelays
+from flaredb.store.writes import batching, write
 
 
 def called(*_: Any) -> bool:
@@ -72,9 +70,8 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "hibernation": (sleep, "_hibernate", called),
     "lease_reads": (rounds, "confirm_by_lease", lambda _, peer: peer.reads.counts.by_lease),
     "shared_entries": (write, "_propose", lambda _, _peer, _outbox, requests, *_more: len(requests) > 1),
-    "delayed_writes": (WriteDelays, "delay", called),
-    "delayed_commands": (deciding, "wait_for_last_entry", succeeded),
-    "riding_commits": (deciding, "wait_for_ride", succeeded),
+    "delayed_writes": (batching, "_are_few_behind_entry", succeeded),
+    "riding_commits": (batching, "_only_clean_up", succeeded),
     "write_lock_waits": (RegionTxns, "await_lock", called),
     "read_lock_waits": (RegionTxns, "await_unlock", called),
     "empty_ranges": (EmptyRanges, "narrow", lambda left, _, _cf, *bounds: left != bounds),

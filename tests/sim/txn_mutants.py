@@ -96,7 +96,7 @@ def _newest_version_read() -> Patches:
 def _decided_too_early() -> Patches:
     from flaredb.store.txn import deciding
 
-    return [(deciding, "_can_decide", lambda peer: peer.is_leader)]
+    return [(deciding, "can_decide", lambda peer: peer.is_leader)]
 
 
 def _commits_not_awaited() -> Patches:

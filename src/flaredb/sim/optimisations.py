@@ -23,7 +23,8 @@ from flaredb.store.reads.moment import DELETED_MAX
 from flaredb.store.reads.sparse_ranges import SparseFamily
 from flaredb.store.replication import incoming
 from flaredb.store.replication.early_messages import EarlyMessages
-from flaredb.store.txn import deciding, riding
+from flaredb.store.txn import deciding
+from flaredb.store.writes import batching
 
 Patch = tuple[object, str, object]
 """A module or class, one of its attributes, and the value that it has during a run."""
@@ -74,8 +75,7 @@ OPTIMISATIONS = {
     "lease_reads": Switch(store={"read_mode": "read-index"}),
     "shared_entries": Switch(store={"batch_entry_size_bytes": 1}),
     "delayed_writes": Switch(store={"coalesce_requests_min": sys.maxsize}),
-    "delayed_commands": Switch((riding, "BUSY_REQUESTS", sys.maxsize)),
-    "riding_commits": Switch((riding, "RIDERS_MAX", 0)),
+    "riding_commits": Switch((batching, "CLEAN_UPS_MAX", 0)),
     "write_lock_waits": Switch((deciding, "command_waits", _decline)),
     "read_lock_waits": Switch((serving, "read_waits", _decline)),
     # The simulated engine has no deleted rows to skip, so each scan counts as one that has met many.

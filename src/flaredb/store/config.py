@@ -28,8 +28,8 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     batch_entry_size_bytes: int = 1 * MIB
     """Approximate size of the entries that the writes of one region in one step share."""
 
-    coalesce_requests_min: int = 16
-    """With at least this many requests waiting in the store, a region's writes may be delayed (proposing.py)."""
+    coalesce_requests_min: int = 8
+    """With at least this many requests waiting in the store, a region's writes may be delayed (batching.py)."""
 
     coalesce_writes_max: int = 16
     """This many writes of a region are proposed at once."""
@@ -37,7 +37,7 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     coalesce_bytes_max: int = 16 * KIB
     """Writes of a region that are this large together are proposed at once."""
 
-    coalesce_ms: int = 5
+    coalesce_ms: int = 10
     """How long writes are delayed at most while the region's last entry is not committed; 0: not at all."""
 
     beatless_regions_min: int = 32

@@ -28,8 +28,7 @@ def check_store(store: StoreState) -> None:
         "a change waits for the disk of a region that sleeps, or is none"
     )
     assert store.touched.isdisjoint(store.peers.keys() - awake.keys()), "a region works in its sleep"
-    for region_id in store.delays.delayed:
-        assert awake[region_id].writes, f"region {region_id} delays writes and has none"
+    assert store.delays.delayed.keys() <= awake.keys(), "writes are delayed in a region that sleeps, or is none"
     for replica in store.peers.values():
         if isinstance(replica, Hibernated):
             check_hibernated(replica)

@@ -105,11 +105,10 @@ from flaredb.store.snapshots.filling import tell_leaders
 from flaredb.store.snapshots.install import unfinished_installs
 from flaredb.store.state import LEAVING_PRIORITY, StoreState
 from flaredb.store.txn.deciding import settle
-from flaredb.store.txn.riding import end_rides
 from flaredb.store.upkeep import Upkeep
 from flaredb.store.watches.commits import keep_feeds
 from flaredb.store.watches.watching import close_watches, notify_watches, tend_histories, tick_watches
-from flaredb.store.writes.proposing import propose, release_delayed_writes
+from flaredb.store.writes.proposing import can_propose, propose
 from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.records import StateCorrupted
@@ -197,8 +196,6 @@ class Store(StoreState):
             if self.waiting_requests and self.now_ms >= self._next_expiry_ms:
                 self._expire()
             self.wall_ms = self.time.settle(self)
-            if self.delays.riding:
-                end_rides(self)
             propose(self)
             if self.installer:
                 self._executor.empty_ranges.clear()
@@ -206,8 +203,6 @@ class Store(StoreState):
             if self.installer.fillings:
                 tell_leaders(self)
             self._handle_readys()
-            if self.delays.delayed:
-                release_delayed_writes(self)
             run_reads(self, self._executor, self._handled)
             self.upkeep.run(self)
             if self.followed.regions:
@@ -250,10 +245,8 @@ class Store(StoreState):
             due_ms = min(due_ms, look_ms)
         if self.waiting_requests:
             due_ms = min(due_ms, self._next_expiry_ms)
-            if self.delays.delayed:  # the first delay ends first
-                due_ms = min(due_ms, next(iter(self.delays.delayed.values())).until_ms)
-            if self.delays.riding:
-                due_ms = min(due_ms, next(iter(self.delays.riding.values())))
+            if self.delays.delayed:
+                due_ms = min(due_ms, *self.delays.delayed.values())
         return due_ms - self._lost_ms
 
     def has_work(self) -> bool:
@@ -558,7 +551,9 @@ class Store(StoreState):
         if self.replicas.reserved:
             self.replicas.end_reservations()
         for peer in handled:
-            if peer.txns is not None and settle(self, peer):
+            if peer.txns is not None and peer.txns.done:
+                settle(self, peer.txns)
+            if (peer.txns is not None or peer.writes.requests) and can_propose(self, peer):
                 self.touched.add(peer.region.id)
         for outcome in step.applier.outcomes:
             finish(self, outcome, step.sequence)

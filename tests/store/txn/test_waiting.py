@@ -8,12 +8,13 @@ import pytest
 
 from flaredb.model.commands import TxnRead
 from flaredb.model.ids import RegionId
-from flaredb.store.txn.riding import BUSY_REQUESTS, RIDE_MS
 from flaredb.store.txn.waiting import PREWRITE_WAIT_MS, READ_WAIT_MS
+from flaredb.store.writes.batching import CLEAN_UP_MS
 from flaredb.txn.answers import Locked, WriteConflict
 from flaredb.txn.commands import BatchRollback, KvBatchGet, KvGet, KvScan, PessimisticRollback
 from flaredb.txn.rows import encode_key
 from flaredb.txn.versions import lock_on
+from tests.store.harness import CONFIG
 from tests.store.txn.rig import KEY, OTHER, TTL_MS, Rig, commit, lock, prewrite, write
 
 
@@ -130,10 +131,10 @@ def test_a_commit_stops_waiting_for_an_entry(cause: str) -> None:
     before = last_index(rig)
     rig.ask(commit(ts, commit_ts, KEY))
     rig.round(1)
-    assert rig.leader.store.next_deadline_ms() <= rig.leader.store.now_ms + RIDE_MS
+    assert rig.leader.store.next_deadline_ms() <= rig.leader.store.now_ms + CLEAN_UP_MS
     if cause != "time":
         rig.ask(TxnRead(KvGet(KEY, rig.take_ts())) if cause == "read" else prewrite(rig.take_ts(), KEY))
-    rig.round(RIDE_MS if cause == "time" else 1)
+    rig.round(CLEAN_UP_MS if cause == "time" else 1)
     rig.round(1)
     assert last_index(rig) == before + 1
 
@@ -164,7 +165,7 @@ def step_leader(rig: Rig, advance_ms: int) -> None:
 
 
 def test_commands_of_a_busy_store_share_the_entry_after_the_one_under_way() -> None:
-    rig, tokens = busy_with_an_entry(BUSY_REQUESTS)
+    rig, tokens = busy_with_an_entry(CONFIG.coalesce_requests_min)
     before = last_index(rig)
     for key in (KEY, OTHER):
         tokens.append(rig.ask(prewrite(rig.take_ts(), key)))
@@ -179,7 +180,7 @@ def test_commands_of_a_busy_store_share_the_entry_after_the_one_under_way() -> N
 
 @pytest.mark.parametrize("cause", ["time", "idle store", "many keys", "many bytes"])
 def test_a_command_does_not_wait_for_the_entry_under_way(cause: str) -> None:
-    rig, _ = busy_with_an_entry(1 if cause == "idle store" else BUSY_REQUESTS)
+    rig, _ = busy_with_an_entry(1 if cause == "idle store" else CONFIG.coalesce_requests_min)
     before = last_index(rig)
     command = prewrite(rig.take_ts(), *(b"%d" % number for number in range(20 if cause == "many keys" else 1)))
     command.size_bytes = 20_000 if cause == "many bytes" else 100
@@ -187,6 +188,6 @@ def test_a_command_does_not_wait_for_the_entry_under_way(cause: str) -> None:
     step_leader(rig, 1)
     if cause == "time":
         assert last_index(rig) == before
-        assert rig.leader.store.next_deadline_ms() <= rig.leader.store.now_ms + RIDE_MS
-        step_leader(rig, RIDE_MS)
+        assert rig.leader.store.next_deadline_ms() <= rig.leader.store.now_ms + CONFIG.coalesce_ms
+        step_leader(rig, CONFIG.coalesce_ms)
     assert last_index(rig) == before + 1

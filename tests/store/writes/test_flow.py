@@ -153,7 +153,7 @@ def test_what_waits_for_a_quorum_is_bounded_for_each_region() -> None:
 
 
 def test_entries_that_wait_to_be_applied_are_counted() -> None:
-    cluster, leader = make_cluster(region_max_unapplied_entries=10)
+    cluster, leader = make_cluster(region_max_unapplied_entries=10, coalesce_ms=0)
     cluster.drop = lambda envelope: envelope.to_store == 1
     answers = push(cluster, leader, 30)
     assert busy(answers) == 20

@@ -1,4 +1,4 @@
-"""Few writes among many requests wait for each other (store/writes/proposing.py): when, how long, and what becomes of
+"""Few writes among many requests wait for each other (store/writes/batching.py): when, how long, and what becomes of
 them when the region or its leader changes meanwhile.
 """
 

@@ -93,6 +93,7 @@ def _can_hibernate(store: StoreState, peer: Peer) -> bool:
         and not peer.blocked_until
         and not peer.proposals
         and not peer.writes
+        and region_id not in store.delays.delayed
         and not peer.parked
         and not peer.unsynced
         and peer.split is None

@@ -35,7 +35,6 @@ from flaredb.store.txn.hot_keys import decide_successors
 from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.referring import refers, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.store.txn.riding import wait_for_last_entry, wait_for_ride
 from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_way
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
@@ -76,15 +75,14 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
     """Decide the commands that have their latches. Their writes share log entries, whoever sent them."""
     txns = peer.txns
     assert txns is not None
-    if not _can_decide(peer):
+    if not can_decide(peer):
         return
     txns.lead(peer.leadership)
     if txns.deletions and not txns.in_log:
         _delete(store, peer, txns)
     if txns.deletions or (txns.is_deleting and txns.in_log):
         return
-    if wait_for_last_entry(store, peer, txns) or wait_for_ride(store, peer, txns):
-        return
+    txns.end_hurry()
     for walk in list(txns.walks):
         if not walk.is_under_way:
             _go_on(store, peer, txns, walk)
@@ -123,27 +121,15 @@ def _add_successors(store: StoreState, queue: list[Pending], batch: list[Pending
     return size_bytes
 
 
-def _can_decide(peer: Peer) -> bool:
+def can_decide(peer: Peer) -> bool:
     """True if this replica leads and its engine has everything that earlier leaders have committed."""
     return peer.is_leader and peer.node.apply_to_current_term()
 
 
-def settle(store: StoreState, peer: Peer) -> bool:
-    """Release the latches of what was applied. True if the next step can decide something.
-
-    Pre: what was applied is written to the engine.
-    """
-    txns = peer.txns
-    assert txns is not None
-    if txns.done:
-        txns.settle()
-        waits_ended(store, txns)
-    if not txns.has_work() or peer.is_destroyed:  # by this step, which has deleted its log
-        return False
-    if store.now_ms < store.delays.held_until(peer.region.id):
-        store.delays.hold_txns(peer.region.id)
-        return False
-    return _can_decide(peer) and not wait_for_last_entry(store, peer, txns)
+def settle(store: StoreState, txns: RegionTxns) -> None:
+    """Release the latches of what was applied. Pre: that is written to the engine."""
+    txns.settle()
+    waits_ended(store, txns)
 
 
 def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> int:
@@ -309,7 +295,6 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
         return
     for pending in batch:
         txns.proposed(pending)
-    txns.proposed_ms = store.now_ms
     index = peer.last_index
     requests = [pending.request for pending in batch if pending.walk is None]
     proposal = Proposal(index, peer.term, version, store.now_ms, operations, requests, size_bytes, txns=batch)

@@ -56,6 +56,9 @@ class Pending:
     blocked_at: int = 0
     """Number of keys at which other commands are ahead."""
 
+    only_cleans_up: bool = False
+    """It is known to be a commit that no client waits for (writes/batching.py)."""
+
     under_decision: InParts | None = None
     """The state of a command on many keys, once its decision has begun; it takes several steps."""
 

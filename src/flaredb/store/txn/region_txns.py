@@ -38,8 +38,7 @@ class RegionTxns:
     """The commands of transactions in one region, from their arrival until their writes are applied.
 
     Invariants: a command that is not proposed is in ``waiting``, and either in ``ready``, or behind others in the
-    latches, or in ``lock_waits``, or in ``riders``, or waits for a timestamp of PD. A proposed one keeps its latches
-    until ``settle``.
+    latches, or in ``lock_waits``, or waits for a timestamp of PD. A proposed one keeps its latches until ``settle``.
     """
 
     __slots__ = (
@@ -59,10 +58,8 @@ class RegionTxns:
         "is_deleting",
         "is_hurried",
         "lock_waits",
-        "proposed_ms",
         "ready",
         "released_reads",
-        "riders",
         "waiting",
         "walks",
     )
@@ -71,16 +68,12 @@ class RegionTxns:
         self._latches = Latches()
         self.ready: deque[Pending] = deque()
         """Commands that have their latches and can be decided."""
-        self.riders: list[Pending] = []
-        """Commits that have their latches and wait for another command's log entry (riding.py)."""
         self.is_hurried = False
-        """The riders must not wait any longer."""
+        """Commits that only clean up must not wait any longer (writes/batching.py)."""
         self.waiting: dict[Pending, None] = {}
         """All commands that are not proposed, in the order of their arrival."""
         self.in_log = 0
         """Number of commands that are proposed and not settled."""
-        self.proposed_ms = 0
-        """When the last of them was proposed."""
         self.deletions: list[Request] = []
         """Deletions of ranges. Each runs alone, because its keys have no latches: while one waits or is in the log,
         nothing is decided."""
@@ -119,7 +112,7 @@ class RegionTxns:
         """True if there is something to decide."""
         if self.in_log and (self.deletions or self.is_deleting):
             return False  # a deletion runs alone
-        if self.ready or self.deletions or (self.riders and (self.is_hurried or len(self.waiting) > len(self.riders))):
+        if self.ready or self.deletions:
             return True
         return bool(self.walks) and any(not walk.is_under_way for walk in self.walks)
 
@@ -146,7 +139,7 @@ class RegionTxns:
             self._leave_lock_wait(pending)
             return
         if not pending.blocked_at:
-            for queue in (self.ready, self._clockless, self.riders):
+            for queue in (self.ready, self._clockless):
                 if pending in queue:
                     queue.remove(pending)
         self._unlatch(pending)
@@ -163,14 +156,12 @@ class RegionTxns:
         return True
 
     def hurry(self) -> bool:
-        """End the wait of the riders. False if there are none."""
-        self.is_hurried = bool(self.riders)
+        """End the wait of the commits that only clean up. False if there are none."""
+        self.is_hurried = bool(self.ready) and self.ready[0].only_cleans_up
         return self.is_hurried
 
-    def board(self) -> None:
-        """Make the riders the first of the commands that are ready."""
-        self.ready.extendleft(reversed(self.riders))
-        self.riders.clear()
+    def end_hurry(self) -> None:
+        """Note that the commands which are ready are being decided."""
         self.is_hurried = False
 
     def lead(self, term: int) -> None:

@@ -1,13 +1,7 @@
 """Turns the requests of a step into log entries and read rounds, one of each per region.
 
-A region's writes may be delayed so that more of them share an entry. Most of an entry's cost does not depend on its
-size: messages, steps and syncs on three stores. In a workload of 95 % reads a frame carries about two writes of a
-region, and those two would pay the whole cost. So while at least ``coalesce_requests_min`` requests wait in the store
-and an entry of the region is not committed yet, fewer than ``coalesce_writes_max`` writes wait until it is, or for
-``coalesce_ms``, as in Nagle's algorithm (RFC 896). With few clients no write is delayed.
-
-By the time a delayed write is proposed, the region or its leader may have changed since the write was checked. In that
-case it is checked again (checks.py); it has had no effect so far.
+Writes may be delayed (batching.py). By the time a raw write is proposed, the region or its leader may have changed
+since the write was checked. In that case it is checked again (checks.py); it has had no effect so far.
 
 In a store with many awake regions, heartbeats cost as much as the entries. So there an entry replaces the next
 heartbeats of its region, unless the region is being read and needs them for its lease (docs/adr/0061).
@@ -22,7 +16,8 @@ from flaredb.store.ranges.merging import continue_merges
 from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.store.txn.deciding import decide_txns
+from flaredb.store.txn.deciding import can_decide, decide_txns
+from flaredb.store.writes.batching import must_wait
 from flaredb.store.writes.write import may_have_expiring, propose_writes
 
 
@@ -34,21 +29,23 @@ def propose(store: StoreState) -> None:
     if store.merges.by_target:
         continue_merges(store)
     delays, touched = store.delays, store.touched
-    if delays.delayed or delays.held_txns:
-        delays.mark_due(store.now_ms, touched)
+    if delays.delayed:
+        touched.update(delays.due(store.now_ms))
     saves_beats = len(store.awake) >= store.config.beatless_regions_min
     for region_id in touched:
         peer = store.awake.get(region_id)
         if peer is None:
             continue
         last_index = peer.last_index if saves_beats else 0
-        if peer.writes.requests and not _is_delayed(store, peer):
-            _propose_writes(store, peer)
-        if peer.txns is not None and peer.txns.has_work():
-            if store.now_ms < delays.held_until(region_id):
-                delays.hold_txns(region_id)
-            else:
-                decide_txns(store, peer)
+        if peer.writes.requests or (peer.txns is not None and peer.txns.has_work()):
+            if not must_wait(store, peer):
+                delays.end(region_id)
+                if peer.writes.requests:
+                    _propose_writes(store, peer)
+                if peer.txns is not None and peer.txns.has_work():
+                    decide_txns(store, peer)
+        elif delays.delayed:
+            delays.end(region_id)
         if peer.reads.waiting:
             peer.reads.want_lease(store.now_ms + store.config.lease_kept_ms)
             rounds.confirm_by_lease(peer)
@@ -57,43 +54,20 @@ def propose(store: StoreState) -> None:
             peer.node.postpone_heartbeat()
 
 
-def release_delayed_writes(store: StoreState) -> None:
-    """Let the next step propose the writes that waited for an entry which this step has committed."""
-    for region_id in store.delays.delayed:
-        if store.now_ms >= store.delays.held_until(region_id) and not _is_entry_under_way(store.awake[region_id]):
-            store.touched.add(region_id)
+def can_propose(store: StoreState, peer: Peer) -> bool:
+    """True if the next step can propose writes that have waited, for an entry or for its latches."""
+    has_work = peer.writes.requests or (peer.txns is not None and peer.txns.has_work() and can_decide(peer))
+    return bool(has_work) and not peer.is_destroyed and not must_wait(store, peer)
 
 
-def _is_delayed(store: StoreState, peer: Peer) -> bool:
-    """True if the region's writes should wait for more of them, or if they are held."""
-    if store.now_ms < store.delays.held_until(peer.region.id):
-        store.delays.hold_writes(peer)
-        return True
-    config = store.config
-    if (
-        store.waiting_requests < config.coalesce_requests_min
-        or len(peer.writes.requests) >= config.coalesce_writes_max
-        or peer.writes.size_bytes >= config.coalesce_bytes_max
-        or not peer.is_leader
-        or not _is_entry_under_way(peer)
-    ):
-        return False
-    return store.now_ms < store.delays.delay(peer, store.now_ms + config.coalesce_ms)
-
-
-def _is_entry_under_way(peer: Peer) -> bool:
-    return peer.node.committed < peer.last_index
+def _is_check_outdated(peer: Peer) -> bool:
+    return not peer.is_leader or peer.writes.checked_for != (peer.term, peer.region.epoch.version)
 
 
 def _propose_writes(store: StoreState, peer: Peer) -> None:
-    if store.delays.delayed and store.delays.end(peer):
+    if _is_check_outdated(peer):
         for request in peer.writes.take():
             admit(store, request)
-    for waiting in peer.writes.requests:
-        if waiting.only_in_term and waiting.term != peer.term:
-            for request in peer.writes.take():  # the leader has changed, and changed back, within this step
-                admit(store, request)
-            break
     if not store.time.is_known:
         _hold_timed(store, peer)
     doubt_ms = store.time.clock.doubt_ms

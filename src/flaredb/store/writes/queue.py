@@ -6,19 +6,23 @@ from flaredb.model.commands import Request
 
 
 class WriteQueue:
-    """They are proposed at the end of the step, or later if they are delayed (proposing.py)."""
+    """They are proposed at the end of the step, or later if they are delayed (batching.py)."""
 
-    __slots__ = ("requests", "size_bytes")
+    __slots__ = ("checked_for", "requests", "size_bytes")
 
     def __init__(self) -> None:
         self.requests: list[Request] = []
         self.size_bytes = 0
+        self.checked_for = (0, 0)
+        """The term, and the version of the region's epoch, when the first of them was checked."""
 
     def __len__(self) -> int:
         return len(self.requests)
 
-    def add(self, request: Request, size_bytes: int) -> None:
-        """Queue a write that takes so much of a log entry."""
+    def add(self, request: Request, size_bytes: int, term: int) -> None:
+        """Queue a write that takes so much of a log entry, and was checked in this term."""
+        if not self.requests:
+            self.checked_for = term, request.version
         self.requests.append(request)
         self.size_bytes += size_bytes
 

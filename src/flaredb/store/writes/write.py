@@ -47,7 +47,7 @@ def collect_write(config: StoreConfig, peer: Peer, request: Request) -> None:
     assert isinstance(command, (Write, LongWrite))
     size_bytes = entry_size_bytes(command)
     check_room(config, peer, size_bytes, _expected_size_bytes(command) if size_bytes > MIB else 0)
-    peer.writes.add(request, size_bytes)
+    peer.writes.add(request, size_bytes, peer.term)
 
 
 def _expected_size_bytes(command: Write | LongWrite) -> int:
