@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from flaredb.model.commands import (
     READS,
     WRITES,
@@ -27,10 +25,12 @@ from flaredb.model.errors import (
 from flaredb.model.ids import RegionId
 from flaredb.store.checks import LeaderUnknown, check
 from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.expiry.timekeeping import ASK_SOON_MS
 from flaredb.store.feature_checks import answer_by_version
 from flaredb.store.health.slow_disks import proposal_timeout_ms
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.messages import RefreshRoutes, TimestampGranted
+from flaredb.store.parked import Awaited, Parked, Reason
 from flaredb.store.ranges.split import ask_split, give_up_split
 from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
@@ -71,8 +71,7 @@ def take_request(store: StoreState, request: Request) -> None:
     elif (answer := answer_by_version(store.features, command.command)) is not None:
         store.answer(request, answer)
     elif _is_early(store, command):
-        request.deadline_ms = store.now_ms + store.config.read_timeout_ms
-        store.pd_time.hold(request, store.pd_time.request())
+        await_timestamp(store, request, store.pd_time.request())
     else:
         admit(store, request)
 
@@ -96,28 +95,15 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
         if peer is not None and peer.txns is not None:
             peer.txns.resume()
             store.touched.add(region_id)
-    for request, number in pd_time.take_held():
-        command = request.command
+    for parked in store.parked.take(Awaited.TIMESTAMP):
+        request, command = parked.request, parked.request.command
         if not isinstance(command, (TxnRead, TxnWrite)) or not _is_early(store, command):
             request.deadline_ms = 0
             admit(store, request)
-        elif pd_time.answered(number):
+        elif pd_time.answered(parked.pd_request):
             store.answer(request, refuse_ahead(command.command, store.read_times.issued_ts))
         else:
-            pd_time.hold(request, number)
-
-
-def expire_held(store: StoreState) -> None:
-    """Refuse the requests that have waited too long for the store's first regions, or for PD's time."""
-    for request in store.time.take_held():
-        admit(store, request)
-    store.unstarted = refuse_late(store, store.unstarted)
-    for request, number in store.pd_time.take_held():
-        if request.deadline_ms > store.now_ms:
-            store.pd_time.hold(request, number)
-        else:
-            reason = "PD does not answer, and only PD can tell whether the request's timestamp is one of its own"
-            store.answer(request, ServerIsBusy(reason, BUSY_BACKOFF_MS))
+            store.parked.add(Awaited.TIMESTAMP, parked)
 
 
 def _has_room_for_write(store: StoreState, request: Request, size_bytes: int) -> bool:
@@ -174,7 +160,7 @@ def admit(store: StoreState, request: Request) -> None:
         check(peer, store.store_id, request, store.region_map)
         _queue(store, peer, request)
     except LeaderUnknown as error:
-        hold(store, peer.parked, request, error)
+        await_region(store, request, error)
     except RegionError as error:
         if isinstance(error, ServerIsBusy):
             store.busy_counts["region"] = store.busy_counts.get("region", 0) + 1
@@ -209,45 +195,67 @@ def _admit_unknown(store: StoreState, request: Request) -> None:
         store.emit(RefreshRoutes())
         store.answer(request, error)
     else:
-        hold(store, store.unstarted, request, error)
+        await_region(store, request, error, Awaited.REGIONS)
 
 
-def hold(store: StoreState, queue: list[Request], request: Request, error: RegionError) -> None:
-    """Let a request wait until its deadline for a leader or region to become known. One for a single term does not
-    wait: it could be proposed after writes of another leader."""
-    if request.only_in_term:
-        store.answer(request, error)
-        return
-    if not request.deadline_ms:
-        request.deadline_ms = store.now_ms + store.config.hold_ms
-    if request.deadline_ms <= store.now_ms:
+# ------------------------------------------------ parked requests
+
+
+def await_region(store: StoreState, request: Request, error: RegionError, reason: Awaited | None = None) -> None:
+    """Let a request wait until its deadline for a leader, or for ``reason``. One for a single term does not wait: it
+    could be proposed after writes of another leader."""
+    request.deadline_ms = request.deadline_ms or store.now_ms + store.config.hold_ms
+    if request.only_in_term or request.deadline_ms <= store.now_ms:
         store.answer(request, error)
     else:
-        queue.append(request)
+        _park(store, reason or request.region_id, Parked(request, request.deadline_ms))
 
 
-def admit_held(store: StoreState, peer: Peer) -> None:
-    """Check the parked requests again, because the region or its leader has changed."""
-    again, peer.parked = peer.parked, []
-    for request in again:
-        admit(store, request)
+def await_timestamp(store: StoreState, request: Request, pd_request: int) -> None:
+    """Let a request wait for PD's next timestamp."""
+    request.deadline_ms = store.now_ms + store.config.read_timeout_ms
+    _park(store, Awaited.TIMESTAMP, Parked(request, request.deadline_ms, pd_request))
 
 
-def admit_unstarted(store: StoreState) -> None:
-    """Go on with the requests that came before the store knew its regions."""
-    held, store.unstarted = store.unstarted, []
-    for request in held:
-        admit(store, request)
+def await_clock(store: StoreState, request: Request) -> None:
+    """Let a request wait until the store knows the time. It keeps some time to be served in."""
+    request.deadline_ms = request.deadline_ms or store.now_ms + store.config.read_timeout_ms
+    _park(store, Awaited.CLOCK, Parked(request, request.deadline_ms - ASK_SOON_MS))
 
 
-def refuse_held(store: StoreState) -> None:
-    """Refuse the requests that wait for a leader, a region or PD, because the store stops."""
-    held, store.unstarted = store.unstarted + [request for request, _ in store.pd_time.take_held()], []
-    for peer in store.awake.values():
-        held += peer.parked
-        peer.parked = []
-    for request in held:
-        store.answer(request, StoreClosing())
+def _park(store: StoreState, reason: Reason, parked: Parked) -> None:
+    if store.is_closing:
+        store.answer(parked.request, StoreClosing())
+    elif parked.until_ms <= store.now_ms:
+        store.answer(parked.request, _refusal(store, reason, parked.request.region_id))
+    else:
+        store.parked.add(reason, parked)
+
+
+def admit_parked(store: StoreState, reason: Reason) -> None:
+    """Check the requests again that were parked for this reason, because it may be gone."""
+    for parked in store.parked.take(reason):
+        admit(store, parked.request)
+
+
+def expire_parked(store: StoreState) -> None:
+    """Refuse the parked requests whose time is up, or all if the store stops."""
+    for reason in list(store.parked.queues):
+        for parked in store.parked.take(reason):
+            _park(store, reason, parked)
+
+
+def _refusal(store: StoreState, reason: Reason, region_id: RegionId) -> RegionError:
+    if reason is Awaited.TIMESTAMP:
+        text = "PD does not answer, and only PD can tell whether the request's timestamp is one of its own"
+        return ServerIsBusy(text, BUSY_BACKOFF_MS)
+    if reason is Awaited.CLOCK:
+        text = f"store {store.store_id} cannot tell what has expired until PD or another store confirms its clock"
+        return ServerIsBusy(text, BUSY_BACKOFF_MS)
+    if region_id not in store.peers:
+        return RegionNotFound(region_id, store.store_id)
+    leader = store.peers[region_id].leader()  # a wrong hint makes old clients use up their retries quickly
+    return NotLeader(region_id, leader if leader is not None and leader.store_id != store.store_id else None)
 
 
 # ------------------------------------------------ deadlines
@@ -255,13 +263,11 @@ def refuse_held(store: StoreState) -> None:
 
 def may_expire(peer: Peer) -> bool:
     """True if something that has a deadline waits at this replica."""
-    return bool(peer.proposals.by_index or peer.parked or peer.split or peer.txns) or not peer.reads.is_idle()
+    return bool(peer.proposals.by_index or peer.split or peer.txns) or not peer.reads.is_idle()
 
 
 def expire(store: StoreState, peer: Peer) -> None:
     """Answer the requests of a replica that have waited too long."""
-    if peer.parked:
-        peer.parked = refuse_late(store, peer.parked)
     for request in rounds.take_expired(peer, store.now_ms):
         store.answer(request, ReadIndexNotReady(peer.region.id, "no quorum confirmed the leader in time"))
     if peer.txns is not None:
@@ -285,22 +291,3 @@ def _expire_txns(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
     for request in late:
         reason = f"other commands on the same keys of region {peer.region.id} are still under way"
         store.answer(request, ServerIsBusy(reason, BUSY_BACKOFF_MS))
-
-
-def refuse_late(store: StoreState, held: list[Request]) -> list[Request]:
-    """Answer the held requests whose deadline has passed. Returns the others."""
-    kept = []
-    for request in held:
-        if request.deadline_ms > store.now_ms:
-            kept.append(request)
-        elif request.region_id in store.peers:
-            store.answer(request, NotLeader(request.region_id, _leader_hint(store, request.region_id)))
-        else:
-            store.answer(request, RegionNotFound(request.region_id, store.store_id))
-    return kept
-
-
-def _leader_hint(store: StoreState, region_id: RegionId) -> Any:
-    """The leader, if it is known and on another store. A wrong hint makes old clients use up their retries quickly."""
-    leader = store.peers[region_id].leader()
-    return leader if leader is not None and leader.store_id != store.store_id else None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 
 from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.parked import Awaited
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.roles import conf_state_of
 from flaredb.store.state import StoreState
@@ -29,6 +30,8 @@ def check_store(store: StoreState) -> None:
     )
     assert store.touched.isdisjoint(store.peers.keys() - awake.keys()), "a region works in its sleep"
     assert store.delays.delayed.keys() <= awake.keys(), "writes are delayed in a region that sleeps, or is none"
+    for reason in store.parked.queues:
+        assert isinstance(reason, Awaited) or reason in awake, f"requests wait for region {reason}, which is not awake"
     for replica in store.peers.values():
         if isinstance(replica, Hibernated):
             check_hibernated(replica)
@@ -43,7 +46,7 @@ def check_store(store: StoreState) -> None:
 
 def _has_no_requests(peer: Peer) -> bool:
     has_txns = peer.txns is not None and not peer.txns.is_idle()
-    return not (peer.proposals or peer.parked or peer.split or has_txns) and peer.reads.is_idle()
+    return not (peer.proposals or peer.split or has_txns) and peer.reads.is_idle()
 
 
 def check_hibernated(replica: Hibernated) -> None:
@@ -53,7 +56,7 @@ def check_hibernated(replica: Hibernated) -> None:
     assert rest.leader_id == replica.leader_id, f"{name}: hibernates under {rest.leader_id}"
     peer = replica.kept
     if peer is not None:
-        idle = not (peer.writes or peer.parked or peer.proposals.by_index or peer.unsynced) and peer.reads.is_idle()
+        idle = not (peer.writes or peer.proposals.by_index or peer.unsynced) and peer.reads.is_idle()
         assert idle, f"{name}: something waits for a replica that hibernates"
         assert peer.node.is_settled(), f"{name}: hibernates with something on its way"
 

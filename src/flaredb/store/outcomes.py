@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.store.admission import admit, admit_held
+from flaredb.store.admission import admit, admit_parked
 from flaredb.store.applier import CompareReached, Outcome
 from flaredb.store.messages import INSTALLED, INSTALLING
 from flaredb.store.ranges.merge import MergeApplied, MergeMarked
@@ -48,7 +48,7 @@ def finish(store: StoreState, outcome: Outcome, sequence: int) -> None:
 def _admit_again(store: StoreState, peer: Peer) -> None:
     """Check the waiting requests of a region again, because its range has changed."""
     again = take_unconfirmed(peer) + peer.take_txns()
-    admit_held(store, peer)
+    admit_parked(store, peer.region.id)
     for request in again:
         admit(store, request)
 

@@ -29,6 +29,7 @@ from flaredb.store.hibernation.schedule import HibernationSchedule
 from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.index.change_index import ChangeIndex
 from flaredb.store.messages import Effect, Note, Reply, ReportRegion, SnapshotFiles
+from flaredb.store.parked import ParkedRequests
 from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import LoadWindow
 from flaredb.store.placement.routes import RouteCache
@@ -163,8 +164,7 @@ class StoreState:
         """All transactions' waits for locks, while this store leads the first region."""
         self.waiting_requests = 0
         self.waiting_write_bytes = 0
-        self.unstarted: list[Request] = []
-        """Requests that arrived before this store knew its regions."""
+        self.parked = ParkedRequests()
         self.touched: set[RegionId] = set()
         """Regions with something to handle in this step, or left over for the next."""
         self.appended: list[RegionId] = []

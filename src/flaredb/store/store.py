@@ -17,12 +17,11 @@ from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region, has_majority
 from flaredb.store.admission import (
-    admit_unstarted,
+    admit_parked,
     expire,
-    expire_held,
+    expire_parked,
     may_expire,
     on_timestamp,
-    refuse_held,
     take_request,
 )
 from flaredb.store.checks import epoch_not_match
@@ -72,6 +71,7 @@ from flaredb.store.messages import (
     TimestampGranted,
 )
 from flaredb.store.outcomes import continue_installs, finish, report_synced_changes, resume_install
+from flaredb.store.parked import Awaited
 from flaredb.store.placement import orders
 from flaredb.store.ranges.merging import take_source
 from flaredb.store.ranges.split import on_split_ids, split_request
@@ -402,7 +402,7 @@ class Store(StoreState):
             self.add_peer(region, first_start=True, eager=region.peers[0].store_id == self.store_id)
             self.readiness.doubt(region.id)
         self.note("regions created", region_ids=[region.id for region in created])
-        admit_unstarted(self)
+        admit_parked(self, Awaited.REGIONS)
 
     def _start_leaving(self) -> None:
         """Transfer all leaderships, and do not win them back."""
@@ -413,9 +413,9 @@ class Store(StoreState):
         orders.hand_over(self)
 
     def _start_shutdown(self) -> None:
-        """Refuse new requests, and those that wait for a leader or a region to become known."""
+        """Refuse new requests, and those that are parked."""
         self.is_closing = True
-        refuse_held(self)
+        expire_parked(self)
         close_watches(self)
 
     # ------------------------------------------------ time
@@ -495,7 +495,8 @@ class Store(StoreState):
             expire(self, peer)
             if rounds.repeat_lost_round(peer, self.now_ms, self._round_patience_ms):
                 self.touched.add(peer.region.id)
-        expire_held(self)
+        admit_parked(self, Awaited.CLOCK)
+        expire_parked(self)
         for request, error in self._executor.take_expired(self.now_ms):
             self.answer(request, error)
 

@@ -21,14 +21,11 @@ from flaredb.model.commands import (
     GetTtl,
     LongWrite,
     Operation,
-    Request,
     TxnWrite,
     Write,
 )
-from flaredb.model.errors import ServerIsBusy
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import TIMESTAMP_KEY
-from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.messages import AskClock, ClockHeard
 from flaredb.wire.clocks import clock_envelope, report_in
 from flaredb.wire.envelopes import RaftEnvelope
@@ -47,7 +44,7 @@ SAVE_TIMESTAMP_MS = 10_000
 
 
 class Timekeeping:
-    """Exchanges clock readings with PD, and holds the requests that wait for the time."""
+    """Exchanges clock readings with PD."""
 
     def __init__(self, process: int, engine: Engine) -> None:
         saved = engine.get(CF_META, TIMESTAMP_KEY)
@@ -57,7 +54,6 @@ class Timekeeping:
         self.is_known = True
         self.is_compared = False
         """False for a store without a wall clock: its rows expire by the monotonic one."""
-        self._held: list[Request] = []
         self._asked_ms: int | None = None
         """When the open call to PD began."""
         self._next_ask_ms = self._upsets = self._pd_process = 0
@@ -125,20 +121,6 @@ class Timekeeping:
                 store.note("this machine's clock is wrong: the cluster time is used", level="WARNING", by_ms=error_ms)
             else:
                 store.note("this machine's clock agrees with the cluster again")
-
-    def hold(self, store: StoreState, request: Request) -> None:
-        """Let a request wait for the time. Refuse it if it has waited long enough."""
-        request.deadline_ms = request.deadline_ms or store.now_ms + store.config.read_timeout_ms
-        if store.now_ms + ASK_SOON_MS < request.deadline_ms and not store.is_closing:
-            self._held.append(request)
-            return
-        reason = f"store {store.store_id} cannot tell what has expired until PD or another store confirms its clock"
-        store.answer(request, ServerIsBusy(reason, BUSY_BACKOFF_MS))
-
-    def take_held(self) -> list[Request]:
-        """Remove the waiting requests, to be admitted again."""
-        held, self._held = self._held, []
-        return held
 
 
 def read_depends_on_time(read: object, rows: Reader) -> bool:

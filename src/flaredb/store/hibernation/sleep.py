@@ -94,7 +94,7 @@ def _can_hibernate(store: StoreState, peer: Peer) -> bool:
         and not peer.proposals
         and not peer.writes
         and region_id not in store.delays.delayed
-        and not peer.parked
+        and region_id not in store.parked.queues
         and not peer.unsynced
         and peer.split is None
         and not peer.transfer_was_running

@@ -8,7 +8,7 @@ from flaredb.model.commands import Request, TxnRead
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import RegionId
 from flaredb.model.watch import Watch
-from flaredb.store.admission import admit
+from flaredb.store.admission import admit, await_clock, await_timestamp
 from flaredb.store.checks import check_epoch
 from flaredb.store.expiry.timekeeping import read_depends_on_time
 from flaredb.store.reads import rounds
@@ -70,8 +70,7 @@ def _answer_or_ask(store: StoreState, executor: ReadExecutor) -> None:
         if not store.expiring.is_in_doubt(request.command, expires_ms, store.now_ms, store.wall_ms):
             store.answer(request, answer)
             continue
-        request.deadline_ms = store.now_ms + store.config.read_timeout_ms
-        store.expiring.hold(request)
+        await_timestamp(store, request, store.expiring.ask(request.command))
 
 
 def _run_late(store: StoreState, executor: ReadExecutor, request: Request) -> None:
@@ -114,7 +113,7 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
             run_commits(store, peer, request, command.command)
             return
     elif not store.time.is_known and peer.stats.has_expiring and read_depends_on_time(command, store.engine):
-        store.time.hold(store, request)
+        await_clock(store, request)
         return
     executor.run(peer, request)
 
@@ -134,8 +133,7 @@ def _can_see_versions(store: StoreState, peer: Peer, request: Request, command: 
     """False if garbage collection may have removed what the read needs. Then it is refused, or waits for PD."""
     number = store.pd_time.request_once(peer)
     if not store.pd_time.answered(number):
-        request.deadline_ms = store.now_ms + store.config.read_timeout_ms
-        store.pd_time.hold(request, number)
+        await_timestamp(store, request, number)
         return False
     refusal = refuse_old(command, store.read_times.safe_point)
     if refusal is not None:

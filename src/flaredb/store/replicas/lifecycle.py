@@ -166,7 +166,7 @@ def forget_replica(store: StoreState, peer: Peer, before: Region) -> None:
     store.touched.discard(region_id)
     store.installer.drop(peer)
     store.syncs.want()
-    for request in peer.take_waiting():
+    for request in peer.take_waiting() + [parked.request for parked in store.parked.take(region_id)]:
         store.answer(request, RegionNotFound(region_id, store.store_id))
     store.answer_undetermined(peer, peer.take_proposed())
 

@@ -209,7 +209,6 @@ class Peer(Replica):
         "is_destroyed",
         "long_write",
         "node",
-        "parked",
         "parts",
         "proposals",
         "reads",
@@ -258,8 +257,6 @@ class Peer(Replica):
         self.reads = ReadQueue(parts.counts)
         self.txns: RegionTxns | None = None
         """Made for the first command of a transaction."""
-        self.parked: list[Request] = []
-        """Requests that wait for a leader to be known."""
         self.unsynced: list[Unsynced] = []
         self.snapshot_backlog = (0, 0)
         """Entries and bytes by which the log may exceed its limits, because a snapshot took long (compact_log.py)."""
@@ -350,10 +347,10 @@ class Peer(Replica):
 
     def take_waiting(self) -> list[Request]:
         """Remove and return every request that is in no log entry. None of them has had an effect."""
-        requests = self.writes.take() + self.parked + self.reads.take_all() + self.take_txns()
+        requests = self.writes.take() + self.reads.take_all() + self.take_txns()
         if self.split is not None and not self.split.is_proposed:
             requests.append(self.split.request)
-        self.parked, self.split = [], None
+        self.split = None
         return requests
 
     def take_proposed(self, up_to_index: int | None = None) -> list[Request]:

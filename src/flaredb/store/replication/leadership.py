@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flaredb.model.errors import NotLeader
 from flaredb.model.ids import StoreId
-from flaredb.store.admission import admit, admit_held
+from flaredb.store.admission import admit, admit_parked
 from flaredb.store.placement.heartbeat import note_return
 from flaredb.store.ranges.split import give_up_split
 from flaredb.store.reads import rounds
@@ -59,7 +59,7 @@ def on_soft_state(store: StoreState, peer: Peer) -> None:
     for request in rounds.take_unconfirmed(peer) + peer.take_txns():
         admit(store, request)
     if leader_id:
-        admit_held(store, peer)
+        admit_parked(store, peer.region.id)
     if leader_id == peer.meta.id:
         for meta in peer.region.peers:
             peer.contacts.hear(meta.id, store.now_ms)
@@ -79,4 +79,4 @@ def on_transfer_changed(store: StoreState, peer: Peer) -> None:
     """Note that a transfer has begun or ended. If it ends without a new leader, the parked requests go on here."""
     peer.transfer_was_running = not peer.transfer_was_running
     if not peer.transfer_was_running:
-        admit_held(store, peer)
+        admit_parked(store, peer.region.id)

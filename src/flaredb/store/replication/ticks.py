@@ -6,7 +6,7 @@ In a store with many awake regions, those that are not read send half as many he
 from __future__ import annotations
 
 from flaredb.raft import StateRole
-from flaredb.store.admission import admit_held
+from flaredb.store.admission import admit_parked
 from flaredb.store.hibernation.sleep import count_idle
 from flaredb.store.placement.heartbeat import pending_peers
 from flaredb.store.replicas.removal import miss_leader
@@ -48,8 +48,8 @@ def tick_replicas(store: StoreState) -> None:
                 count_idle(store, peer, idle_ticks)
             if peer.transfer_was_running and raft.lead_transferee is not None:
                 cancel_if_behind(peer, raft.lead_transferee)
-        elif peer.parked and peer.hears_leader():
-            admit_held(store, peer)
+        elif region_id in store.parked.queues and peer.hears_leader():
+            admit_parked(store, peer.region.id)
         elif raft.ticks_since_leader >= missing_ticks:
             miss_leader(store, peer)
         if peer.blocked_until and raft.state is not _LEADER:

@@ -22,7 +22,7 @@ from flaredb.model.commands import (
 from flaredb.model.errors import RaftEntryTooLarge, RegionError, ServerIsBusy, StaleCommand
 from flaredb.model.features import Feature
 from flaredb.model.limits import ENTRY_ROOM_BYTES
-from flaredb.store.admission import hold
+from flaredb.store.admission import await_region
 from flaredb.store.checks import LeaderUnknown
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.reads.moment import DELETED_MAX, Moment
@@ -233,7 +233,7 @@ def _has_space(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending
         check_space(store, peer, command, size_bytes)
     except LeaderUnknown as error:
         if txns.drop_request(pending):
-            hold(store, peer.parked, pending.request, error)
+            await_region(store, pending.request, error)
     except RegionError as error:
         if txns.drop_request(pending):
             store.answer(pending.request, error)
@@ -291,7 +291,7 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
     if not propose_entry(peer, store.outbox, encode_write(version, operations)):
         for pending in batch:
             if txns.drop_request(pending):
-                hold(store, peer.parked, pending.request, StaleCommand())
+                await_region(store, pending.request, StaleCommand())
         return
     for pending in batch:
         txns.proposed(pending)

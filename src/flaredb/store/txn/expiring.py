@@ -7,7 +7,7 @@ PD and reads again. Clocks only decide whether to ask.
 
 from __future__ import annotations
 
-from flaredb.model.commands import Request, TxnRead
+from flaredb.model.commands import TxnRead
 from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.read_times import ReadTimes
 
@@ -38,8 +38,7 @@ class Expiring:
             return False
         return expires_ms <= max(wall_ms, self._times.estimate_ms(now_ms)) + DOUBT_MS
 
-    def hold(self, request: Request) -> None:
-        """Let a read wait for a timestamp that PD gives after the read arrived."""
-        assert isinstance(request.command, TxnRead)
-        request.command.awaits_question = request.command.awaits_question or self._pd_time.request()
-        self._pd_time.hold(request, request.command.awaits_question)
+    def ask(self, read: TxnRead) -> int:
+        """The number of a request to PD that is sent after the read arrived."""
+        read.awaits_question = read.awaits_question or self._pd_time.request()
+        return read.awaits_question

@@ -176,7 +176,8 @@ class GarbageCollection(RegionJob[_Collection]):
             self._has_skipped = True
             return False
         # A decided command is parked if Raft has dropped its entry, as during a transfer of the leadership.
-        if command.answer is None or (isinstance(peer, Peer) and any(each.command is command for each in peer.parked)):
+        parked = store.parked.queues.get(peer.region.id, ())
+        if command.answer is None or any(each.request.command is command for each in parked):
             return True
         if isinstance(command.answer, GarbageAnswer) and command.answer.has_more:
             self._add_due(state, part.keys)

@@ -7,7 +7,6 @@ is repeated whoever wanted it. A response also has PD's GC safe point.
 
 from __future__ import annotations
 
-from flaredb.model.commands import Request
 from flaredb.model.ids import RegionId
 from flaredb.store.messages import AskTimestamp
 from flaredb.store.replicas.peer import Peer
@@ -19,14 +18,12 @@ ASK_AGAIN_MS = 500
 class TimestampRequests:
     """Invariant: only a response to a request that was sent after ``request`` returned a number answers that number."""
 
-    __slots__ = ("_answered", "_held", "_leaderships", "_regions", "_sent", "_sent_ms", "_wanted")
+    __slots__ = ("_answered", "_leaderships", "_regions", "_sent", "_sent_ms", "_wanted")
 
     def __init__(self) -> None:
         self._wanted = self._sent = self._answered = self._sent_ms = 0
         self._leaderships: dict[RegionId, tuple[int, bool, int]] = {}
         """By region: the replica's leadership, whether it led, and the first request since."""
-        self._held: list[tuple[Request, int]] = []
-        """Requests of clients, each with the number that it waits for."""
         self._regions: dict[RegionId, None] = {}
         """Regions with commands that wait with their latches."""
 
@@ -62,15 +59,6 @@ class TimestampRequests:
     def note_answer(self, number: int) -> None:
         """Take the number of a response. They may come in any order."""
         self._answered = max(self._answered, number)
-
-    def hold(self, request: Request, number: int) -> None:
-        """Keep a client's request until the next response, or its deadline."""
-        self._held.append((request, number))
-
-    def take_held(self) -> list[tuple[Request, int]]:
-        """Remove and return all held requests, with their numbers."""
-        held, self._held = self._held, []
-        return held
 
     def hold_region(self, region_id: RegionId) -> None:
         """Note that the region has commands to resume at the next response."""

@@ -10,7 +10,7 @@ heartbeats of its region, unless the region is being read and needs them for its
 from __future__ import annotations
 
 from flaredb.model.errors import StaleCommand
-from flaredb.store.admission import admit, hold
+from flaredb.store.admission import admit, await_clock, await_region
 from flaredb.store.expiry.timekeeping import depends_on_time
 from flaredb.store.ranges.merging import continue_merges
 from flaredb.store.reads import rounds
@@ -72,7 +72,7 @@ def _propose_writes(store: StoreState, peer: Peer) -> None:
         _hold_timed(store, peer)
     doubt_ms = store.time.clock.doubt_ms
     for request in propose_writes(store.config, peer, store.outbox, store.now_ms, store.wall_ms, doubt_ms):
-        hold(store, peer.parked, request, StaleCommand())
+        await_region(store, request, StaleCommand())
 
 
 def _hold_timed(store: StoreState, peer: Peer) -> None:
@@ -80,6 +80,6 @@ def _hold_timed(store: StoreState, peer: Peer) -> None:
     may_expire = peer.stats.has_expiring or may_have_expiring(peer)
     for request in peer.writes.take():
         if depends_on_time(request.command, may_expire):
-            store.time.hold(store, request)
+            await_clock(store, request)
         else:
             admit(store, request)
