@@ -16,16 +16,13 @@ from flaredb.model.commands import (
     BatchScan,
     ChangeMembers,
     Checksum,
-    Command,
     Get,
     GetTtl,
-    LongWrite,
     Request,
     Scan,
     Split,
     TxnDelete,
     TxnRead,
-    TxnWrite,
     Write,
 )
 from flaredb.model.errors import (
@@ -41,10 +38,11 @@ from flaredb.model.ids import StoreId
 from flaredb.model.keys import format_key, plain_key_from, split_point
 from flaredb.model.region import MergeRole, Region
 from flaredb.model.watch import Watch
+from flaredb.store.footprints import Footprint, footprint_of
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.region_map import RegionMap
-from flaredb.txn.commands import ConditionalWrite, KvBatchGet, KvGet, KvScan, ScanLock
-from flaredb.txn.decide import keys_of, range_of
+from flaredb.txn.commands import KvScan, ScanLock
+from flaredb.txn.commits import AwaitCommits, ReadCommits
 from flaredb.txn.rows import encode_key
 from flaredb.wire.encoded_bounds import encoded_region
 
@@ -83,7 +81,7 @@ def check(peer: Peer, store_id: StoreId, request: Request, regions: RegionMap) -
     if request.term and peer.term > request.term + 1:
         raise StaleCommand(f"region {region.id} is at term {peer.term}, the request was made for term {request.term}")
     check_epoch(region, request, regions)
-    check_keys(region, request.command)
+    check_keys(region, request)
 
 
 def check_only_term(peer: Peer, request: Request) -> None:
@@ -127,11 +125,27 @@ def _check_follower(peer: Peer, request: Request) -> None:
     raise NotLeader(peer.region.id, leader)
 
 
-def check_keys(region: Region, command: Command) -> None:
+def check_keys(region: Region, request: Request) -> None:
     """Raise KeyNotInRegion for the first key of the command outside the region."""
-    look = _KEY_CHECKS.get(type(command))
+    command = request.command
+    asked = command.command if type(command) is TxnRead else command
+    look = _KEY_CHECKS.get(type(asked))
     if look is not None:
-        look(region, command)
+        look(region, asked)
+    elif region.start_key or region.end_key:
+        _check_footprint(region, footprint_of(request))
+
+
+def _check_footprint(region: Region, footprint: Footprint) -> None:
+    keys, bounds = footprint.keys, footprint.range
+    stored = encode_key if footprint.is_txn else bytes
+    for key in keys if len(keys) <= 2 else (min(keys), max(keys)):  # the encoding keeps the order
+        if not region.contains(stored(key)):
+            raise KeyNotInRegion(next(each for each in map(stored, keys) if not region.contains(each)), region)
+    if bounds is not None:
+        _check_txn_key(region, bounds[0])
+        if region.end_key and not b"" < bounds[1] <= plain_key_from(region.end_key):
+            raise KeyNotInRegion(encode_key(bounds[1]) if bounds[1] else b"", region)
 
 
 def _check_write(region: Region, command: Write) -> None:
@@ -144,21 +158,9 @@ def _check_write(region: Region, command: Write) -> None:
             raise KeyNotInRegion(operation[3], region)
 
 
-def _check_long_write(region: Region, command: LongWrite) -> None:
-    for key in (command.lowest_key, command.highest_key):
-        if not region.contains(key):
-            raise KeyNotInRegion(key, region)
-
-
-def _check_key(region: Region, command: Get | GetTtl) -> None:
+def _check_key(region: Region, command: Get) -> None:
     if not region.contains(command.key):
         raise KeyNotInRegion(command.key, region)
-
-
-def _check_batch(region: Region, command: BatchGet) -> None:
-    for key in (min(command.keys), max(command.keys)):  # if these are in the region, so are the others
-        if not region.contains(key):
-            raise KeyNotInRegion(next(key for key in command.keys if not region.contains(key)), region)
 
 
 def _check_scans(region: Region, command: BatchScan) -> None:
@@ -181,35 +183,11 @@ def _check_txn_delete(region: Region, command: TxnDelete) -> None:
         _check_range(encoded_region(region) or region, command)
 
 
-def _check_txn_read(region: Region, command: TxnRead) -> None:
-    """A scan is cut to the region instead."""
-    asked = command.command
-    if type(asked) is KvGet:
-        _check_txn_key(region, asked.key)
-    elif type(asked) is KvBatchGet:
-        _check_txn_keys(region, asked.keys)
-    elif isinstance(asked, KvScan | ScanLock) and asked.start_key:
-        # Clients ignore what follows an encoded key in a plain bound, and so would look for that key here.
-        if region.start_key.startswith(encode_key(asked.start_key)):
-            _check_txn_key(region, asked.start_key)
-
-
-def _check_txn_write(region: Region, command: TxnWrite) -> None:
-    _check_txn_keys(region, keys_of(command.command))
-    bounds = range_of(command.command)
-    if type(command.command) is ConditionalWrite and command.command.terms.has_conditions:
-        bounds = command.command.bounds()
-        _check_txn_keys(region, bounds[:1])
-    if region.end_key and bounds is not None:
-        if not b"" < bounds[1] <= plain_key_from(region.end_key):
-            raise KeyNotInRegion(encode_key(bounds[1]) if bounds[1] else b"", region)
-
-
-def _check_txn_keys(region: Region, keys: Sequence[bytes]) -> None:
-    if not region.start_key and not region.end_key:
-        return
-    for key in keys if len(keys) <= 1 else (min(keys), max(keys)):  # the encoding keeps the order
-        _check_txn_key(region, key)
+def _check_txn_scan(region: Region, scan: KvScan | ScanLock) -> None:
+    """It is cut to the region. But clients ignore what follows an encoded key in a plain bound, and so would look for
+    that key here."""
+    if scan.start_key and region.start_key.startswith(encode_key(scan.start_key)):
+        _check_txn_key(region, scan.start_key)
 
 
 def _check_txn_key(region: Region, key: bytes) -> None:
@@ -258,16 +236,13 @@ def check_split_keys(region: Region, keys: Sequence[bytes], behind_encoded: bool
 
 _KEY_CHECKS: dict[type, Callable[[Region, Any], None]] = {
     Write: _check_write,
-    LongWrite: _check_long_write,
     Get: _check_key,
-    GetTtl: _check_key,
-    BatchGet: _check_batch,
     Scan: _check_scan,
     BatchScan: _check_scans,
     Checksum: _check_checksum,
-    TxnRead: _check_txn_read,
-    TxnWrite: _check_txn_write,
+    **dict.fromkeys((KvScan, ScanLock, ReadCommits, AwaitCommits), _check_txn_scan),
     TxnDelete: _check_txn_delete,
     Watch: _check_range,
     Split: lambda region, command: check_split_keys(region, command.keys),
 }
+"""Commands with rules of their own, and the two most frequent ones. All others are checked by their footprint."""

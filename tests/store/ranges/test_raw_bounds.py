@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.model.commands import TxnDelete, TxnRead
+from flaredb.model.commands import Request, TxnDelete, TxnRead
 from flaredb.model.errors import InvalidSplitKeys, KeyNotInRegion
 from flaredb.model.keys import encode_memcomparable, split_point
 from flaredb.server.settings.settings import BootstrapSettings
@@ -46,15 +46,15 @@ def test_no_region_begins_at_a_row_of_a_transactional_key(row_key, ts):
 
 def test_a_scan_that_looks_for_a_key_in_the_region_behind_it_is_refused():
     behind = region(1, TENANT + b"5")
-    check_keys(behind, TxnRead(KvScan(b"tenant\0", b"", 9, 1)))
+    check_keys(behind, Request(None, TxnRead(KvScan(b"tenant\0", b"", 9, 1)), 1, 1, 1, 1))
     with pytest.raises(KeyNotInRegion):
-        check_keys(behind, TxnRead(KvScan(b"tenant", b"", 9, 1)))
+        check_keys(behind, Request(None, TxnRead(KvScan(b"tenant", b"", 9, 1)), 1, 1, 1, 1))
 
 
 def test_a_range_of_transactions_may_reach_to_the_rounded_bounds_and_no_further():
-    check_keys(region(1, b"\0", b"m"), TxnDelete(b"", encode_memcomparable(b"m")))
+    check_keys(region(1, b"\0", b"m"), Request(None, TxnDelete(b"", encode_memcomparable(b"m")), 1, 1, 1, 1))
     with pytest.raises(KeyNotInRegion):
-        check_keys(region(1, b"", b"m"), TxnDelete(b"", encode_memcomparable(b"m\0")))
+        check_keys(region(1, b"", b"m"), Request(None, TxnDelete(b"", encode_memcomparable(b"m\0")), 1, 1, 1, 1))
 
 
 def test_a_reverse_scan_without_an_upper_bound_begins_in_the_last_region():

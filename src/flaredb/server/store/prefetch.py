@@ -24,8 +24,9 @@ from flaredb.model.commands import Request, TxnDelete, TxnWrite
 from flaredb.model.limits import KIB, MIB
 from flaredb.server.observe.counters import Counters
 from flaredb.server.store.disk_waits import DiskWaits, pages_read
+from flaredb.store.footprints import Lookup, footprint_of
 from flaredb.store.messages import Input, RequestsReceived
-from flaredb.store.reads.lookups import Lookup, look_up, lookup_of
+from flaredb.store.reads.lookups import look_up
 
 THREADS = 16
 """Reads that the disk has at once."""
@@ -33,6 +34,9 @@ THREADS = 16
 JOB_KEYS_MAX = 8
 JOB_BYTES = 256 * KIB
 """A thread takes as many keys at once as had values of about this size."""
+
+REQUEST_KEYS_MAX = 2048
+"""Of a request with more keys, only the first are read ahead."""
 
 HELD_KEYS_MAX = 4096
 HELD_BYTES_MAX = 16 * MIB
@@ -124,14 +128,15 @@ class Prefetcher:
         read_keys: dict[Lookup, list[bytes]] = {}
         write_keys: dict[Lookup, list[bytes]] = {}
         for request in requests:
-            found = lookup_of(request.command) if self._waits.are_long else None
+            footprint = footprint_of(request)
+            lookup = footprint.lookup if self._waits.are_long and footprint.keys else None
             if isinstance(request.command, TxnWrite | TxnDelete):
                 writes.append(request)
-                if found is not None:
-                    write_keys.setdefault(found[0], []).extend(found[1])
-            elif found is not None:
+                if lookup is not None:
+                    write_keys.setdefault(lookup, []).extend(footprint.keys[:REQUEST_KEYS_MAX])
+            elif lookup is not None:
                 reads.append(request)
-                read_keys.setdefault(found[0], []).extend(found[1])
+                read_keys.setdefault(lookup, []).extend(footprint.keys[:REQUEST_KEYS_MAX])
             else:
                 others.append(request)
         if others:
@@ -140,7 +145,7 @@ class Prefetcher:
         if reads:
             self._reads[self._hold(reads, read_keys, 0)] = None
         if writes:
-            size_bytes = sum(write.command.size_bytes for write in writes if type(write.command) is TxnWrite)
+            size_bytes = sum(footprint_of(write).size_bytes for write in writes)
             self._writes.append(self._hold(writes, write_keys, size_bytes))
             self._release_writes()
         if self._held_keys > HELD_KEYS_MAX or self._held_bytes > HELD_BYTES_MAX or not self._threads:
@@ -228,5 +233,5 @@ class Prefetcher:
 
 
 def _has_one_key(request: Request) -> bool:
-    found = lookup_of(request.command)
-    return found is None or len(found[1]) == 1
+    footprint = footprint_of(request)
+    return footprint.lookup is None or footprint.rows <= 1

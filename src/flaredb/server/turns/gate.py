@@ -22,14 +22,8 @@ from flaredb.model.errors import ServerIsBusy
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.watch import Watch
 from flaredb.server.turns.accounts import IDLE_SECONDS, Account, Accounts, Flow, Running, Waiting
-from flaredb.server.turns.work import (
-    REQUEST_WORK,
-    ends_locks,
-    scan_work,
-    transaction_of,
-    work_of,
-    written_bytes,
-)
+from flaredb.server.turns.work import REQUEST_WORK, ends_locks, scan_work, transaction_of, work_of
+from flaredb.store.footprints import footprint_of
 from flaredb.store.messages import Input, RequestsReceived
 
 SMALL_WORK = 32 * KIB
@@ -101,9 +95,10 @@ class Gate:
                 work += REQUEST_WORK * len(command.operations) + command.size_bytes
                 size_bytes += command.size_bytes
             else:
-                work += work_of(command)
-                guessed += scan_work(command)
-                size_bytes += written_bytes(command)
+                footprint = footprint_of(request)
+                work += work_of(footprint)
+                guessed += scan_work(footprint)
+                size_bytes += footprint.size_bytes
         if connection is None or self._is_closed:
             self._submit(item)
             return
@@ -158,9 +153,9 @@ class Gate:
             if type(command) is Watch:
                 self._submit(RequestsReceived([request]))
                 continue
-            size_bytes, start_ts = written_bytes(command), transaction_of(command)
-            work = work_of(command)
-            guessed = 0 if size_bytes else max(scan_work(command), flow.mean_answer_bytes)
+            footprint = footprint_of(request)
+            size_bytes, start_ts, work = footprint.size_bytes, transaction_of(command), work_of(footprint)
+            guessed = 0 if size_bytes else max(scan_work(footprint), flow.mean_answer_bytes)
             waiting = Waiting(request, work + guessed, work, size_bytes, start_ts)
             if ends_locks(command):
                 self._hasten(flow, start_ts)

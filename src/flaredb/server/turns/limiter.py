@@ -26,8 +26,8 @@ from flaredb.server.turns.work import (
     reads_for,
     rolls_back,
     transaction_of,
-    written_bytes,
 )
+from flaredb.store.footprints import footprint_of
 from flaredb.store.messages import Input, RequestsReceived
 from flaredb.txn.doubts import InDoubt
 from flaredb.wire.link_metadata import LINK_KEY
@@ -129,7 +129,7 @@ class Limiter:
             budget.charge(1, 0, now_s)
             self._passed.append(request)
             return
-        size_bytes = written_bytes(command)
+        size_bytes = footprint_of(request).size_bytes
         has_locks = start_ts in budget.locking or reads_for(command, budget.locking)
         lane = Lane(budget.size_class(size_bytes), True, has_locks)
         each = Metered(request, request.token, budget, lane, size_bytes, now_s + _patience_s(request))

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import Any
 
-from flaredb.model.commands import BatchGet, BatchScan, Checksum, Get, LongWrite, Scan, TxnRead, TxnWrite, Write
+from flaredb.model.commands import BatchGet, BatchScan, Get, Scan, TxnRead, TxnWrite
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.watch import Watch
+from flaredb.store.footprints import GET, SCAN, TALLY, WRITE, Footprint
 from flaredb.txn import commands as txn
 
 REQUEST_WORK = 512
@@ -41,36 +42,19 @@ def answer_bytes(result: Any) -> int:
     return sum(answer_bytes(getattr(result, name, None)) for name in _DATA_FIELDS)
 
 
-def written_bytes(command: Any) -> int:
-    """The size of a write; 0 for other commands."""
-    return command.size_bytes if type(command) in (Write, TxnWrite, LongWrite) else 0
-
-
-def work_of(command: Any) -> int:
+def work_of(footprint: Footprint) -> int:
     """The work that a command is sure to cause, without that of sending its answer."""
-    kind = type(command)
-    if kind is Write:
-        return REQUEST_WORK * len(command.operations) + int(command.size_bytes)
-    if kind is LongWrite:
-        return REQUEST_WORK * int(command.count) + int(command.size_bytes)
-    if kind is TxnWrite:
-        keys: Any = getattr(command.command, "mutations", ()) or getattr(command.command, "keys", ())
-        return REQUEST_WORK + ROW_WORK * len(keys) + int(command.size_bytes)
-    if kind is TxnRead:
-        return work_of(command.command)
-    if kind is BatchGet or kind is txn.KvBatchGet:
-        return min(ROW_WORK * len(command.keys), READ_WORK_MAX)
-    return READ_WORK_MAX if kind is Checksum or (kind is txn.KvScan and command.tally) else REQUEST_WORK
+    access, rows = footprint.access, footprint.rows
+    if access is WRITE:
+        return (REQUEST_WORK + ROW_WORK * rows if footprint.is_txn else REQUEST_WORK * rows) + footprint.size_bytes
+    if access is GET and rows > 1:
+        return min(ROW_WORK * rows, READ_WORK_MAX)
+    return READ_WORK_MAX if access is TALLY else REQUEST_WORK
 
 
-def scan_work(command: Any) -> int:
+def scan_work(footprint: Footprint) -> int:
     """The further work of a scan if it finds as many rows as it asks for; 0 for other commands."""
-    kind = type(command)
-    if kind is TxnRead:
-        return scan_work(command.command)
-    if kind is Scan or (kind is txn.KvScan and not command.tally):
-        return min(ROW_WORK * int(command.limit), READ_WORK_MAX)
-    return min(sum(map(scan_work, command.scans)), READ_WORK_MAX) if kind is BatchScan else 0
+    return min(ROW_WORK * footprint.rows, READ_WORK_MAX) if footprint.access is SCAN else 0
 
 
 def ends_locks(command: Any) -> bool:

@@ -12,24 +12,12 @@ from random import Random
 from typing import NamedTuple
 
 from flaredb.model.cluster import KEY_SAMPLES_MAX, KeySample
-from flaredb.model.commands import (
-    BatchGet,
-    BatchScan,
-    Command,
-    Get,
-    GetTtl,
-    LongWrite,
-    Request,
-    Scan,
-    TxnRead,
-    TxnWrite,
-    Write,
-)
+from flaredb.model.commands import Command, Request, TxnWrite
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
-from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, Prewrite
-from flaredb.txn.decide import keys_of
+from flaredb.store.footprints import GET, WRITE, describe, footprint_of
+from flaredb.txn.commands import Prewrite
 
 SAMPLES_MAX = 256
 """In one period. Beyond that, half of them are dropped and requests are sampled half as often."""
@@ -122,8 +110,8 @@ def _quantiles(ordered: list[KeySample], offset: float) -> list[KeySample]:
 
 def first_key(command: Command) -> bytes:
     """A request's first key for the console, in the form of a region's bound; empty if it has none."""
-    keys, _ = _keys_and_rows(command)
-    return _shown(keys[0], isinstance(command, TxnRead | TxnWrite)) if keys else b""
+    footprint = describe(command)
+    return _shown(footprint.keys[0], footprint.is_txn) if footprint.keys else b""
 
 
 def _shown(key: bytes, is_txn: bool) -> bytes:
@@ -131,41 +119,19 @@ def _shown(key: bytes, is_txn: bool) -> bytes:
 
 
 def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | None:
-    command = request.command
-    keys, rows = _keys_and_rows(command)
+    """A scan counts at its first key."""
+    command, footprint = request.command, footprint_of(request)
+    keys, rows, is_txn, is_write = footprint.keys, footprint.rows, footprint.is_txn, footprint.access is WRITE
     if not keys:
         return None
-    is_write = isinstance(command, Write | LongWrite | TxnWrite)
-    work, spanning_work = READ_WORK + ROW_READ_WORK * rows, READ_WORK
-    if isinstance(command, Write | LongWrite | TxnWrite):
-        work, spanning_work = WRITE_WORK + ROW_WRITE_WORK * rows + command.size_bytes / BYTES_PER_WORK, WRITE_WORK
+    if is_write:
+        work, spanning_work = WRITE_WORK + ROW_WRITE_WORK * rows + footprint.size_bytes / BYTES_PER_WORK, WRITE_WORK
+    else:
+        rows = rows if footprint.access is GET else min(rows, SCANNED_ROWS_MAX * len(keys))
+        work, spanning_work = READ_WORK + ROW_READ_WORK * rows, READ_WORK
     if isinstance(command, TxnWrite) and isinstance(command.command, Prewrite) and command.command.try_one_pc:
         spanning_work += work  # it would need a second phase
-    is_txn = isinstance(command, TxnRead | TxnWrite)
     # Reads may name keys of any length, which must neither be kept nor become a region's bound.
     low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(keys), rng.choice(keys), max(keys)))
     counted = 0 if isinstance(command, TxnWrite) and not isinstance(command.command, Prewrite) else rows
     return Sample(request.region_id, low, key, high, work, spanning_work, is_write, is_txn, is_alone, counted)
-
-
-def _keys_and_rows(command: Command) -> tuple[Sequence[bytes], int]:
-    """A scan counts at its first key. Commands that are not clients' ordinary work have no keys."""
-    asked = command.command if isinstance(command, TxnRead) else command
-    keys: Sequence[bytes] = ()
-    if isinstance(asked, Get | GetTtl | KvGet):
-        keys = (asked.key,)
-    elif isinstance(asked, BatchGet | KvBatchGet):
-        keys = asked.keys
-    elif isinstance(asked, Write):
-        keys = [operation[2] for operation in asked.operations]
-    elif isinstance(asked, TxnWrite):
-        keys = keys_of(asked.command)
-    elif isinstance(asked, LongWrite):
-        return (asked.lowest_key, asked.highest_key), asked.count
-    elif isinstance(asked, Scan | BatchScan):
-        scans = asked.scans if isinstance(asked, BatchScan) else [asked]
-        rows = sum(min(scan.limit, SCANNED_ROWS_MAX) for scan in scans)
-        return [scan.end if scan.reverse else scan.start for scan in scans], rows
-    elif isinstance(asked, KvScan):
-        return (asked.end_key if asked.reverse else asked.start_key,), min(asked.limit, SCANNED_ROWS_MAX)
-    return keys, len(keys)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from flaredb.model.commands import Request, TxnWrite
+from flaredb.store.footprints import footprint_of
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.txn.latches import Pending, Walk
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.txn.decide import keys_of, range_of
 
 
 def txns_of(peer: Peer) -> RegionTxns:
@@ -24,10 +24,9 @@ def collect_txn(peer: Peer, request: Request, deadline_ms: int) -> None:
     if not request.deadline_ms:
         request.deadline_ms = deadline_ms
     txns = txns_of(peer)
-    keys = keys_of(command.command)
-    if keys:
-        keys = keys if len(keys) == 1 else list(dict.fromkeys(keys))
-        txns.add(Pending(request, command.command, keys, range=range_of(command.command)))
+    footprint = footprint_of(request)
+    if footprint.keys:
+        txns.add(Pending(request, command.command, list(dict.fromkeys(footprint.keys)), range=footprint.latched_range))
     else:
         txns.walks.append(Walk(request, peer.region.start_key))
 
