@@ -44,8 +44,7 @@ from flaredb.txn.garbage import decide_garbage
 from flaredb.txn.locking import decide_pessimistic_lock, decide_pessimistic_rollback
 from flaredb.txn.prewriting import decide_prewrite
 from flaredb.txn.range_garbage import decide_collect_range
-from flaredb.txn.range_locking import decide_among_spans, decide_lock_range
-from flaredb.txn.read_leases import honouring_leases
+from flaredb.txn.range_locking import decide_among_spans, decide_lock_range, honouring_leases
 from flaredb.txn.span_view import SpanView
 from flaredb.txn.status import decide_secondary_locks, decide_txn_status
 from flaredb.txn.view import View

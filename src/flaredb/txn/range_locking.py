@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from flaredb.model.commands import CHANGE_SPANS, TXN_LATEST, TXN_LOCK, Operation
 from flaredb.model.commands import PUT as PUT_ROW
-from flaredb.model.commands import TXN_LATEST, TXN_LOCK, Operation
 from flaredb.txn.answers import (
     ConflictReason,
     Locked,
@@ -38,7 +38,7 @@ from flaredb.txn.commands import (
     WriteCommand,
 )
 from flaredb.txn.decision import Decision
-from flaredb.txn.read_leases import is_lease
+from flaredb.txn.read_leases import is_lease, last_ts_of
 from flaredb.txn.requests import check_pessimistic_lock
 from flaredb.txn.rows import (
     ABSENT,
@@ -281,3 +281,15 @@ def _is_prewritten(view: SpanView, keys: list[bytes], start_ts: int) -> bool:
     shown = PrewrittenView(view.rows, view.spans)
     locks = (lock_on(shown, encode_key(key)) for key in keys)
     return any(lock is not None and lock.start_ts == start_ts and not lock.is_pessimistic for lock in locks)
+
+
+def honouring_leases(operations: list[Operation], spans: Spans, max_ts: int) -> list[Operation]:
+    """A decision's operations without the end of a lease that still holds.
+
+    If they change the spans, they also end all leases that are over. A writer so waits only once for dead holders.
+    """
+    if not any(operation[0] == CHANGE_SPANS for operation in operations):
+        return operations
+    ends = {as_operation(Release(span.start_ts)): span for span in spans.protecting if is_lease(span)}
+    others = [operation for operation in operations if operation[0] != CHANGE_SPANS or operation not in ends]
+    return others + [end for end, span in ends.items() if max_ts > last_ts_of(span.start_ts)]

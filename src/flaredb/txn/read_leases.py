@@ -6,12 +6,14 @@ and every later commit of the key comes after ``max_ts``. So the promise rests o
 
 from __future__ import annotations
 
-from flaredb.model.commands import CHANGE_SPANS, Operation
+from typing import TYPE_CHECKING
+
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.commands import LockRange, Mutation, Op, RangeMode
-from flaredb.txn.span_changes import Release, as_operation
-from flaredb.txn.spans import Span, Spans
 from flaredb.txn.times import physical_ms
+
+if TYPE_CHECKING:
+    from flaredb.txn.spans import Span
 
 LEASE_MS = 1_000
 PRIMARY_SUFFIX = b"\x00\x00lease"
@@ -35,15 +37,3 @@ def last_ts_of(start_ts: int) -> int:
 def is_lease(lock: Span) -> bool:
     """Whether a range lock is a read lease."""
     return lock.ttl == LEASE_MS and lock.kind == RangeMode.SHARED and lock.primary.endswith(PRIMARY_SUFFIX)
-
-
-def honouring_leases(operations: list[Operation], spans: Spans, max_ts: int) -> list[Operation]:
-    """A decision's operations without the end of a lease that still holds.
-
-    If they change the spans, they also end all leases that are over. A writer so waits only once for dead holders.
-    """
-    if not any(operation[0] == CHANGE_SPANS for operation in operations):
-        return operations
-    ends = {as_operation(Release(span.start_ts)): span for span in spans.protecting if is_lease(span)}
-    others = [operation for operation in operations if operation[0] != CHANGE_SPANS or operation not in ends]
-    return others + [end for end, span in ends.items() if max_ts > last_ts_of(span.start_ts)]

@@ -20,6 +20,7 @@ class SyncTxnCore(TxnCore):
     cache = loop_local("cache", RegionCache)
     swapped = loop_local("swapped", dict)
     _finished = loop_local("_finished", dict)
+    read_leases = loop_local("read_leases", dict)
     latches = loop_local("latches", lambda: None)
     is_keeping = loop_local("is_keeping", bool)
     barrier = loop_local("barrier", Barrier)

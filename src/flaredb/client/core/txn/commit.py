@@ -27,7 +27,6 @@ from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.locking import every_key, lock_keys
 from flaredb.client.core.txn.protocol import clean_up, run_phases, ttl_ms_for
 from flaredb.client.core.txn.range_locks import protect
-from flaredb.client.core.txn.read_leases import rely_on_leases
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.releasing import release, release_all
 from flaredb.client.core.txn.retries import RetryPolicy
@@ -121,7 +120,10 @@ def _attempt(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool)
             yield from _lock_since_snapshot(core, txn, retries.awaited_key, deadline_ms)
         else:
             yield from retries.queue(core, txn, has_read)
-            yield from rely_on_leases(core, txn)
+            if txn.reads is not None and txn.reads.stable and buffer.writes:
+                from flaredb.client.core.txn.read_leases import rely_on_leases  # here, because only tables need it
+
+                yield from rely_on_leases(core, txn)
             yield from commit_at_once(core, txn, deadline_ms)
             if attempt.commit_ts:
                 return None

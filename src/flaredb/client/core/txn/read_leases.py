@@ -28,8 +28,7 @@ KEYS_MAX = 1_024
 def rely_on_leases(core: TxnCore, txn: TxnState) -> Plan[None]:
     """Tell the attempt which conditions leases cover, and take the leases that later commits will need."""
     attempt, buffer, now_ms = txn.attempt, txn.buffer, core.now_ms()
-    if txn.reads is None or not txn.reads.stable or not buffer.writes:
-        return
+    assert txn.reads is not None
     low, high = min(buffer.writes), max(buffer.writes)
     for key in txn.reads.stable:
         route = core.cache.find(key, now_ms)
