@@ -9,7 +9,7 @@ import ast
 import gc
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import click
@@ -19,34 +19,101 @@ from flaredb.cli.main import cli
 
 ROOT = Path(__file__).resolve().parents[1]
 NOTICE = "<!-- Made by scripts/gen_references.py: change the code and run `make docs`. -->"
-MODULES = ["", ".aio", ".codecs", ".tuples", ".recipes", ".testing"]
+MODULES = ["", ".codecs", ".tuples", ".recipes", ".testing"]
 MODULES += [".integrations.asgi", ".integrations.django", ".integrations.opentelemetry"]
-RETURNED = ["core.watching.Event", "sync_watch.SyncWatch", "aio_watch.AsyncWatch", "aio_typed.AsyncTypedClient"]
-RETURNED += ["database.sync_watch.DatabaseWatch", "core.txn.events.CommitEvent", "core.txn.events.Committed"]
+FIRST = ["open", "Database", "Transaction", "Snapshot", "Table", "View", "connect", "Client"]
+"""A method that several classes have is described under the first of them."""
+
+RETURNED = ["database.sync_watch.DatabaseWatch", "core.txn.events.CommitEvent", "core.txn.events.Committed"]
+RETURNED += ["sync_watch.SyncWatch", "core.watching.Event"]
 """Classes in flaredb.client that calls return, and that no public module exports."""
+
+RETURNED_TWINS = {
+    "database.aio_watch.DatabaseWatch": "database.sync_watch.DatabaseWatch",
+    "aio_watch.AsyncWatch": "sync_watch.SyncWatch",
+    "aio_typed.AsyncTypedClient": "sync_typed.TypedClient",
+}
+VARIANTS = {
+    "TypedClient": "a [View](#flaredbview)",
+    "TypedDatabase": "a [View](#flaredbview)",
+    "MemoryClient": "a [Client](#flaredbclient)",
+    "MemoryDatabase": "a [Database](#flaredbdatabase)",
+    "AsyncMemoryClient": "a Client [for asyncio](#asyncio)",
+    "AsyncMemoryDatabase": "a Database [for asyncio](#asyncio)",
+}
+"""Subclasses that are listed with only the members that they add."""
+
+MADE_BY_CALLS = re.compile(
+    r"View|TypedClient|(Typed)?(Database|Transaction|Snapshot)|Table(Reads|Writes)?|Index(Writes)?|\w+Watch|Job"
+)
+"""Classes whose constructors are internal."""
 
 PROTOCOLS = re.compile(r"__(init|a?enter|a?iter|(get|set|del)item|contains|call|len)__")
 METRICS = {"Every process": "observe/prometheus.py", "Stores": "store/metrics.py", "PD": "pd/pages/metrics.py"}
 METRIC_NAME = re.compile(r"(flaredb|tikv|pd|process|service|etcd)_\w+")
 
 Member = griffe.Object | griffe.Alias
+Listed = dict[tuple[str, ...], str]
+"""The class under which a method's text was first shown."""
 
 
 def python_api() -> Iterator[str]:
     yield "# Python API"
-    yield "The guides are [the database](../transactions.md), [the client](../client.md) and [errors](../errors.md)."
+    yield (
+        "The guides are [the database](../transactions.md), [the client](../client.md) and [errors](../errors.md). "
+        "[Details](details.md) has formats and corner cases. "
+        "A method that several classes share is described once, and [asyncio](#asyncio) lists only what differs. "
+        "A method with several signatures is overloaded: its result depends on its arguments."
+    )
     package = griffe.load("flaredb", search_paths=[ROOT / "src"], allow_inspection=False)
+    listed: Listed = {}
     for name in MODULES:
         module = package[name[1:]] if name else package
         yield f"## {module.path}"
         yield from (text.partition("\n\n")[0] for text in _docstring(module))
-        for item in _exported(module):
+        for item in sorted(_exported(module), key=lambda item: [*FIRST, item.name].index(item.name)):
             yield f"### {item.path}"
-            yield from _class(item) if item.is_class else _member(item)
+            yield from _class(item, item.path, listed) if item.is_class else _member(item)
     yield "## Returned objects"
-    for name in RETURNED:
-        yield f"### {name.rpartition('.')[2]}"
-        yield from _class(package[f"client.{name}"])
+    for kind in (package[f"client.{name}"] for name in RETURNED):
+        yield f"### {kind.name}"
+        yield from _class(kind, kind.name, listed)
+    yield from _asyncio(package)
+
+
+def _asyncio(package: Member) -> Iterator[str]:
+    yield "## asyncio"
+    yield (
+        "`flaredb.aio` and `flaredb.recipes.aio` have the functions and classes above, with the same arguments. Await "
+        "the methods, and the properties that read the database, and use `async with` and `async for`. `open` and "
+        "`connect` return at once. The table lists the methods that do too, such as those that give an iterator or a "
+        "context manager, and what each class lacks or adds compared with the synchronous one."
+    )
+    twins = [
+        (item.path, item, package[item.path.removeprefix("flaredb.").replace("aio.", "")])
+        for module in ("aio", "recipes.aio")
+        for item in _exported(package[module])
+        if item.is_class
+    ]
+    for name, twin in RETURNED_TWINS.items():
+        twins.append((name.rpartition(".")[2], package[f"client.{name}"], package[f"client.{twin}"]))
+    rows = ["| class | not awaited | lacks | adds |", "|---|---|---|---|"]
+    for title, kind, twin in twins:
+        ours, theirs = (
+            {re.sub(r"^__a", "__", name) for name in _public(each) if name != "__init__"} for each in (kind, twin)
+        )
+        at_once = [name for name, item in _public(kind).items() if name[0] != "_" and _returns_at_once(item)]
+        cells = [_names(at_once), _names(theirs - ours), _names(ours - theirs)]
+        if any(cells):
+            rows.append(f"| `{title}` | {' | '.join(cells)} |")
+    yield "\n".join(rows)
+
+
+def _returns_at_once(item: Member) -> bool:
+    target = _target(item)
+    if not isinstance(target, griffe.Function):
+        return False
+    return "async" not in target.labels and not re.match("Awaitable|Coroutine", str(target.returns))
 
 
 def _exported(module: Member) -> Iterator[Member]:
@@ -61,23 +128,61 @@ def _exported(module: Member) -> Iterator[Member]:
             yield item
 
 
-def _class(kind: Member) -> Iterator[str]:
+def _class(kind: Member, title: str, listed: Listed) -> Iterator[str]:
+    """What an earlier class has too is named with a link, and shown again only as far as it differs."""
     yield from _docstring(kind)
-    is_variant = kind.name.endswith(("MemoryClient", "TypedClient", "TypedDatabase"))  # else as Client or View
-    members = kind.members if is_variant else kind.all_members
-    for name, item in sorted(members.items(), key=lambda pair: (pair[0] != "__init__", pair[0][0] == "_", pair[0])):
-        if PROTOCOLS.fullmatch(name) or not name.startswith("_"):
-            yield from _member(item)
+    members = _public(kind)
+    if kind.name in VARIANTS:
+        yield f"It is {VARIANTS[kind.name]}, with these additions:"
+        members = {name: item for name, item in members.items() if name in kind.members}
+    shared: dict[str, list[str]] = {}
+    own: list[str] = []
+    for name, item in members.items():
+        parts = tuple(_member(item))
+        is_call = isinstance(_target(item), griffe.Function) and name != "__init__"
+        first = listed.setdefault(parts, title) if is_call else title
+        if first != title:
+            shared.setdefault(first, []).append(name)
+        elif is_call and parts[1:] and (first := listed.setdefault((name, *parts[1:]), title)) != title:
+            own += [parts[0], f"> As in {_link(first)}."]
+        else:
+            own += parts
+    yield from (f"As in {_link(first)}: {_names(names)}." for first, names in shared.items())
+    yield from own
+
+
+def _public(kind: Member) -> dict[str, Member]:
+    members = sorted(kind.all_members.items(), key=lambda pair: (pair[0] != "__init__", pair[0][0] == "_", pair[0]))
+    return {
+        name: item
+        for name, item in members
+        if (PROTOCOLS.fullmatch(name) or not name.startswith("_"))
+        and not (name == "__init__" and MADE_BY_CALLS.fullmatch(kind.name))
+    }
 
 
 def _member(item: Member) -> Iterator[str]:
-    target = item.final_target if isinstance(item, griffe.Alias) else item
+    target = _target(item)
     if isinstance(target, griffe.Function):
-        rest = re.sub(r"^\w+\((?:(?:self|cls)\b(?:, )?)?", "(", target.signature(return_type=True))
+        signatures = [each.signature(return_type=True) for each in target.overloads or [target]]
+        rests = [re.sub(r"^\w+\((?:(?:self|cls)\b(?:: \w+\[.*?\])?(?:, )?)?", "(", each) for each in signatures]
     else:
-        rest = f": {target.annotation}" if isinstance(target, griffe.Attribute) and target.annotation else ""
-    yield "async " * ("async" in target.labels) + f"**`{item.name}`**" + (f"`{rest}`" if rest else "")
+        rests = [f": {target.annotation}" if isinstance(target, griffe.Attribute) and target.annotation else ""]
+    name = "async " * ("async" in target.labels) + f"**`{item.name}`**"
+    yield "<br>\n".join(name + (f"`{rest}`" if rest else "") for rest in rests)
     yield from (re.sub(r"(?m)^", "> ", text).replace("> \n", ">\n") for text in _docstring(item))
+
+
+def _target(item: Member) -> griffe.Object:
+    return item.final_target if isinstance(item, griffe.Alias) else item
+
+
+def _link(title: str) -> str:
+    return f"[{title.rpartition('.')[2]}](#{title.replace('.', '').lower()})"
+
+
+def _names(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in sorted(names, key=lambda name: (name[0] == "_", name)))
 
 
 def _docstring(item: Member) -> Iterator[str]:

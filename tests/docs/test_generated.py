@@ -36,7 +36,15 @@ def test_the_references_have_what_running_releases_offered():
             elif found := re.fullmatch(r"command (flaredb(?: \S+)?) \*", name):
                 assert f"## {found[1]}\n" in pages["commands"]
             elif found := re.fullmatch(r"python (\S+\.(?:Client|Transaction|Queue|Cluster))\.([a-z]\w*)", name):
-                assert f"**`{found[2]}`**" in classes[found[1]]
+                assert re.search(rf"(?m)^(\*\*|As in .*)`{found[2]}`", classes[found[1].replace(".aio", "")])
             if found:
                 checked.add(name.split()[0])
     assert checked == {"metric", "command", "python"}
+
+
+def test_the_python_reference_shows_overloads_and_repeats_no_method():
+    page = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
+    table = page.partition("### flaredb.Table\n")[2].partition("\n### ")[0]
+    assert re.findall(r"`within`.* -> (\w+)", table) == ["TableWrites", "TableReads"]
+    assert re.findall(r"`get`.* -> (.*)`", table)[0] == "R | None"
+    assert page.count("Write a pair unless the key has a value, atomically.") == 1
