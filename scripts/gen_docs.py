@@ -189,16 +189,21 @@ def region_error_rows() -> Iterator[Sequence[str]]:
 
 
 def cause_rows() -> Iterator[Sequence[str]]:
-    """What the client does about each cause."""
+    """What the client does about each cause. Causes with the same treatment share a row."""
+    causes: dict[tuple[str, str], list[str]] = {}
     for cause in Cause:
         rule = backoff.RULES[cause]
         wait = f"{rule.wait_ms_min} to {rule.wait_ms_max} ms" if rule.wait_ms_max else ""
         if rule.first_is_free:
             wait = f"none at first, then {wait}"
         where = "no retry: the call fails" if rule.ends else rule.where.value
+        if cause in (Cause.PD_UNREACHABLE, Cause.PD_ABSENT, Cause.REGION_UNKNOWN):
+            where = "PD again"
         if rule.unknown:
             where += "; but a raw write raises `UndeterminedError`, unless it is idempotent"
-        yield f"{cause.value}", where, wait
+        causes.setdefault((where, wait), []).append(f"{cause.value}")
+    for (where, wait), names in causes.items():
+        yield ", ".join(names), where, wait
 
 
 def error_reference() -> str:
@@ -277,9 +282,6 @@ ERRORS = """\
 <!-- Made by scripts/gen_docs.py from the code: change the code's docstrings and run the script. -->
 
 # Errors
-
-This page lists the errors of the Python client, the errors that stores return to any client, how the Python client
-retries those, and the exit statuses of processes.
 
 ## What the Python client raises
 
