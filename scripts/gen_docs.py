@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import fields
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -24,6 +24,7 @@ from flaredb.recipes.errors import LeaseLostError
 from flaredb.server.settings import profiles, settings
 from flaredb.wire.errors import MEMBERS
 
+E = TypeVar("E")
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 _PLAIN_TYPE = re.compile(r"^(true or false$|a (string|list of strings|duration|size|(whole )?number)( of| that is)?)")
 
@@ -45,7 +46,7 @@ def notes_of(kind: type) -> dict[str, str]:
     for field, below in zip(body.body, body.body[1:], strict=False):
         if isinstance(field, ast.AnnAssign) and isinstance(field.target, ast.Name) and isinstance(below, ast.Expr):
             assert isinstance(below.value, ast.Constant)
-            notes[field.target.id] = one_line(below.value.value)
+            notes[field.target.id] = one_line(str(below.value.value))
     return notes
 
 
@@ -153,7 +154,7 @@ def client_rows() -> Iterator[Sequence[str]]:
         yield f"`{field.name}`", f"`{field.default!r}`", notes[field.name]
 
 
-def public_classes(module: ModuleType, root: type) -> list[type]:
+def public_classes(module: ModuleType, root: type[E]) -> list[type[E]]:
     """The classes that a module defines below ``root``, in the order of the file."""
     found = [kind for kind in vars(module).values() if isinstance(kind, type) and issubclass(kind, root)]
     return [kind for kind in found if kind.__module__ == module.__name__ and kind is not root]
