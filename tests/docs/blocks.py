@@ -62,21 +62,22 @@ def commands_of(block: Block) -> list[Command]:
     return [Command(text, tuple(shown)) for text, shown in commands]
 
 
-def same_shape(shown: tuple[str, ...] | list[str], printed: list[str]) -> bool:
+def same_shape(shown: tuple[str, ...] | list[str], printed: list[str], *, numbers: bool = False) -> bool:
     """True if ``printed`` is what a document shows, but for numbers, blanks, random names, and what "..." stands for.
 
-    A line of "..." alone stands for any lines; "..." within a line for any text.
+    A line of "..." alone stands for any lines; "..." within a line for any text. With ``numbers``, those count too.
     """
-    wanted = "\n".join(_shape(line) for line in shown).strip("\n")
-    found = "\n".join(_shape(line) for line in printed).strip("\n")
+    wanted = "\n".join(_shape(line, numbers) for line in shown).strip("\n")
+    found = "\n".join(_shape(line, numbers) for line in printed).strip("\n")
     pattern = re.escape(wanted)
     pattern = re.sub(r"(?m)^\\\.\\\.\\\.(\n|\\\n|$)", "(?:.*\n)*?", pattern)
     return re.fullmatch(pattern.replace(r"\.\.\.", ".*"), found + ("\n" if pattern.endswith("*?") else "")) is not None
 
 
-def _shape(line: str) -> str:
+def _shape(line: str, numbers: bool) -> str:
     line = re.sub(r"\S*/(flaredb|bash|pytest)-\S+?(?=[/\s,]|$)", "TEMPORARY", line)
     line = re.sub(r"\b[0-9a-f]{16}\b", "0", line)
-    line = re.sub(r"\d+(,\d{3})*(\.\d+)?", "0", line)
+    if not numbers:
+        line = re.sub(r"\d+(,\d{3})*(\.\d+)?", "0", line)
     line = re.sub(r"[─━-]{3,}", "---", line)
     return re.sub(r"\s+", " ", line).strip()

@@ -22,11 +22,17 @@ from tests.tidy.sources import ROOT
 
 DOCUMENTS = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 SHOWN_BY = "shown by "
-LOOKS = re.compile(r"flaredb (status( --db .*)?|ctl why .*|ctl (store|region|member leader show))")
+LOOKS = re.compile(r"flaredb (status( --db .*)?|ctl why .*|ctl (store|region|member leader show)|shell -e regions)")
 """What these show of a cluster that has just started, or changed, may take PD a moment to hear."""
 
+EXACT = re.compile(r"python (first|shop)\.py.*|flaredb (kv get stock/tea|(kv get|table|shell) .*--db \./(data|shop).*)")
+"""These print the reader's own data, so their numbers must be as shown too."""
+
 SETTLE_S = 45.0
-LONG = ("directory.md", "security.md", "recovery.md", "pd.md", "operations.md", "cli.md", "quickstart.md", "raw.md")
+FIRST_STEPS = (ROOT / "README.md", ROOT / "docs" / "quickstart.md")
+"""A new user follows these one after the other, and so does their test."""
+
+LONG = ("directory.md", "security.md", "recovery.md", "pd.md", "operations.md", "cli.md", "raw.md")
 """Documents whose commands take long. `make test` leaves them to `make test-all`."""
 
 ON_MACHINES = "deploy.md"
@@ -51,12 +57,19 @@ def test_every_block_is_of_a_kind_that_is_run(document: Path) -> None:
     [
         pytest.param(path, marks=[pytest.mark.thorough] * (path.name in LONG))
         for path in _with("console")
-        if path.name != ON_MACHINES
+        if path.name != ON_MACHINES and path not in FIRST_STEPS
     ],
     ids=lambda path: path.name,
 )
 def test_consoles(document: Path, tmp_path: Path) -> None:
     follow(document, Shell(tmp_path), tmp_path)
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_the_readme_and_then_the_quickstart_in_one_folder(tmp_path: Path) -> None:
+    for document in FIRST_STEPS:
+        follow(document, Shell(tmp_path), tmp_path)
 
 
 def follow(document: Path, shell: Shell, tmp_path: Path) -> None:
@@ -97,7 +110,7 @@ def _wrong(command: Command, status: int, printed: list[str]) -> str:
         wanted = int(shown.pop().removeprefix("exit status "))
     if status != wanted:
         return f"exit status {status}, {printed}"
-    if (shown or not printed) and not same_shape(shown, printed):
+    if (shown or not printed) and not same_shape(shown, printed, numbers=bool(EXACT.fullmatch(command.text))):
         return "\n".join(["printed:", *printed])
     return ""
 
@@ -129,3 +142,5 @@ def test_shapes() -> None:
     assert same_shape(["store 4 is ... away"], ["store 7 is far away"])
     assert not same_shape(["Ready in 0.62 s."], ["Ready soon."])
     assert not same_shape(["a"], ["a", "b"])
+    assert same_shape(["2 rows in ..."], ["2 rows in 39 ms"], numbers=True)
+    assert not same_shape(["4"], ["3"], numbers=True)
