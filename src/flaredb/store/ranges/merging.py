@@ -253,7 +253,8 @@ def finish_mark(store: StoreState, marked: MergeMarked) -> None:
 def finish_merge(store: StoreState, applied: MergeApplied) -> None:
     """Update the state in memory after a region has taken the range of another, which ends here."""
     peer, before, after, source = applied.peer, applied.before, applied.after, applied.source
-    for request in source.take_waiting() + source.take_proposed():  # entries behind CLOSE count on no replica
+    parked = [each.request for each in store.parked.take(source.region.id)]
+    for request in source.take_waiting() + parked + source.take_proposed():  # entries behind CLOSE count on no replica
         store.answer(request, EpochNotMatch(source.region.id, request.version, (after,)))
     forget_replica(store, source, source.region)
     store.replicas.change_region(before, after)
