@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 from collections.abc import Sequence
@@ -16,10 +17,12 @@ from flaredb.model.commands import TXN_CFS, TXN_LOCK
 from flaredb.model.keys import rows_range
 from flaredb.rpc.pd import PdClient
 from flaredb.txn.commands import Op
+from flaredb.txn.read_leases import last_ts_of
 from flaredb.txn.rows import decode_lock
 from flaredb.txn.times import is_expired
 
 PAGE_LOCKS = 256
+POLL_S = 0.05
 
 
 async def family_with_rows(rows: ClusterRows, families: Sequence[int], start: bytes, end: bytes) -> int | None:
@@ -57,10 +60,16 @@ async def check_takes_data(rows: ClusterRows, start: bytes, end: bytes) -> None:
 
 
 async def delete_txn_rows(rows: ClusterRows, start: bytes, end: bytes) -> None:
-    """Delete all versions and locks of [start, end), after finishing the transactions that its records decide."""
+    """Delete all versions and locks of [start, end), after finishing the transactions that its records decide.
+
+    Returns once the read leases among these locks have ended: until then, their holders rely on the deleted values.
+    """
     async with await client_of(rows.pd) as db:
         await finish_dependent_locks(db, start, end, timeout=PATIENCE_S)
         await rows.delete(TXN_CFS, *rows_range(TXN_LOCK, start, end))
+    last_ts = last_ts_of(await rows.pd.min_ts())
+    while await rows.pd.min_ts() <= last_ts:
+        await asyncio.sleep(POLL_S)
 
 
 async def client_of(pd: PdClient) -> Client:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import subprocess
 import sys
@@ -13,8 +14,11 @@ from threading import Event
 import pytest
 
 import flaredb
+from flaredb.backup import create, restore
+from flaredb.backup.storage import open_storage
 from flaredb.client.core.txn import read_leases
 from flaredb.model.keys import encode_memcomparable
+from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster
 from flaredb.tuples import pack
 from tests.client.tables.issues import declare, issue
@@ -24,12 +28,13 @@ from tests.tidy.sources import ROOT
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
 
+CUTS = ["hex:" + encode_memcomparable(pack(("table", "issues", part))).hex() for part in ("index", "row")]
+
 
 @pytest.mark.parametrize("release", [None, "0.4.0"])
 def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, monkeypatch):
     monkeypatch.setattr(read_leases, "COMMITS_PER_S_MIN", 0)
     environment = os.environ | (environment_of(RELEASES[release], tmp_path) if release else {})
-    cuts = ["hex:" + encode_memcomparable(pack(("table", "issues", part))).hex() for part in ("index", "row")]
     numbers, is_over = count(), Event()
 
     def write(db, has_lease):
@@ -43,7 +48,7 @@ def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, mo
             if db.run_transaction(work, timeout=HANG_S)._operations.txn.attempt.leased:
                 has_lease.set()
 
-    with Cluster(stores=1, split_keys=cuts) as cluster, ExitStack() as stack:
+    with Cluster(stores=1, split_keys=CUTS) as cluster, ExitStack() as stack:
         clients = [stack.enter_context(flaredb.open(cluster.url, timeout=HANG_S)) for _ in range(2)]
         pool, leases = stack.enter_context(ThreadPoolExecutor()), [Event(), Event()]
         stack.callback(is_over.set)
@@ -63,3 +68,31 @@ def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, mo
         assert issues.index("slug").count() == issues.count() > 0
         issues.drop()
         assert not declare(clients[1], {}).count()
+
+
+def test_a_write_after_a_restore_follows_the_restored_definition(tmp_path, monkeypatch):
+    monkeypatch.setattr(read_leases, "COMMITS_PER_S_MIN", 0)
+    storage, numbers = open_storage(str(tmp_path)), count(1)
+
+    async def with_pd(call, *arguments):
+        pd = PdClient([cluster.url.split("//")[-1]])
+        try:
+            return await call(pd, storage, *arguments)
+        finally:
+            await pd.close()
+
+    def work(txn):
+        issues.within(txn).put(issue(next(numbers)))
+        return txn
+
+    with Cluster(stores=1, split_keys=CUTS) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
+        declare(db).put(issue(0))
+        manifest = asyncio.run(with_pd(create.create_backup, create.Options()))
+        declare(db).drop_index("slug")
+        issues, leases = declare(db, {}), set()
+        while len(leases) < 3:  # ends right after a renewal
+            leases.add(db.run_transaction(work)._operations.txn.attempt.leased_until_ts)
+        asyncio.run(with_pd(restore.restore_backup, manifest, restore.Options(replaces=True)))
+        issues.put(issue(next(numbers)))
+        with flaredb.open(cluster.url, timeout=HANG_S) as without_lease:
+            assert declare(without_lease).check()
