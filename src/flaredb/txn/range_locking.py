@@ -110,6 +110,8 @@ def _obstacle(command: LockRange, spans: Spans, near: list[Span], new: Span) -> 
             key = decode_key(max(fence.start, new.start))
             reason = ConflictReason.OPTIMISTIC
             return WriteConflict(start_ts, fence.start_ts, fence.commit_ts, key, command.primary, reason)
+    if command.is_behind_others and is_lease(new):  # also after the waiter has removed the last lease
+        return Locked(new.info())
     shares = command.mode == RangeMode.SHARED and (
         not command.is_behind_others or any(span.start_ts == start_ts for span in spans.protecting)
     )

@@ -16,7 +16,18 @@ from flaredb.store.txn.latches import Latches, Pending
 from flaredb.store.txn.region_txns import RETURN_MS
 from flaredb.txn import rows
 from flaredb.txn.answers import Abort, Deadlock, Locked
-from flaredb.txn.commands import MAX_TS, KvScan, LockRange, Mutation, Op, PessimisticRollback, RangeMode, ResolveLock
+from flaredb.txn.commands import (
+    MAX_TS,
+    CheckTxnStatus,
+    KvScan,
+    LockRange,
+    Mutation,
+    Op,
+    PessimisticRollback,
+    RangeMode,
+    ResolveLock,
+)
+from flaredb.txn.read_leases import lease_request
 from flaredb.txn.rows import encode_key
 from tests.store.ranges.test_merge import merge
 from tests.store.watches.test_commits import keys, read, wait
@@ -264,3 +275,18 @@ def test_a_writer_keeps_its_place_before_new_shared_locks_between_two_of_its_wai
     assert not shares()
     rig.run_for(2 * RETURN_MS)
     assert shares()
+
+
+def test_a_new_lease_stays_behind_the_writer_that_has_removed_the_last_one():
+    rig = filled()
+    first = lease_request(b"k1", rig.take_ts())
+    assert not rig.do(write(first)).errors
+    change = prewrite(rig.take_ts(), b"k1", try_one_pc=True, may_wait=True)
+    is_leased = True
+    while is_leased:  # what the writer's client does
+        assert rig.do(change).errors
+        assert rig.do(write(lease_request(b"k1", rig.take_ts()))).errors
+        status = CheckTxnStatus(first.primary, first.start_ts, 0, rig.take_ts(), resolving_pessimistic_lock=True)
+        is_leased = rig.do(write(status)).lock_ttl > 0
+    assert rig.do(write(lease_request(b"k1", rig.take_ts()))).errors
+    assert not rig.do(change).errors
