@@ -7,6 +7,7 @@ import pytest
 from flaredb.client.core.steps import AskTxnStore
 from flaredb.client.core.txn.old_locks import finish_old_locks
 from flaredb.client.core.txn.read_leases import RENEWAL_MS
+from flaredb.client.core.txn.single_calls import repeated
 from flaredb.client.txn.participation import Participation
 from flaredb.errors import ConflictError
 from flaredb.txn.commands import Prewrite, ResolveLock
@@ -173,3 +174,19 @@ def test_an_insert_across_regions_finds_an_existing_row_without_a_read(holder):
         holder.do(txn.commit())
     assert holder.stored()[b"row"] == b"old"
     assert b"entry" not in holder.stored()
+
+
+@pytest.mark.parametrize("lost_on", [[b"row1", b"row2", b"row3"], [KEY, b"row1"]], ids=["three rows", "key and row"])
+def test_a_writer_that_takes_its_turn_does_not_wait_for_leases(holder, lost_on):
+    writer, losses = Stepped(holder), list(lost_on)
+
+    def work(txn):
+        yield from txn.get_many([KEY, b"row1", b"row2", b"row3"])
+        Participation(writer.txns, txn.txn, None).require_value(KEY, b"1", is_stable=True)
+        yield from txn.put(b"row9", b"v")
+        if losses:
+            raise ConflictError("lost", key=losses.pop(0))
+
+    began_ms = writer.script.now_ms
+    writer.do(repeated(writer.txns, work, 0.5, then_locks=False))
+    assert writer.script.now_ms - began_ms < LEASE_MS / 10

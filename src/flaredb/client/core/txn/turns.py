@@ -57,6 +57,9 @@ class Turn:
         used += [each for each in _ranges_of(core, txn, key) if wants_all or holds(each, key)]
         written = set(txn.buffer.writes) if len(txn.buffer.writes) <= TURN_KEYS_MAX else set()
         used += map(_alone, _keys_of(txn) if wants_all else written & self._written)
+        # A lock on a key that others lease would wait for all of them, and such a key rarely changes.
+        stable = set() if txn.reads is None else txn.reads.stable - txn.buffer.writes.keys()
+        used = [each for each in used if not (_is_key(each) and each[0] in stable)]
         self._written = written
         self.wanted = _fewer(self.wanted.plus(sorted(used)))
 
