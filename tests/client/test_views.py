@@ -89,6 +89,14 @@ def test_counters_are_values_of_the_codec(db, codec):
     assert dict(view.scan()) == {"a": -300, "b": 7}
 
 
+@pytest.mark.parametrize("codec", ["json", "msgpack"])
+def test_a_counter_refuses_an_endless_ttl_as_put_does(db, codec):
+    view = db.view("n/", codec)
+    with pytest.raises(ValueError, match="ttl"):
+        view.increment("a", ttl=math.inf)
+    assert view.get("a") is None
+
+
 def test_what_would_not_decode_is_not_counted_or_appended(db):
     with pytest.raises(TypeError, match="not integers"):
         db.view("u/", codecs.json(User)).increment("a")

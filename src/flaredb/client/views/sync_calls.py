@@ -462,8 +462,8 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
             return bool(calls._repeated(swap, timeout, cf))
         if before is not None:
             ttl = calls.ttl(name, timeout=timeout) if cf in (None, "default") else None
-        kept = None if ttl == math.inf else ttl
-        return bool(calls.compare_and_swap(name, before, data, ttl=kept, **options))
+            ttl = None if ttl == math.inf else ttl
+        return bool(calls.compare_and_swap(name, before, data, ttl=ttl, **options))
 
     def _as_one_call(self) -> Any:
         """A block of several calls, between which a transaction takes no others."""
