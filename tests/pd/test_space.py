@@ -201,6 +201,7 @@ def test_free_space_that_is_older_than_the_used_size_sends_no_replica_away(next_
     def must_leave_after(free_mib, used_mib):
         _disk(rig, 1, free_mib, used_size_bytes=used_mib * MIB)
         rig.scheduling.on_store(rig.stores.get(1).stats)
+        rig.view.start_step(rig.view.now_ms)
         space.review_disks(rig.view)
         return space.must_leave(rig.view, 1)
 
