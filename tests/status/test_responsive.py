@@ -59,6 +59,7 @@ def test_an_order_whose_member_freezes_is_reported_and_not_repeated(members):
 @pytest.mark.parametrize("ask", [Pd.get, Pd.post])
 def test_a_member_without_a_leader_is_passed_and_not_asked_first_again(members, monkeypatch, ask):
     monkeypatch.setattr(responsive, "STAGGER_S", HANG_S)
+    monkeypatch.setattr(responsive, "PATIENCE_S", HANG_S)  # or a ping of the first call may arrive during the second
     pd, first, _ = members
     first.refusal = NO_LEADER
     assert ask(pd, "/operators") == "done"
