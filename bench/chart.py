@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import matplotlib
-from bench.ratios import ratio, spread
+from bench.ratios import ratio, rounded, spread
 
 matplotlib.use("Agg")
 from matplotlib import pyplot
@@ -29,7 +29,7 @@ def draw(found: dict[str, Any], directory: Path) -> None:
     for at, (row, value) in enumerate(zip(rows, ratios, strict=True)):
         low, high = spread(row, "ops_per_s")
         axes.plot([low, high], [at, at], color=EDGE, linewidth=1)
-        axes.text(max(high, value) + 0.05, at, f"{value:.2f}", va="center", fontsize=10)
+        axes.text(max(high, value) + 0.05, at, rounded(row, "ops_per_s")[0], va="center", fontsize=10)
     axes.axvline(1, color=EDGE, linewidth=1, linestyle="--")
     axes.set_yticks(range(len(rows)), [row["name"] for row in rows])
     axes.set_xlim(0, max(max(spread(row, "ops_per_s")[1] for row in rows), 1) * 1.12)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from bench.ratios import middle, ratio, spread
+from bench.ratios import middle, rounded, with_spread
 
 from flaredb.model.limits import MIB
 
@@ -79,10 +79,10 @@ def _database(found: dict[str, Any]) -> Iterable[str]:
     yield "|---|" + "---:|" * 8
     for row in found["database"]:
         sides = row["ours"], row["theirs"]
-        cells = [f"{middle(side, 'ops_per_s'):,.0f}" for side in sides] + [_ratio_cell(row, "ops_per_s")]
+        cells = [f"{middle(side, 'ops_per_s'):,.0f}" for side in sides] + [with_spread(row, "ops_per_s")]
         cells += [f"{middle(side, 'p50_ms'):.2f}" for side in sides]
         cells += [f"{max(run['max_ms'] for run in side):.0f}" for side in sides]
-        yield f"| {row['name']} | {' | '.join(cells)} | {ratio(row, 'server_cpu_s_per_1000'):.2f} |"
+        yield f"| {row['name']} | {' | '.join(cells)} | {rounded(row, 'server_cpu_s_per_1000')[0]} |"
     yield ""
 
 
@@ -101,13 +101,8 @@ def _pair(row: dict[str, Any], other: str) -> Iterable[str]:
         errors = sum(each["errors"] + each["missing"] for each in side)
         yield f"| {row['name'] if who == 'FlareDB' else ''} | {who} | {' | '.join(cells)} | {errors} |"
     known = [any(each[figure] for each in row["theirs"]) for _, figure, _ in _COLUMNS]
-    ratios = [_ratio_cell(row, column[1]) if has else "" for column, has in zip(_COLUMNS, known, strict=True)]
+    ratios = [with_spread(row, column[1]) if has else "" for column, has in zip(_COLUMNS, known, strict=True)]
     yield f"| | ratio | {' | '.join(ratios)} | |"
-
-
-def _ratio_cell(row: dict[str, Any], figure: str) -> str:
-    low, high = spread(row, figure)
-    return f"**{ratio(row, figure):.2f}** ({low:.2f} to {high:.2f})"
 
 
 def _third_side(found: dict[str, Any]) -> Iterable[str]:
@@ -136,7 +131,7 @@ def _memory(entries: Sequence[dict[str, Any]]) -> Iterable[str]:
     yield "| when | FlareDB | its PD | etcd | ratio |\n|---|---:|---:|---:|---:|"
     for entry in entries:
         sizes = " | ".join(str(entry[who] // MIB) for who in ("flaredb", "pd", "etcd"))
-        yield f"| {entry['when']} | {sizes} | {entry['flaredb'] / entry['etcd']:.2f} |"
+        yield f"| {entry['when']} | {sizes} | {entry['flaredb'] / entry['etcd']:.1f} |"
     yield ""
 
 

@@ -35,7 +35,7 @@ from typing import Any
 
 from bench.machine import ROOT
 from bench.postgres_cluster import PROGRAMS, postgres_cluster, postgres_directory, without_postgres_variables
-from bench.ratios import middle, ratio, spread
+from bench.ratios import middle, with_spread
 from bench.workers_calls import BATCH
 
 IN_BATCHES = ("scan", "load", "load_table")
@@ -144,12 +144,11 @@ def compare(work: str, sides: list[Side], rounds: int, seconds: float) -> None:
         if call in ("transfer", "contended"):
             side.call_once("check")
         pair = {"ours": own, "theirs": runs[sides[0]]}
-        lowest, highest = spread(pair, "rate")
         _print_row(
             work,
             side.name,
             f"{middle(own, 'rate'):,.0f}",
-            "" if side is sides[0] else f"{ratio(pair, 'rate'):.2f} ({lowest:.2f} to {highest:.2f})",
+            "" if side is sides[0] else with_spread(pair, "rate"),
             f"{middle(own, 'median_ms'):,.2f}",
             f"{max(each['longest_ms'] for each in own):,.0f}",
             f"{middle(own, 'cpu_us'):,.1f}",

@@ -182,8 +182,8 @@ def test_the_report_gives_medians_of_ratios(tmp_path: Path) -> None:
         "seconds": 1, "rows": [put], "commands": [], "reads": "by lease",
     }  # fmt: skip
     table = write_report(found, tmp_path)
-    even = "**1.00** (1.00 to 1.00)"
-    assert f"| ratio | **2.00** (0.90 to 3.00) | {even} | **0.70** (0.50 to 9.00) | {even} |" in table
+    even = "1.00 (1.00 to 1.00)"
+    assert f"| ratio | 2.0 (0.9 to 3.0) | {even} | 0.7 (0.5 to 9.0) | {even} |" in table
 
 
 @pytest.mark.parametrize("name", door.MEASUREMENTS)
