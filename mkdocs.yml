@@ -30,6 +30,7 @@ nav:
   - Upgrades: docs/upgrades.md
   - TLS and rights: docs/security.md
   - Python API: docs/reference/python.md
+  - Details: docs/reference/details.md
   - Commands: docs/reference/commands.md
   - Metrics: docs/reference/metrics.md
   - Settings: docs/configuration.md
