@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from flaredb.sim.store_node import StoreNode
 
 GRANTS = {f"t{number}": Grant({b"k": True}) for number in range(16)} | {AUDITOR: Grant({b"k": False})}
-"""The clients that transfer money, and one that may only read their accounts. All others count as operators."""
+"""The clients that transfer money, one that may only read their accounts, and a table's. All others are operators."""
+GRANTS |= {f"table{number}": Grant({b"d/table/": True, b"x/table/": True}) for number in range(16)}
 
 LIMITS = {
     "t0": ClientLimit(10, 500),

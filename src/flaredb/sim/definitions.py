@@ -48,9 +48,9 @@ class Definitions:
     def start(self) -> None:
         """Start the clients."""
         for number in range(self._cluster.options.workload.table_writers):
-            self._repeat(self._connect(f"t{number}"), self._insert, WRITE_PAUSE_MS_MAX)
+            self._repeat(self._connect(f"table{number}"), self._insert, WRITE_PAUSE_MS_MAX)
         if self._cluster.options.workload.table_writers:
-            self._repeat(self._connect("t-change"), self._change, CHANGE_PAUSE_MS_MAX)
+            self._repeat(self._connect("table-change"), self._change, CHANGE_PAUSE_MS_MAX)
 
     def check(self) -> None:
         """Errors: Violation."""
