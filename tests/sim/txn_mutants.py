@@ -262,7 +262,7 @@ TXN_MUTANTS = (
         "began after",
         FAST_CLOCKS,
         seconds=5,
-        first_seed=9,
+        first_seed=10,
     ),
     Mutant("a commit ahead of PD", _writes_ahead_believed, 3, "is hidden", FAST_CLOCKS, seconds=5),
     Mutant("a read of a version newer than its snapshot", _newest_version_read, 5, "", CALM, seconds=10),
