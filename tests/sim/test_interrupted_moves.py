@@ -11,6 +11,7 @@ from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.schedule_messages import AddOperator, TransferPeerOp
 from flaredb.pd.cluster.settings import ScheduleConfig
+from flaredb.sim import snapshots
 from flaredb.sim.cluster import SimCluster
 from flaredb.sim.convergence import Convergence
 from flaredb.sim.options import SimOptions, Workload
@@ -95,7 +96,8 @@ def split(move: Move) -> None:
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 20))])
 @pytest.mark.parametrize("interrupt", [restart_pd, change_pd_leader, change_leader, crash_leader, split])
-def test_a_move_goes_on(interrupt, seed: int) -> None:
+def test_a_move_goes_on(interrupt, seed: int, monkeypatch) -> None:
+    monkeypatch.setattr(snapshots, "BREAK_CHANCE", 0)  # a transfer that breaks before its first chunk starts anew
     move = Move(seed, 3 if interrupt is change_pd_leader else 1)
     cluster, world = move.cluster, move.world
     world.run_until(world.now_us + move.rng.randrange(100, 3_000) * MS)
