@@ -16,7 +16,7 @@ from bench import steady
 def test_each_goal_has_its_line(part, capsys, tmp_path):
     tiny = ["--rows", "500", "--seconds", "4", "--calm", "1", "--life", "3", "--window", "1", "--cost-rows", "50"]
     steady.main([*tiny, "--only", part, "--plot", str(tmp_path / "plot.svg")])
-    assert capsys.readouterr().out.count("(goal: ") == {"load": 5, "costs": 4}[part]
+    assert capsys.readouterr().out.count("(goal: ") == {"load": 6, "costs": 4}[part]
     assert (tmp_path / "plot.svg").exists() == (part == "load" and find_spec("matplotlib") is not None)
 
 
