@@ -33,6 +33,7 @@ class Service:
         if request.count == 1:
             raise RuntimeError("a mistake")
         if request.count == 2:
+            self.taken += 1
             try:
                 await asyncio.Event().wait()
             finally:
@@ -76,7 +77,9 @@ async def serving() -> AsyncIterator[tuple[Service, Any, Any]]:
 async def test_a_call_gets_its_answer_or_the_status_of_its_failure(caplog: pytest.LogCaptureFixture) -> None:
     async with serving() as (_, unary, _stream):
         answer = await unary(pdpb.AllocIDRequest(count=7), timeout=HANG_S)
-        assert (answer.count, 0 < answer.id <= HANG_S) == (7, True)
+        assert answer.count == 7
+        # The library rounds a timeout up twice: to a millisecond, and then to three digits. So 300 s can become 301 s.
+        assert 0 < answer.id <= HANG_S + 1
         for count, code in ((0, grpc.StatusCode.NOT_FOUND), (1, grpc.StatusCode.UNKNOWN)):
             with pytest.raises(grpc.aio.AioRpcError) as failure:
                 await unary(pdpb.AllocIDRequest(count=count), timeout=HANG_S)
@@ -86,7 +89,9 @@ async def test_a_call_gets_its_answer_or_the_status_of_its_failure(caplog: pytes
 
 async def test_the_coroutine_of_a_client_that_gave_up_is_cancelled() -> None:
     async with serving() as (service, unary, stream):
-        unary(pdpb.AllocIDRequest(count=2), timeout=0.2)
+        while not service.taken:  # on a slow machine, a call can expire before it is sent
+            call = unary(pdpb.AllocIDRequest(count=2), timeout=0.2)
+            assert await call.code() is grpc.StatusCode.DEADLINE_EXCEEDED
         await asyncio.wait_for(service.cancelled.wait(), HANG_S)
         service.cancelled.clear()
         call = stream()
