@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+from flaredb.sim.disk import DiskSpeed
+from flaredb.sim.network import Weather
 from flaredb.sim.options import Workload
 from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
@@ -20,8 +22,9 @@ def IMPATIENT(options):
 
 
 def TABLES(options):
-    load = Workload(writers=1, once=0, pinned=0, table_writers=3)
-    return replace(with_faults()(options), workload=load)
+    """Only a busy writer takes read leases, so all is fast. It is alone: the lease of another would protect it."""
+    load = Workload(writers=1, once=0, pinned=0, table_writers=1)
+    return replace(with_faults()(options), workload=load, weather=Weather(), disk=DiskSpeed())
 
 
 CONDITIONAL_MUTANTS = tuple(

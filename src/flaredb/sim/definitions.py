@@ -43,7 +43,6 @@ class Definitions:
         """The commit timestamp of each version of the definition."""
         self._inserts: list[tuple[int, int, int]] = []
         """The row, the version that it has followed, and its commit timestamp."""
-        self.leased_commits = 0
 
     def start(self) -> None:
         """Start the clients."""
@@ -91,7 +90,6 @@ class Definitions:
             yield from txn.roll_back()
             raise
         self._inserts.append((row, int(definition or 0), txn.txn.commit_ts))
-        self.leased_commits += bool(txn.txn.attempt.leased)
 
     def _change(self, core: TxnCore) -> Plan[None]:
         deadline_ms, txn = core.now_ms() + core.options.timeout_ms, TxnOperations(core, False, None)
