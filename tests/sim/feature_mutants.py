@@ -19,7 +19,7 @@ def UPGRADES(options):
     """Three stores without other faults, and clients that want every feature."""
     shaped = with_faults(upgrade_ms=1_500, merge_ms=200, split_ms=500, order_ms=0)(replace(options, stores=3))
     load = Workload(writers=1, once=0, pinned=0, watchers=1, serializable=1, expiring=1, database_watchers=1)
-    return replace(shaped, stores_max=3, workload=replace(load, ranges=1), sickness=0)
+    return replace(shaped, stores_max=3, workload=replace(load, ranges=1))
 
 
 def _not_asked_in(module):

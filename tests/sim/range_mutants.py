@@ -25,7 +25,7 @@ def _shape(faults=None, **workload):
         pd = replace(options.pd, schedule=structs.replace(options.pd.schedule, gc_life_time_ms=500))
         calm = replace(options, weather=type(options.weather)(), disk=type(options.disk)(), pd=pd, workload=load)
         store = options.store.changed(region_split_size_bytes=0, region_max_size_bytes=0)
-        small = replace(calm, store=store, pd_members=1, splits_min=0, moves_min=0, sickness=0, uneven_disks=False)
+        small = replace(calm, store=store, pd_members=1, splits_min=0, moves_min=0)
         return with_faults(**faults or {})(small)
 
     return shape
