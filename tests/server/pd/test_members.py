@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import json
 import shutil
+import weakref
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -113,6 +115,17 @@ async def test_a_member_that_is_stopped_hands_over(members: Members) -> None:
     await first.hand_over()
     assert not first.loop.leads
     assert await members.await_leader() is not first
+
+
+async def test_a_member_that_leads_no_longer_frees_what_it_knew(members: Members) -> None:
+    first = await members.await_leader()
+    history, regions = weakref.ref(first.loop.core.heat), weakref.ref(first.loop.core.regions)
+    gc.disable()  # by itself, a server's collector comes to old objects only after hours
+    try:
+        await first.hand_over()
+        await until(lambda: history() is None and regions() is None)
+    finally:
+        gc.enable()
 
 
 async def test_a_member_that_lost_its_disk_has_no_vote(members: Members, tmp_path: Path) -> None:

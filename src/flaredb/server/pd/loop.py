@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import time
 from collections.abc import Callable
@@ -30,6 +31,10 @@ from flaredb.wire.pd_members import MemberRecord
 FIRST_LOOK_SECONDS = 0.001
 LOOK_SECONDS = 0.02
 """While somebody waits for a leader, between two looks whether it is known."""
+
+COLLECT_AFTER_SECONDS = 1.0
+"""A former core is freed this much later, when its calls have ended. Its parts refer to each other, and by itself the
+garbage collector comes to such old objects only after hours (server/process.py)."""
 
 log = logging.getLogger(__name__)
 
@@ -199,6 +204,7 @@ class PdLoop:
             before, self._core = self._core, self.member.core
             if before is not None:
                 self.on_deposed()
+                self._loop.call_later(COLLECT_AFTER_SECONDS, gc.collect)
 
     def _plan_next(self) -> None:
         due_ms = self.member.next_deadline_ms()
