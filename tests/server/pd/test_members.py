@@ -22,6 +22,7 @@ from flaredb.model.region import PeerRole
 from flaredb.pd_member.membership import MEMBERS_MAX
 from flaredb.pd_member.start import REGION_ID
 from flaredb.rpc.pd import PdClient, PdClientTimes
+from flaredb.server.pd import backup_worker
 from flaredb.server.pd.node import PdNode
 from flaredb.status.pd_http import Pd
 from flaredb.wire.services import ETCD_CLUSTER_METHODS, PD_METHODS
@@ -117,7 +118,19 @@ async def test_a_member_that_is_stopped_hands_over(members: Members) -> None:
     assert await members.await_leader() is not first
 
 
-async def test_a_member_that_leads_no_longer_frees_what_it_knew(members: Members) -> None:
+async def test_a_member_that_leads_no_longer_frees_what_it_knew(
+    members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    looked = asyncio.Event()
+
+    async def back_up_if_due(_worker: backup_worker.BackupWorker) -> None:
+        looked.set()
+
+    monkeypatch.setattr(backup_worker, "SETTLED_LOOKS", 1)
+    monkeypatch.setattr(backup_worker.BackupWorker, "back_up_if_due", back_up_if_due)
+    async with calling(await members.await_leader()) as rig:
+        await rig.bootstrap()
+    await asyncio.wait_for(looked.wait(), HANG_S)
     first = await members.await_leader()
     history, regions = weakref.ref(first.loop.core.heat), weakref.ref(first.loop.core.regions)
     gc.disable()  # by itself, a server's collector comes to old objects only after hours

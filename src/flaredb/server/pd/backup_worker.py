@@ -125,10 +125,14 @@ class BackupWorker:
             await asyncio.sleep(LOOK_SECONDS)
             looks = looks + 1 if self._loop.serves else 0
             if looks >= SETTLED_LOOKS and self._loop.core.bootstrapped_at_ms is not None:
-                schedule = self._loop.core.backups
-                log_looks = log_looks + 1 if schedule.window_ms and not schedule.running_log else 0
+                log_looks = log_looks + 1 if self._lacks_log() else 0
                 if not 0 < log_looks < LOG_LOOKS:
                     await self.back_up_if_due()
+
+    def _lacks_log(self) -> bool:
+        """Not a part of ``_run``, whose variables would keep the core of a term that has ended."""
+        schedule = self._loop.core.backups
+        return bool(schedule.window_ms) and not schedule.running_log
 
     async def _follow(self) -> None:
         """Keep a follower running while one is wanted. That of the former leader may still run, which does no harm."""
