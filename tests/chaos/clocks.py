@@ -13,6 +13,9 @@ LOOKED_FOR = ("/usr/lib/*/faketime/libfaketimeMT.so.1", "/usr/lib*/faketime/libf
 SHARED = Path("/dev/shm")
 CACHE_S = 1
 """How long a process may go on with the old clock: it looks into the file so often."""
+REAL_DURATIONS = {"FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+"""With that fix, which is the default, timed waits end at once. Threads then spin for Python's global lock, and a
+store is eight times slower."""
 
 
 def library() -> str:
@@ -35,7 +38,7 @@ class WallClock:
             "LD_PRELOAD": library(),
             "FAKETIME_TIMESTAMP_FILE": str(self._path),
             "FAKETIME_CACHE_DURATION": str(CACHE_S),
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            **REAL_DURATIONS,
             "FAKETIME_DONT_RESET": "1",
         }
 

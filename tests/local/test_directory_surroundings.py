@@ -25,6 +25,7 @@ from flaredb.client.directory.use import Directory
 from flaredb.errors import ConnectionError
 from flaredb.local.waiting import wait_until
 from flaredb.security.certificates import read_facts
+from tests.chaos.clocks import REAL_DURATIONS
 from tests.local.directories import (
     USER,
     no_servers,
@@ -442,6 +443,6 @@ def test_servers_that_end_during_the_look_for_users_are_no_user(tmp_path, monkey
 @pytest.mark.parametrize("offset", ["-2d", "+3650d"])
 def test_a_program_whose_clock_is_far_from_that_of_the_start(shop, offset):
     library = next(Path("/usr").glob("lib*/*/faketime/libfaketimeMT.so.1"), None) or pytest.skip("needs libfaketime")
-    faked = {"LD_PRELOAD": str(library), "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    faked = {"LD_PRELOAD": str(library), "FAKETIME": offset, **REAL_DURATIONS}
     with opened(shop):
         assert output_of(ONCE, shop, FAKETIME_DISABLE_SHM="1", **faked) == "1"
