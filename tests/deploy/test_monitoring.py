@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -81,6 +82,17 @@ class Monitored:
             found += [sample for family in text_string_to_metric_families(text) for sample in family.samples]
         return found
 
+    def samples_after_a_move(self) -> list[Any]:
+        """PD's leader counts operators from its first one on, and on a slow machine another member may take over."""
+        while True:
+            found = self.samples()
+            if any(_is_selected(sample, "pd_schedule_operators_count", "") for sample in found):
+                return found
+            with contextlib.suppress(urllib.error.HTTPError):  # a new leader does not know the region's leader yet
+                region = self.ask_pd("regions")["regions"][0]
+                to = next(peer["store_id"] for peer in region["peers"] if peer["id"] != region["leader"].get("id"))
+                self.ask_pd("operators", {"name": "transfer-leader", "region_id": region["id"], "to_store_id": to})
+
 
 def back_up(monitored: Monitored, directory: Path) -> None:
     """As the timer does it, whose success an alert watches."""
@@ -98,16 +110,13 @@ def monitored(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Monitored]:
         db.put(b"key", b"value")
         assert db.get(b"key") == b"value"
         monitored = Monitored(cluster)
-        region = monitored.ask_pd("regions")["regions"][0]
-        to = next(peer["store_id"] for peer in region["peers"] if peer["id"] != region["leader"]["id"])
-        monitored.ask_pd("operators", {"name": "transfer-leader", "region_id": region["id"], "to_store_id": to})
         back_up(monitored, tmp_path_factory.mktemp("backups"))
         yield monitored
 
 
 @pytest.mark.process
 def test_metrics_in_dashboard_and_alerts_exist(monitored: Monitored) -> None:
-    samples = monitored.samples()
+    samples = monitored.samples_after_a_move()
     expressions = [*alerts().values(), *(expression for graph in panels().values() for expression in graph)]
     selectors = {match.groups(default="") for expression in expressions for match in SELECTOR.finditer(expression)}
     assert len(selectors) > 30
@@ -196,9 +205,16 @@ def prometheus(monitored: Monitored, tmp_path: Path) -> Iterator[Prometheus]:
 @needs_prometheus
 def test_a_real_prometheus(prometheus: Prometheus, monitored: Monitored) -> None:
     assert wait_until(lambda: len(prometheus.values("up == 1")) == 6, HANG_S), prometheus.ask("targets")
+
+    def is_drawn(expression: str) -> bool:
+        if prometheus.values(expression):
+            return True
+        monitored.samples_after_a_move()
+        return False
+
     for title, expressions in panels().items():
         for expression in expressions:
-            assert wait_until(lambda expression=expression: bool(prometheus.values(expression)), HANG_S), title
+            assert wait_until(lambda expression=expression: is_drawn(expression), HANG_S), title
     assert wait_until(lambda: not prometheus.values('ALERTS{severity="critical"}'), HANG_S)
     assert not prometheus.values(alerts()["FlareDBMetricsMissing"])
     assert len(prometheus.values(alerts()["FlareDBStoreSaturated"].replace("> 0.9", "> -9"))) > 0
