@@ -6,6 +6,7 @@ import asyncio
 import errno
 import os
 import resource
+import select
 import socket
 import subprocess
 import sys
@@ -166,3 +167,15 @@ def test_a_server_may_open_as_many_files_as_the_hard_limit_says() -> None:
     )
     told = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=HANG_S)
     assert int(told.stdout) == min(hard, 1 << 20) if hard > 0 else int(told.stdout) >= soft
+
+
+@pytest.mark.parametrize("connections_max", [0, 1], ids=["refused", "let in"])
+async def test_a_port_that_closes_ends_the_connections_of_the_same_round(connections_max: int) -> None:
+    """Their tasks are cancelled before they begin, and so cannot close them."""
+    listener = Listener(Address("127.0.0.1", 0), ConnectionLimits(connections_max, "a.setting"))
+    listener.accept(lambda _rights: Echo(set()), lambda: 0, is_http=True)
+    with socket.create_connection(("127.0.0.1", listener.port), timeout=HANG_S) as client:
+        select.select([listener.socket], [], [], HANG_S)
+        listener._accept_some()
+        listener.close()
+        assert client.recv(1) == b""

@@ -115,6 +115,9 @@ class Listener:
         self._loop = asyncio.get_running_loop()
         self._opening = Background(log)
         self._telling = Background(log)
+        self._waiting: set[socket.socket] = set()
+        """Connections whose task has not begun. If it is cancelled now, none of its code runs."""
+
         self._is_http = False
         self._make_protocol: MakeProtocol | None = None
         self._count: Callable[[], int] = lambda: 0
@@ -141,6 +144,8 @@ class Listener:
             self.socket.close()
         self._opening.cancel()
         self._telling.cancel()
+        while self._waiting:
+            self._waiting.pop().close()
 
     def turn_away(self) -> None:
         """Close the connections that wait to be accepted. Another thread may call it."""
@@ -163,10 +168,12 @@ class Listener:
                 return
             reason = self._why_full(connection)
             if not reason:
+                self._waiting.add(connection)
                 self._opening.run("accepting a connection", self._open(connection, peername))
                 continue
             self._limits.on_refused()
             if self._is_http and len(self._telling) < TOLD_MAX:
+                self._waiting.add(connection)
                 self._telling.run("refusing a connection", self._refuse(connection, peername, reason))
             else:
                 connection.close()
@@ -183,6 +190,7 @@ class Listener:
         return ""
 
     async def _refuse(self, connection: socket.socket, peername: Any, reason: str) -> None:
+        self._waiting.remove(connection)
         connection.setblocking(False)
         protocol = PortFull(reason)
         try:
@@ -197,6 +205,7 @@ class Listener:
 
     async def _open(self, connection: socket.socket, peername: Any) -> None:
         assert self._make_protocol is not None
+        self._waiting.remove(connection)
         connection.setblocking(False)
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
