@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 from flaredb.backup.contents import has_expiring_versions, is_key
 from flaredb.backup.gaps import gaps_in, gaps_of_backup
@@ -48,6 +49,8 @@ from flaredb.rpc.pd import PdClient
 from flaredb.wire.backup_stream import Held, Hold, Led, Read, Release, Released, RowsChunk
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 from flaredb.wire.states import decode_region
+
+_T = TypeVar("_T")
 
 HOLD_MS = 1_000
 ATTEMPTS_MAX = 20
@@ -142,7 +145,7 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
     unpublished: set[str] = set()
     may_be_published = False
     try:
-        copy = _Copy(storage, options, await asyncio.to_thread(marker.set), unpublished)
+        copy = _Copy(storage, options, await _uninterrupted(marker.set), unpublished)
         for attempt in range(1, ATTEMPTS_MAX + 1):
             async with AsyncExitStack() as open_streams:
                 log_since = await asyncio.to_thread(end_of_log, storage, options.log)
@@ -151,7 +154,7 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
                 try:
                     manifest = await _copy_moment(pd, copy, moment, marker.backup_id, options)
                     may_be_published = True
-                    await asyncio.to_thread(_publish, storage, manifest, marker)
+                    await _uninterrupted(_publish, storage, manifest, marker)
                     return manifest
                 except LocationFull:
                     may_be_published = False
@@ -162,9 +165,18 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
                     options.warn(f"{error}. The backup continues from a new moment")
         raise AssertionError("the last attempt returns or raises")
     finally:
-        await asyncio.to_thread(marker.remove, options.warn)
+        await _uninterrupted(marker.remove, options.warn)
         if not may_be_published:
             await asyncio.to_thread(discard_chunks, storage, unpublished, options.warn)
+
+
+async def _uninterrupted(work: Callable[..., _T], *arguments: object) -> _T:
+    """Run ``work`` in a thread. A cancellation waits for it, so that the marker is removed, and is removed last."""
+    done = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
+    try:
+        return await asyncio.shield(done)
+    finally:
+        await asyncio.gather(done, return_exceptions=True)
 
 
 async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: str, options: Options) -> Manifest:
