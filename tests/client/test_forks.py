@@ -78,10 +78,13 @@ for thread in threads:
     thread.join()
 """,
     "without Python's hooks, as uWSGI does": """
-import ctypes
+import ctypes, time
 uses()
 db.close()
 db = flaredb.connect(sys.argv[1], timeout=60)
+# A thread that is just ending may hold a part of Python's global lock, which only the hooks would renew.
+while sys.platform == "linux" and len(os.listdir("/proc/self/task")) > 1:
+    time.sleep(0.001)
 in_child(uses, ctypes.PyDLL(None).fork)
 """,
     "random ids differ": """
