@@ -84,14 +84,20 @@ class Monitored:
 
     def samples_after_a_move(self) -> list[Any]:
         """PD's leader counts operators from its first one on, and on a slow machine another member may take over."""
-        while True:
-            found = self.samples()
+        found: list[Any] = []
+
+        def has_counted() -> bool:
+            found[:] = self.samples()
             if any(_is_selected(sample, "pd_schedule_operators_count", "") for sample in found):
-                return found
+                return True
             with contextlib.suppress(urllib.error.HTTPError):  # a new leader does not know the region's leader yet
                 region = self.ask_pd("regions")["regions"][0]
                 to = next(peer["store_id"] for peer in region["peers"] if peer["id"] != region["leader"].get("id"))
                 self.ask_pd("operators", {"name": "transfer-leader", "region_id": region["id"], "to_store_id": to})
+            return False
+
+        assert wait_until(has_counted, HANG_S), "PD counts no operator"
+        return found
 
 
 def back_up(monitored: Monitored, directory: Path) -> None:
