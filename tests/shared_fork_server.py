@@ -1,7 +1,6 @@
 """One fork server for all clusters that a pytest process starts.
 
-A cluster of its own pays half a second of CPU for the imports of its fork server, and each of its servers nearly as
-much for the libraries that it loads after five seconds. Here both are imported once.
+A cluster of its own pays nearly a second of CPU for the imports of its fork server. Here they are paid once.
 """
 
 import os
@@ -11,16 +10,9 @@ import threading
 from flaredb.local.fork_client import ForkServerClient
 from flaredb.parent import PARENT_FD_VARIABLE
 
-WITH_LIBRARIES = (
-    "from flaredb.local.fork_server import main; from flaredb.server.kept_code import import_libraries;"
-    "import_libraries(); main()"
-)
-
 
 class SharedForkServer(ForkServerClient):
     """Outlives the clusters that use it. They stop their servers; any that remain end with this process."""
-
-    PROGRAM = ("-c", WITH_LIBRARIES)
 
     def __init__(self, log):
         self._parent_fd, self._lifeline_fd = os.pipe()

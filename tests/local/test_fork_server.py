@@ -57,6 +57,15 @@ def test_servers_are_forks_with_names_and_logs_of_their_own(tmp_path: Path) -> N
     assert not Path(f"/proc/{fork_server}").exists()
 
 
+def test_forks_have_the_libraries_that_a_server_would_import_while_it_serves() -> None:
+    program = (
+        "import sys, flaredb.local.fork_server as it; it._import_servers();"
+        "from flaredb.server.kept_code import LIBRARIES; print(*set(LIBRARIES) - set(sys.modules))"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=HANG_S, check=True)
+    assert done.stdout.split() == []
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_right_after_the_fork_ends_the_server(tmp_path: Path, number: signal.Signals) -> None:
     with Processes(tmp_path) as processes:

@@ -30,14 +30,12 @@ LAST_WORD_S = 1.0
 class ForkServerClient:
     """Runs the fork server and remembers what it reported about its children. Thread-safe."""
 
-    PROGRAM: tuple[str, ...] = ("-m", "flaredb.local.fork_server")
-
     def __init__(self, pass_fds: Sequence[int], log: IO[bytes]) -> None:
         """``pass_fds`` are inherited by every server. ``log`` gets the output of the fork server itself."""
         self._connection, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             self._process = subprocess.Popen(
-                [sys.executable, "-P", *self.PROGRAM, str(theirs.fileno())],
+                [sys.executable, "-P", "-m", "flaredb.local.fork_server", str(theirs.fileno())],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

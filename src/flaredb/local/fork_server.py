@@ -135,6 +135,10 @@ def _import_servers() -> None:
         # What ``flaredb pd`` and ``flaredb server`` import until they serve.
         for name in SERVER_MODULES:
             importlib.import_module(name)
+        from flaredb.server.kept_code import import_libraries
+
+        # Otherwise all servers would import them at the same moment, and a busy machine would leave calls unanswered.
+        import_libraries()
 
 
 if __name__ == "__main__":
