@@ -57,7 +57,7 @@ def test_servers_are_forks_with_names_and_logs_of_their_own(tmp_path: Path) -> N
     assert not Path(f"/proc/{fork_server}").exists()
 
 
-def test_forks_have_the_libraries_that_a_server_would_import_while_it_serves() -> None:
+def test_forks_have_the_libraries_that_every_server_imports() -> None:
     program = (
         "import sys, flaredb.local.fork_server as it; it._import_servers();"
         "from flaredb.server.kept_code import LIBRARIES; print(*set(LIBRARIES) - set(sys.modules))"

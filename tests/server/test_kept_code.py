@@ -13,8 +13,10 @@ import pytest
 
 import flaredb
 from flaredb.local.ports import PortPicker
+from flaredb.local.processes import Processes
 from flaredb.local.waiting import wait_until
 from tests.patience import HANG_S
+from tests.ports import pd_port
 
 pytestmark = pytest.mark.process
 
@@ -47,6 +49,18 @@ def release(tmp_path):
 def test_a_server_imports_its_own_release_and_no_library_that_it_has_not_loaded_ahead(release):
     done = subprocess.run([sys.executable, "-c", IMPORT_ALL], env=release[1], capture_output=True, timeout=HANG_S)
     assert (done.returncode, done.stdout.strip()) == (0, b""), done.stderr
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_a_server_of_a_cluster_has_its_libraries_before_it_serves(tmp_path):
+    with Processes(tmp_path, forks=False) as processes:
+        address = f"http://127.0.0.1:{pd_port()}"
+        pd = processes.add_flaredb("pd", ["pd", "--client-urls", address, "--data-dir", str(tmp_path / "pd")])
+        pd.start()
+        pd.wait_ready(HANG_S)
+        mapped = Path(f"/proc/{pd.pid}/maps").read_text()
+    assert "/aiohttp/" in mapped
+    assert "/cryptography/" in mapped
 
 
 def command(*words):

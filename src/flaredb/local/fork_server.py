@@ -137,7 +137,6 @@ def _import_servers() -> None:
             importlib.import_module(name)
         from flaredb.server.kept_code import import_libraries
 
-        # Otherwise all servers would import them at the same moment, and a busy machine would leave calls unanswered.
         import_libraries()
 
 

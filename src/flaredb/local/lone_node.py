@@ -13,7 +13,7 @@ from flaredb.local.directory_lifetime import Lifetime
 from flaredb.local.directory_upkeep import DirectoryUpkeep
 from flaredb.local.ports import HOST
 from flaredb.server.door import know_owner
-from flaredb.server.kept_code import keep_code
+from flaredb.server.kept_code import import_libraries_later, keep_code
 from flaredb.server.observe.logs import setup_logging
 from flaredb.server.pd.node import PdNode
 from flaredb.server.process import run_until_told
@@ -66,6 +66,7 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
         store.after_each_sync(lifetime.check_store)
         lifetime.serve(pd.address, lambda: loop.call_soon_threadsafe(stop.set))
         keep_code()  # while the first user connects
+        import_libraries_later()
         await stop.wait()
         lifetime.stop_s += backups.finish_s
         await backups.finish(lifetime.is_unused)

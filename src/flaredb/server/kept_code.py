@@ -1,7 +1,8 @@
 """Lets a running server survive that FlareDB is replaced or removed on disk, although it loads some modules late.
 
 Those of FlareDB are read into memory at the start, which is much quicker than importing them. The libraries that they
-need cannot be kept like that, and are imported once the server has run for longer than a short program (ADR 64).
+need cannot be kept like that. A server of a cluster imports them before it serves, and the servers of a directory once
+they have run for longer than a short program (ADR 64).
 """
 
 from __future__ import annotations
@@ -41,6 +42,10 @@ def keep_code() -> None:
             if name.endswith((".py", *_PAGE_SUFFIXES)) and path not in loaded and (content := _read(path)) is not None:
                 _kept[path] = content
     sys.meta_path.insert(0, _Finder)
+
+
+def import_libraries_later() -> None:
+    """For a process whose start a program waits for. On a busy machine, calls are slow while the imports run."""
     later = threading.Timer(LIBRARIES_AFTER_S, import_libraries)
     later.name, later.daemon = "libraries", True
     later.start()

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Protocol
 
 from flaredb.server.descriptors import raise_descriptor_limit
-from flaredb.server.kept_code import keep_code
+from flaredb.server.kept_code import import_libraries, keep_code
 from flaredb.server.observe.logs import reopen_log, setup_logging
 
 if TYPE_CHECKING:
@@ -47,6 +47,7 @@ def run_server(make_node: Callable[[], Node], settings: StoreSettings | PdSettin
     log, redaction = settings.log, settings.security.redaction
     setup_logging(log.level, log.file.filename or None, log.format, redaction=redaction)
     keep_code()
+    import_libraries()
     return run_until_told(serve(make_node))
 
 
