@@ -13,9 +13,11 @@ from flaredb.engine.base import ALL_CFS, CF_DEFAULT
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_space import SHARED_BYTES
+from flaredb.local.waiting import wait_until
 from flaredb.model.limits import GIB, KIB, MIB
 from flaredb.store.health.space import StoreSpace
 from tests.engine.small_disk import SmallDisk
+from tests.patience import HANG_S
 
 
 @pytest.fixture
@@ -218,6 +220,8 @@ def test_a_sync_waits_if_the_ballast_frees_nothing(disk, engine):
 def test_a_large_ballast_keeps_room_for_a_pd_on_the_same_disk_while_it_can(disk, engine):
     write(engine, 16 * MIB)
     engine.flush()
+    # RocksDB moves so large a table down a level, and a running compaction would get the whole ballast.
+    assert wait_until(lambda: engine.tables(CF_DEFAULT)[0].level and not engine.stats()["running_compactions"], HANG_S)
     engine.space()
     free = []
     for _ in range(12):
