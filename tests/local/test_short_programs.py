@@ -76,9 +76,15 @@ class Programs:
         return sum(file.stat().st_size for file in self.files() if file.name != "BALLAST")
 
     def rows(self, cf):
+        return len(self._value_sizes(cf))
+
+    def row_bytes(self, cf):
+        return sum(self._value_sizes(cf))
+
+    def _value_sizes(self, cf):
         shutil.rmtree(self._copy, ignore_errors=True)
         with contextlib.closing(open_rocks(shutil.copytree(self.path / "store", self._copy))) as engine:
-            return sum(1 for _ in engine.scan(cf, b"", None, keys_only=True))
+            return [len(value) for _, value in engine.scan(cf, b"", None)]
 
 
 @pytest.fixture
@@ -99,6 +105,14 @@ def test_the_raft_log_keeps_no_copy_of_what_earlier_runs_have_written(programs):
     for number in range(6):
         programs.run(f"db.put(b'{number}', os.urandom(700_000))")
     programs.run_until(lambda: programs.size_bytes() < 6 * 700_000 + 2 * MIB, after_s=0)
+
+
+def test_the_raft_log_keeps_no_copy_of_a_last_write_that_follows_the_first_upkeep(programs):
+    def is_log_small():
+        programs.run("time.sleep(2); db.put(b'report', os.urandom(2 << 20))")
+        return programs.row_bytes("raft") < MIB
+
+    assert any(is_log_small() for _ in range(RUNS_MAX))
 
 
 def test_a_value_that_is_replaced_every_day_takes_room_for_two(programs):

@@ -128,10 +128,12 @@ class DirectoryUpkeep:
         """A store does not know the size of a short log that it has loaded, so the files tell it."""
         size_bytes = sum(table.size_bytes for table in cast(RocksEngine, store.engine).tables(CF_RAFT))
         is_large = size_bytes >= store.config.raftstore.raft_log_gc_size_threshold_bytes
-        if is_large or any(is_compactable(store.config, peer) for peer in store.awake.values()):
-            submit(LogCompactionWanted())
-            await asyncio.sleep(LOOK_S)
-            await _wait_for(lambda: _is_applied(store))
+        # The last write can be dropped only in a second round: the first one's sync makes its applying durable.
+        for is_due in (is_large, False):
+            if is_due or any(is_compactable(store.config, peer) for peer in store.awake.values()):
+                submit(LogCompactionWanted())
+                await asyncio.sleep(LOOK_S)
+                await _wait_for(lambda: _is_applied(store))
 
 
 def _is_applied(store: Store) -> bool:
