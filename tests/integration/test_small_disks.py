@@ -7,7 +7,9 @@ from contextlib import ExitStack
 import pytest
 
 import flaredb
-from flaredb.model.limits import MIB
+from flaredb.engine.ballast import log_bytes
+from flaredb.local.waiting import pause
+from flaredb.model.limits import KIB, MIB
 from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd
 from flaredb.status.verdict import Level, judge
@@ -49,8 +51,18 @@ def test_replicas_leave_a_disk_that_another_program_fills(tmp_path, left_mib):
                 os.posix_fallocate(other.fileno(), os.fstat(other.fileno()).st_size, more)
             return not look()[0].regions
 
-        if not left_mib:
-            stack.enter_context(disks[0].full())
+        def is_idle():
+            written_bytes = log_bytes(disks[0].mount_point)
+            pause(1)
+            return abs(log_bytes(disks[0].mount_point) - written_bytes) < 16 * KIB
+
+        if not left_mib:  # a store ends if the last byte goes between its look at the disk and its write (ADR 65)
+            cluster.wait_for(is_idle)
+            cluster.pause(1)
+            try:
+                stack.enter_context(disks[0].full())
+            finally:
+                cluster.resume(1)
         cluster.wait_for(have_left)
         cluster.wait_for(lambda: look()[1].level is Level.HEALTHY)
         assert any(note.startswith(f"The disk of store {before.id} has") for note in look()[1].notes)
