@@ -1,6 +1,6 @@
 """A process that imports the servers' modules once, and forks for each server that a client requests.
 
-A server spends most of its start on imports, about half a second of CPU. Without the fork server, each of the four
+A server spends most of its start on imports, nearly a second of CPU. Without the fork server, each of the four
 processes of a small cluster would repeat them. The other end is :mod:`flaredb.local.fork_client`. Messages are JSON
 objects, one in a packet:
 
