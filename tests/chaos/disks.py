@@ -97,6 +97,16 @@ class LoopDisk:
         self._mounted = True
 
 
+def fill(stack, disks, pause, resume, left_bytes=32 << 10):
+    """A process ends if the last byte goes between its look at the disk and its write, so it stands still meanwhile."""
+    pause()
+    try:
+        for disk in disks:
+            stack.enter_context(disk.full(left_bytes))
+    finally:
+        resume()
+
+
 def _grow(file: int, step_bytes: int) -> None:
     while True:
         try:

@@ -16,7 +16,7 @@ from flaredb.errors import DiskFullError
 from flaredb.local.waiting import wait_until
 from flaredb.testing import Cluster
 from tests.chaos import needs
-from tests.chaos.disks import NEEDS, LoopDisk
+from tests.chaos.disks import NEEDS, LoopDisk, fill
 from tests.cli.rig import run
 from tests.local.directories import kill_servers, no_servers, opened, servers_of
 from tests.patience import HANG_S
@@ -79,16 +79,6 @@ def delete(db):
     assert orders.drop_index("by_customer")
     orders.drop()
     assert list(db.scan()) == [(b"kept", b"1")]
-
-
-def fill(stack, disks, pause, resume):
-    """A process ends if the last byte goes between its look at the disk and its write, so it stands still meanwhile."""
-    pause()
-    try:
-        for disk in disks:
-            stack.enter_context(disk.full(left_bytes=32 << 10))
-    finally:
-        resume()
 
 
 @pytest.mark.parametrize("seconds", [2, SOAK])

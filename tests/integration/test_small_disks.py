@@ -14,7 +14,7 @@ from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd
 from flaredb.status.verdict import Level, judge
 from tests.chaos import needs
-from tests.chaos.disks import NEEDS, LoopDisk
+from tests.chaos.disks import NEEDS, LoopDisk, fill
 from tests.integration.cluster import Cluster
 from tests.patience import HANG_S
 
@@ -56,13 +56,9 @@ def test_replicas_leave_a_disk_that_another_program_fills(tmp_path, left_mib):
             pause(1)
             return abs(log_bytes(disks[0].mount_point) - written_bytes) < 16 * KIB
 
-        if not left_mib:  # a store ends if the last byte goes between its look at the disk and its write (ADR 65)
+        if not left_mib:  # a busy store could be paused between its look at the disk and its write
             cluster.wait_for(is_idle)
-            cluster.pause(1)
-            try:
-                stack.enter_context(disks[0].full())
-            finally:
-                cluster.resume(1)
+            fill(stack, disks[:1], lambda: cluster.pause(1), lambda: cluster.resume(1), left_bytes=0)
         cluster.wait_for(have_left)
         cluster.wait_for(lambda: look()[1].level is Level.HEALTHY)
         assert any(note.startswith(f"The disk of store {before.id} has") for note in look()[1].notes)
