@@ -25,6 +25,7 @@ from flaredb.local.certificates import LocalCertificates
 from flaredb.local.directory_lifetime import _Data
 from flaredb.local.directory_servers import local_locking
 from flaredb.local.waiting import wait_until
+from tests.cli.rig import run
 from tests.local.directories import kill_servers, no_servers, opened, output_of, servers_of, wrapped_python
 from tests.patience import HANG_S
 
@@ -48,7 +49,11 @@ def swap(shop, copy):
 
 
 def delete_and_copy(shop, copy):
-    shutil.rmtree(shop)
+    def is_deleted():  # the engines add and remove files until the servers notice
+        shutil.rmtree(shop, ignore_errors=True)
+        return not shop.exists()
+
+    assert wait_until(is_deleted, HANG_S)
     shutil.copytree(copy, shop)
 
 
@@ -87,7 +92,7 @@ def test_files_that_are_overwritten_in_place_end_the_servers(shop, copy):
         for part in ("pd", "store"):
             for file in (shop / part).iterdir():
                 if file.is_file() and file.name not in ("IDENTITY", "LOCK"):
-                    file.unlink()
+                    file.unlink(missing_ok=True)  # the engine removes files too
             shutil.copytree(copy / part, shop / part, ignore=lambda *_: ["IDENTITY", "LOCK"], dirs_exist_ok=True)
         with pytest.raises((ClusterChangedError, UndeterminedError)):
             db.put(b"order", b"1")
@@ -213,7 +218,8 @@ def test_helper_files_are_removed_beside_writes(shop, pattern):
         try:
             assert wait_until(lambda: db.get(b"n"), HANG_S)
             for path in list(shop.glob(pattern)):
-                shutil.rmtree(path) if path.is_dir() else path.unlink()
+                gone = path.rename(shop.with_name("gone"))  # in one step, because a restart makes new files there
+                shutil.rmtree(gone) if gone.is_dir() else gone.unlink()
             assert wait_until((shop / "flaredb.json").exists, HANG_S)
             with opened(shop) as other:
                 other.put(b"k", b"v")
@@ -291,6 +297,33 @@ def test_a_removed_log_is_begun_anew_and_a_long_one_set_aside(shop):
         assert wait_until(
             lambda: "certs/" in (log.read_text() if (log := shop / "servers.log").exists() else ""), HANG_S
         )
+
+
+LOGGING_HOOK = """
+import logging, os, sys
+
+def log_without_a_file(frame, event, _):
+    if event == "call" and frame.f_code.co_qualname == "Lifetime.serve":
+        os.unlink("servers.log")
+        logging.getLogger("flaredb").warning("a line")
+        for handler in logging.getLogger().handlers:
+            handler.flush()
+        os.mkdir("../begun anew" if os.path.exists("servers.log") else "../still missing")
+
+sys.setprofile(log_without_a_file)
+"""
+
+
+@process
+@thorough
+def test_a_line_of_the_log_puts_no_file_in_the_way_of_a_deletion(shop, tmp_path, monkeypatch):
+    """The log may be the first of all files to go. Only if the others stay is it begun anew."""
+    hook_servers(tmp_path, monkeypatch, LOGGING_HOOK)
+    with opened(shop):
+        assert shop.with_name("still missing").exists()
+        assert wait_until((shop / "servers.log").exists, HANG_S)
+        assert run("ctl", "config", "set", "gc-life-time", "20m", "--db", str(shop)).code == 0
+    assert "setting changed" in (shop / "servers.log").read_text()
 
 
 def test_a_missing_marker_is_named(shop):

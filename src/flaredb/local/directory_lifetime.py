@@ -96,13 +96,16 @@ class Lifetime:
 
     def _watch(self) -> None:
         """A missing file counts at the second look: if all are being deleted, a stop in order would write new ones."""
-        missed = ""
+        missed, lacks_log = "", False
         while time.monotonic() < self._stop_at_s:
             _pause(LOOK_S)
             self._check(self._data)
             missed_before, missed = missed, self._missing()
             if missed and missed_before:
                 self._end_in_order(f"{missed} was moved, removed or replaced")
+            lacked_log, lacks_log = lacks_log, not _is_log_in_place()
+            if lacks_log and lacked_log and not missed:
+                open_log()
         self._end_in_order("a signal has asked for it")
 
     def _missing(self) -> str:
@@ -118,8 +121,8 @@ class Lifetime:
         self._check(self._data)
         self._locks.withdraw()
         if reason:
-            with contextlib.suppress(OSError), open(layout.LOG, "ab") as log:  # by name: it may have been removed
-                _say(log.fileno(), f"the servers stop: {reason}")
+            open_log()  # it may have been removed
+            _say(2, f"the servers stop: {reason}")
         self._stop()
         waited_s = 0.0
         while waited_s < self.stop_s:
@@ -175,6 +178,18 @@ def end(status: int, reason: str = "") -> NoReturn:
         for fd in (1,) if reason == BUSY else (2, 1):
             _say(fd, reason)
     os._exit(status)
+
+
+def open_log() -> None:
+    """Send standard error, which is the log, to the file of that name. If that fails, it goes on where it was."""
+    with contextlib.suppress(OSError), open(layout.LOG, "ab") as log:
+        os.dup2(log.fileno(), 2)
+
+
+def _is_log_in_place() -> bool:
+    with contextlib.suppress(OSError):
+        return os.path.samestat(os.stat(layout.LOG), os.fstat(2))
+    return False
 
 
 def _say(fd: int, line: str) -> None:

@@ -21,7 +21,7 @@ from flaredb.client.directory.launch import BUSY
 from flaredb.client.directory.locks import SERVERS, Locks, without_locks
 from flaredb.engine.ballast import make_room_to_start
 from flaredb.engine.base import EngineError
-from flaredb.local.directory_lifetime import STOP_S, Lifetime, end
+from flaredb.local.directory_lifetime import STOP_S, Lifetime, end, open_log
 from flaredb.local.renewal import renewing_certificates
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import ConfigError, FlareDBError
@@ -99,8 +99,7 @@ def _rotate_log() -> None:
     if os.fstat(2).st_size > LOG_BYTES_MAX:
         with contextlib.suppress(OSError):
             os.replace(layout.LOG, f"{layout.LOG}.1")
-            with open(layout.LOG, "ab") as log:
-                os.dup2(log.fileno(), 2)
+    open_log()
 
 
 def _check_whole() -> None:

@@ -38,7 +38,9 @@ def serve(lifetime: Lifetime) -> int:
     for certificate, owner in CERTIFICATES.owners().items():
         know_owner(certificate, owner)
     settings = _pd_settings()
-    setup_logging(settings.log.level, layout.LOG, settings.log.format, redaction=settings.security.redaction)
+    # Given its name, the logger would begin the file anew even while the directory is being deleted.
+    log = open(2, "w", encoding="utf-8", errors="backslashreplace", closefd=False)  # noqa: SIM115
+    setup_logging(settings.log.level, None, settings.log.format, log, settings.security.redaction)
     return run_until_told(_serve(settings, lifetime))
 
 
