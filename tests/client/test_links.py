@@ -16,6 +16,7 @@ from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.rpc.kv import KvCall, KvLinks, KvLinkSettings
+from flaredb.server.grpc.call import Route
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.service import KvService
 from flaredb.txn.commands import Mutation, Op, PessimisticLock
@@ -84,7 +85,7 @@ class Rig:
         service = KvService(self.store.submit, CLUSTER_ID, STORE_ID, None, lambda: 1000, None)
         routes = service.routes()
         if not self._frames:
-            del routes[TIKV_METHODS["BatchCommands"].path]
+            routes[TIKV_METHODS["BatchCommands"].path] = Route("stream", None, "Method not found!")
         self._server = Http2Server(routes, service.submit_gathered)
         self.port = self._server.start("127.0.0.1", self.port)
 

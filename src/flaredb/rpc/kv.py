@@ -334,7 +334,9 @@ class KvLink:
         if error is not None and (error.is_unsent or _is_refusal(error)):
             self._pending.extendleft(filter(None, reversed(self._sent.values())))  # the store has carried out none
             self._sent.clear()
-        if error is not None and (error.code is Status.UNIMPLEMENTED or (error.is_denied and _is_refusal(error))):
+        if error is not None and _is_pd(error):
+            self.end(f"{self._name()}: PD listens there")  # the next link asks for the store's address again
+        elif error is not None and (error.code is Status.UNIMPLEMENTED or (error.is_denied and _is_refusal(error))):
             self._has_stream = False
             self._pending_unary.extend(self._pending)
             self._pending.clear()
@@ -527,6 +529,11 @@ def _is_refusal(error: RpcError) -> bool:
 def _is_other_cluster(error: RpcError) -> bool:
     """True for the status by which a store refuses the requests of another cluster's client."""
     return error.code is Status.INVALID_ARGUMENT and "this store belongs to cluster" in error.details
+
+
+def _is_pd(error: RpcError) -> bool:
+    """True for PD's status for BatchCommands. A store that lacks another method says the same, but none lacks this."""
+    return error.code is Status.UNIMPLEMENTED and "if this is the address of PD" in error.details
 
 
 def _decoded(decode: Callable[[bytes], Any], data: bytes) -> Any:
