@@ -12,6 +12,7 @@ from flaredb.backup.storage import open_storage
 from flaredb.backup.windows import find_windows
 from flaredb.client.database.sync_database import Database
 from flaredb.local.waiting import wait_until
+from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
 from tests.backup.logs import all_changes, all_ranges
 from tests.cli.rig import run
@@ -44,15 +45,18 @@ def test_it_goes_on_through_a_failover_and_takes_a_base_after_a_restore(tmp_path
         flaredb(cluster, "ctl", "config", "set", "backup-window", "1h")
         flaredb(cluster, "ctl", "config", "set", "backup-place", place)
         saved()
+        pd = Pd(cluster.address, tls=cluster._running().tls)
+        assert wait_until(lambda: pd.get("/backups")["ended_at"], HANG_S), "or the next leader makes the base anew"
         db.put(b"a", b"1")
         cluster.kill_pd(cluster.pd_leader())
         db.put(b"b", b"2")
         assert [change[2] for change in all_changes(storage, saved())] == [b"a", b"b"]
-        assert len(backup_ids(storage)) == 1
         assert wait_until(lambda: followers(place) == 1, HANG_S)
+        assert wait_until(lambda: (known := pd.backups()).saved_until_s > known.newest_at_s, HANG_S)
         backups = json.loads(flaredb(cluster, "status", "-o", "json", code=1))["backups"]
         assert backups["database_loss_s"] < backups["newest_s_ago"]
         assert "of raw data" in backups["sentence"]
+        assert len(backup_ids(storage)) == 1
 
         flaredb(cluster, "backup", "restore", place, "--prefix", "old", "--replace")
         assert saved().since == find_windows(storage)[0].since, "the restore of a part is in the log"
