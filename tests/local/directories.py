@@ -82,3 +82,10 @@ def wrapped_python(path, shell_lines):
     path.write_text(f'#!/bin/sh\n{shell_lines}\nexec "{sys.executable}" "$@"\n')
     path.chmod(0o700)
     return str(path)
+
+
+def hook_servers(tmp_path, monkeypatch, source):
+    """Servers that start from now on run ``source`` first."""
+    (tmp_path / "sitecustomize.py").write_text(source)
+    python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
+    monkeypatch.setenv("FLAREDB_PYTHON", python)

@@ -13,7 +13,7 @@ from flaredb.backup.windows import find_windows
 from flaredb.local.waiting import wait_until
 from tests.backup.logs import add_segments, all_changes
 from tests.cli.rig import run
-from tests.local.directories import opened, wrapped_python
+from tests.local.directories import hook_servers, opened, wrapped_python
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
@@ -95,10 +95,8 @@ def test_copies_at_the_same_log_index_share_no_rows(tmp_path):
 
 def test_an_upgraded_directory_claims_its_location_before_a_backup_is_due(tmp_path, monkeypatch):
     shop, place = tmp_path / "shop", tmp_path / "safe"
-    (tmp_path / "sitecustomize.py").write_text(WITHOUT_TIMELINE)
     with monkeypatch.context() as patch:
-        python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
-        patch.setenv("FLAREDB_PYTHON", python)
+        hook_servers(tmp_path, patch, WITHOUT_TIMELINE)
         with opened(shop):
             assert command(shop, "ctl", "config", "set", "backup-place", place).code == 0
             assert wait_until(lambda: "a backup is complete" in (shop / "servers.log").read_text(), HANG_S)

@@ -26,7 +26,7 @@ from flaredb.local.directory_lifetime import _Data
 from flaredb.local.directory_servers import local_locking
 from flaredb.local.waiting import wait_until
 from tests.cli.rig import run
-from tests.local.directories import kill_servers, no_servers, opened, output_of, servers_of, wrapped_python
+from tests.local.directories import hook_servers, kill_servers, no_servers, opened, output_of, servers_of
 from tests.patience import HANG_S
 
 process, thorough = pytest.mark.process, pytest.mark.thorough
@@ -158,12 +158,6 @@ def note(frame, event, _):
 
 sys.setprofile(note)
 """
-
-
-def hook_servers(tmp_path, monkeypatch, source):
-    (tmp_path / "sitecustomize.py").write_text(source)
-    python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
-    monkeypatch.setenv("FLAREDB_PYTHON", python)
 
 
 @process

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from flaredb.local.waiting import wait_until
-from tests.local.directories import kill_servers, opened, wrapped_python
+from tests.local.directories import hook_servers, kill_servers, opened
 from tests.patience import HANG_S
 
 pytestmark = [
@@ -39,9 +39,7 @@ def test_calls_go_on_if_one_has_the_former_address_of_the_other(shop, tmp_path, 
     with opened(shop) as db:
         assert db.increment(b"n") == 1
         address = address_of(former, shop)
-        (tmp_path / "sitecustomize.py").write_text(PORT_HOOK.format(taker=taker, address=address))
-        python = wrapped_python(tmp_path / "python", f'export PYTHONPATH="{tmp_path}:$PYTHONPATH"')
-        monkeypatch.setenv("FLAREDB_PYTHON", python)
+        hook_servers(tmp_path, monkeypatch, PORT_HOOK.format(taker=taker, address=address))
         kill_servers(shop)
         opened(shop).close()
         assert wait_until(lambda: address_of(taker, shop) == address, HANG_S)
