@@ -15,6 +15,7 @@ from flaredb.model.commands import COMPARE_AND_SWAP, PUT, CasResult, Get, Write
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.model.region import Peer, Region, RegionEpoch
+from flaredb.model.watch import Watch
 from flaredb.rpc.kv import KvCall, KvLinks, KvLinkSettings
 from flaredb.server.grpc.call import Route
 from flaredb.server.grpc.server import Http2Server
@@ -191,6 +192,30 @@ async def test_a_store_without_frames_is_called_one_by_one() -> None:
         made.send(later)
         assert await later.outcome() == b"v"
         assert made.resolved == 1
+
+
+@pytest.mark.parametrize(
+    "command",
+    [Get(0, b"k"), Write([(COMPARE_AND_SWAP, 0, b"k", None, b"1")], 2), Watch(b"a", b"z")],
+    ids=["in a frame", "unary", "watch"],
+)
+async def test_calls_that_reach_pd_are_not_sent_and_the_address_is_asked_for_again(command: Any) -> None:
+    pd = Http2Server({})  # like PD, it has no route for a store's methods
+    async with rig() as made:
+        store_port, made.port = made.port, pd.start("127.0.0.1", 0)
+        try:
+            calls = [Call(command) for _ in range(200)]
+            made.send(*calls)
+            outcomes = [await call.outcome() for call in calls]
+            assert {type(outcome) for outcome in outcomes} == {NotSent}
+            assert {outcome.cause for outcome in outcomes} == {Cause.STORE_UNREACHABLE}
+            await until(lambda: not made.links.all(), "the link's end")
+        finally:
+            await pd.stop(0)
+        made.port = store_port
+        made.send(later := put(b"k"))
+        assert await later.outcome() is None
+        assert made.resolved == 2
 
 
 @pytest.mark.parametrize("frames", [True, False])

@@ -10,6 +10,7 @@ import pytest
 from flaredb.model.commands import COMPARE_AND_SWAP, Write
 from flaredb.model.outcomes import NotSent, Rejected, ResponseLost
 from flaredb.server.grpc import frames as f
+from flaredb.server.grpc.unknown_methods import unknown_method_text
 from flaredb.wire.http2 import ErrorCode, Status
 from tests.client.test_links import Call, put, rig
 
@@ -98,3 +99,12 @@ async def test_an_orderly_end_or_the_servers_own_refusal_leaves_no_doubt(answer,
     async with proxy(answer) as (made, _):
         made.send(call := write())
         assert type(await call.outcome()) is outcome
+
+
+async def test_a_unary_write_beside_a_stream_that_reached_pd_is_judged_by_its_own_response():
+    """A proxy may route each call on its own, so the write may have reached a store."""
+    refusal = status(Status.UNIMPLEMENTED, unknown_method_text(b"/tikvpb.Tikv/BatchCommands"))
+    async with proxy(lambda stream: refusal(1) + f.reset(stream, ErrorCode.CANCEL)) as (made, passed):
+        made.send(call := swap())
+        assert type(await call.outcome()) is ResponseLost
+        assert len(passed) == 1

@@ -198,6 +198,8 @@ class KvLink:
         self._has_waited = False
         """The next frame has waited for more requests, and leaves now."""
         self._has_stream = True
+        self._has_reached_pd = False
+        """PD has refused the stream. The link sends no more, and ends once each unary call has its own response."""
         self._loop = asyncio.get_running_loop()
         self._before_waiting = before_waiting(self._loop)
         self._is_woken = False
@@ -335,7 +337,8 @@ class KvLink:
             self._pending.extendleft(filter(None, reversed(self._sent.values())))  # the store has carried out none
             self._sent.clear()
         if error is not None and _is_pd(error):
-            self.end(f"{self._name()}: PD listens there")  # the next link asks for the store's address again
+            self._has_reached_pd = True
+            self._wake()
         elif error is not None and (error.code is Status.UNIMPLEMENTED or (error.is_denied and _is_refusal(error))):
             self._has_stream = False
             self._pending_unary.extend(self._pending)
@@ -379,6 +382,10 @@ class KvLink:
     def _write(self) -> None:
         """Send what may be sent now."""
         self._is_woken = False
+        if self._has_reached_pd:
+            if not self._unary:
+                self.end(f"{self._name()}: PD listens there")
+            return
         channel, stream, pending, sent = self._channel, self._stream, self._pending, self._sent
         if channel is None or self.pulse.is_silent:
             return
@@ -489,6 +496,9 @@ class KvLink:
             if chosen is not channel and is_at_limit(error.dial):
                 call.answered(Rejected(f"{NO_ROOM_FOR_WATCH} to {self._name()}: {error}"))
                 return
+            if self._has_reached_pd and _is_refusal(error):  # after NotSent, the store's address is asked for again
+                call.answered(NotSent(f"{self._name()}: PD listens there"))
+                return
             if error.dial is not None and not self._has_stream and not self._unary:
                 self.end(f"{self._name()}: {error}")  # the next link asks for the store's address again
             call.answered(_outcome_of_status(error, call.method.name, self._name()))
@@ -504,7 +514,7 @@ class KvLink:
         if call.method.waits:
             self._watches.remove(stream)
         stream.cancel()
-        if self._pending_unary or self._pending_watches:
+        if self._pending_unary or self._pending_watches or self._has_reached_pd:
             self._wake()
         return call
 
