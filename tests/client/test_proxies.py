@@ -9,6 +9,7 @@ import pytest
 
 from flaredb.model.commands import COMPARE_AND_SWAP, Write
 from flaredb.model.outcomes import NotSent, Rejected, ResponseLost
+from flaredb.model.watch import Watch
 from flaredb.server.grpc import frames as f
 from flaredb.server.grpc.unknown_methods import unknown_method_text
 from flaredb.wire.http2 import ErrorCode, Status
@@ -101,10 +102,21 @@ async def test_an_orderly_end_or_the_servers_own_refusal_leaves_no_doubt(answer,
         assert type(await call.outcome()) is outcome
 
 
+PD_REFUSES_THE_STREAM = status(Status.UNIMPLEMENTED, unknown_method_text(b"/tikvpb.Tikv/BatchCommands"))(1)
+
+
 async def test_a_unary_write_beside_a_stream_that_reached_pd_is_judged_by_its_own_response():
     """A proxy may route each call on its own, so the write may have reached a store."""
-    refusal = status(Status.UNIMPLEMENTED, unknown_method_text(b"/tikvpb.Tikv/BatchCommands"))
-    async with proxy(lambda stream: refusal(1) + f.reset(stream, ErrorCode.CANCEL)) as (made, passed):
+    async with proxy(lambda stream: PD_REFUSES_THE_STREAM + f.reset(stream, ErrorCode.CANCEL)) as (made, passed):
         made.send(call := swap())
         assert type(await call.outcome()) is ResponseLost
         assert len(passed) == 1
+
+
+async def test_a_link_whose_stream_reached_pd_does_not_wait_for_a_watch():
+    async with proxy(lambda _stream: PD_REFUSES_THE_STREAM) as (made, _):
+        calls = [Call(Watch(KEY, b"")), put(b"other")]
+        made.send(*calls)
+        for call in calls:
+            outcome = await call.outcome()
+            assert (type(outcome), outcome.reason.rpartition(": ")[2]) == (NotSent, "PD listens there")

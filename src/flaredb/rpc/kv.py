@@ -338,6 +338,8 @@ class KvLink:
             self._sent.clear()
         if error is not None and _is_pd(error):
             self._has_reached_pd = True
+            watches = [stream for stream, call in self._unary.items() if call.method.waits]
+            self._pending_watches.extend(map(self._take_unary, watches))  # they have no effect, and may wait for long
             self._wake()
         elif error is not None and (error.code is Status.UNIMPLEMENTED or (error.is_denied and _is_refusal(error))):
             self._has_stream = False
