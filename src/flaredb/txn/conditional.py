@@ -78,15 +78,19 @@ def _decide(command: ConditionalWrite, view: View, max_ts: int) -> Decision:
         if at and version.newest_ts > start_ts and outcome(view, keys[at], version, start_ts) != UNKNOWN:
             raise _Declined  # two versions of one start_ts would share the row of a long value
         commit_ts = max(commit_ts, version.newest_ts + 1)
+    if 0 < command.max_commit_ts < commit_ts:
+        raise _Declined
+    if terms.has_conditions:
+        try:
+            for key in _Conditions(view, commit_ts).failing(terms):
+                return _conflict(command, key, ABSENT, ConflictReason.RC_CHECK_TS)
+        except _Declined:
+            if not held:
+                raise
     if held:
         if terms.wants_result and not _commit(command, view, keys, rows, commit_ts).operations:
             raise _Declined  # it probably only reads, and a read can pass the lock
         return _refused(*map(Locked, held))
-    if 0 < command.max_commit_ts < commit_ts:
-        raise _Declined
-    if terms.has_conditions:
-        for key in _Conditions(view, commit_ts).failing(terms):
-            return _conflict(command, key, ABSENT, ConflictReason.RC_CHECK_TS)
     return _commit(command, view, keys, rows, commit_ts)
 
 

@@ -6,10 +6,10 @@ import pytest
 
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.modify import Action
-from flaredb.txn.answers import Abort, PrewriteAnswer
-from flaredb.txn.commands import ConditionalWrite, Mutation, Op
+from flaredb.txn.answers import Abort, ConflictReason, PrewriteAnswer
+from flaredb.txn.commands import ConditionalWrite, Mutation, Op, PessimisticRollback
 from flaredb.txn.terms import Change, RangeCondition, RowsDigest, Terms, ValueCondition
-from tests.store.txn.rig import KEY, OTHER, Rig, prewrite, write
+from tests.store.txn.rig import KEY, OTHER, Rig, lock, prewrite, write
 
 
 @pytest.fixture
@@ -119,3 +119,39 @@ def test_a_condition_on_a_locked_key_is_declined(rig, condition):
 def test_wrong_terms_are_refused(rig, terms):
     assert isinstance(rig.do(conditional(*timestamps(rig, 1), KEY, b"v", terms)).errors[0], Abort)
     assert rig.read() is None
+
+
+def patient(asked):
+    asked.command.may_wait = True
+    return asked
+
+
+def test_a_waiting_write_goes_before_older_transactions_that_would_lock_its_key(rig):
+    holder, older, ts = timestamps(rig, 3)
+    rig.do(lock(holder, KEY))
+    rig.ask(lock(older, KEY))
+    token = rig.ask(patient(increment(ts)))
+    rig.round()
+    rig.do(write(PessimisticRollback(holder, holder, [KEY])))
+    assert rig.answered(token).one_pc_commit_ts
+
+
+def test_a_write_waits_for_one_holder_only(rig):
+    first, second, ts = timestamps(rig, 3)
+    rig.do(lock(first, KEY))
+    both = patient(conditional(ts, KEY, b"v", Terms()))
+    both.command.mutations.append(Mutation(Op.PUT, OTHER, b"v"))
+    token = rig.ask(both)
+    rig.do(lock(second, OTHER))
+    assert token not in rig.leader.answers
+    rig.do(write(PessimisticRollback(first, first, [KEY])))
+    rig.round()
+    assert rig.leader.answers[token].errors[0].lock.start_ts == second
+
+
+def test_a_failing_condition_is_reported_before_the_lock_of_a_written_key(rig):
+    holder, ts = timestamps(rig, 2)
+    rig.do(prewrite(holder, KEY, OTHER))
+    assert rig.do(conditional(ts, KEY, b"v", absent(b"first"))).errors[0].reason == ConflictReason.RC_CHECK_TS
+    for holds_or_is_locked in (absent(b"nothing"), absent(OTHER)):
+        assert rig.do(conditional(ts, KEY, b"v", holds_or_is_locked)).errors[0].lock.key == KEY

@@ -80,6 +80,9 @@ class Pending:
     wait: Wait | None = None
     """The wait as the deadlock detector knows it; None if it cannot be part of a deadlock."""
 
+    holder_ts: int = 0
+    """The start_ts of the last transaction whose lock this command has waited for; 0: none."""
+
     has_met_range_lock: bool = False
     awaited_until_ms: int = 0
     """When the command stops waiting for locks."""

@@ -15,6 +15,7 @@ from flaredb.store.txn.latches import Latches, Pending, Walk
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.commands import (
     MAX_TS,
+    ConditionalWrite,
     KvBatchGet,
     KvGet,
     KvScan,
@@ -32,6 +33,11 @@ _ANY_RANGE = b"range"
 
 RETURN_MS = 500
 """A command whose wait for a range lock has ended keeps its place so long: its client looks at the holder meanwhile."""
+
+
+def _turn(pending: Pending) -> tuple[bool, int]:
+    """The order of a lock's waiters: conditional writes, because they leave no lock, then the oldest transaction."""
+    return type(pending.command) is not ConditionalWrite, pending.command.start_ts
 
 
 class RegionTxns:
@@ -329,8 +335,10 @@ class RegionTxns:
             pending.wait = None
 
     def _wake(self, done: Pending) -> None:
-        """Let those try again whose lock ``done`` has removed: the oldest transaction first, and all of them before the
-        commands that have only just come. Pre: ``done`` still has its latches."""
+        """Let those try again whose lock ``done`` has removed, before the commands that have only just come.
+
+        Pre: ``done`` still has its latches.
+        """
         woken: list[Pending] = []
         for operation in done.operations:
             if operation[0] == DELETE and operation[1] == TXN_LOCK:
@@ -344,7 +352,7 @@ class RegionTxns:
         newcomers = [pending for pending in self.waiting if pending in behind] if behind else []
         for pending in newcomers:
             self._unlatch(pending)
-        for pending in sorted(woken, key=lambda each: each.command.start_ts):
+        for pending in sorted(woken, key=_turn):
             self._end_wait(pending)
             self._latch(pending)
         for pending in newcomers:

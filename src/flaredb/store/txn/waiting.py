@@ -19,7 +19,7 @@ from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
-from flaredb.txn.commands import Op, PessimisticLock, Prewrite
+from flaredb.txn.commands import ConditionalWrite, Op, PessimisticLock, Prewrite
 from flaredb.txn.range_locking import is_range_lock
 from flaredb.txn.requests import LOCK_TTL_MS_MAX
 from flaredb.txn.rows import encode_key
@@ -55,12 +55,14 @@ def command_waits(store: StoreState, txns: RegionTxns, pending: Pending, lock: L
             return False
         if not command.try_one_pc and (lock.op == Op.PESSIMISTIC_LOCK or lock.start_ts > command.start_ts):
             return False
+        if type(command) is ConditionalWrite and pending.holder_ts not in (0, lock.start_ts):
+            return False  # its keys may never be free all at once, so its client must lock them in turn
         limit_ms = PREWRITE_WAIT_MS
     pending.awaited_until_ms = pending.awaited_until_ms or store.now_ms + limit_ms
     if pending.awaited_until_ms <= store.now_ms:
         txns.expect_return(pending, store.now_ms)
         return False
-    pending.awaited_since_ms = store.now_ms
+    pending.awaited_since_ms, pending.holder_ts = store.now_ms, lock.start_ts
     pending.under_decision = None
     txns.await_lock(pending, None if is_range_lock(lock) else lock.key)
     if isinstance(command, PessimisticLock) and not command.is_first_lock:
