@@ -87,7 +87,7 @@ if TYPE_CHECKING:
     from flaredb.errors import WrongLoopError as WrongLoopError
     from flaredb.testing import MemoryDatabase as MemoryDatabase
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 _HOMES = {
     "open": "flaredb.client.database.sync_opening",
