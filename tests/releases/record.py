@@ -1,5 +1,6 @@
 """Writes the archives of test_data.py with the FlareDB on the path: ``python -m tests.releases.record``."""
 
+import asyncio
 import contextlib
 import json
 import signal
@@ -14,10 +15,15 @@ import flaredb
 from flaredb.backup.storage import open_storage
 from flaredb.backup.windows import find_windows
 from flaredb.local.waiting import wait_until
+from flaredb.model.keys import encode_memcomparable
+from flaredb.model.restores import Restore
 from flaredb.recipes import Queue
+from flaredb.rpc.pd import PdClient
+from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
+from flaredb.tuples import pack as pack_tuple
 from tests.patience import HANG_S
-from tests.releases import database, modelled
+from tests.releases import database, modelled, versioned
 
 FLAREDB = [sys.executable, "-m", "flaredb"]
 GROWN_HOSTS = ["127.0.0.1:11900", "127.0.0.1:11905", "127.0.0.1:11910"]
@@ -37,6 +43,24 @@ with flaredb.open(sys.argv[1]) as db, db.transaction(pessimistic=True) as txn:
     txn.put(b"db-locked/1", b"7")
     os._exit(0)
 """
+DIE_WITH_A_LEASE = """
+import dataclasses, os, sys, time, flaredb
+from flaredb.client.core.txn import read_leases
+read_leases.COMMITS_PER_S_MIN = 0
+Price = dataclasses.make_dataclass("Price", [("id", int), ("cents", int)])
+with flaredb.open(sys.argv[1]) as db:
+    prices = db.table("prices", Price, key="id")
+    for cents in range(100, 200):
+        with db.transaction() as txn:
+            prices.within(txn).put(Price(1, cents))
+        if txn._operations.txn.attempt.leased:
+            os._exit(0)
+        time.sleep(0.2)
+sys.exit("no lease was taken")
+"""
+BEFORE_ROWS = "hex:" + encode_memcomparable(pack_tuple(("table", "prices", "row"))).hex()
+"""Only a table that spans regions is leased."""
+UNFINISHED_RESTORE = Restore("61", "62", False, "a backup", "0badcafe")
 
 
 def run(*words):
@@ -72,6 +96,19 @@ def leave_range_lock(where):
     subprocess.run([sys.executable, "-c", DIE_WITH_A_RANGE_LOCK, where], check=True, timeout=HANG_S)
 
 
+def write_database(db):
+    for part in (database, modelled, versioned):
+        part.write(db)
+
+
+async def sets_barrier(address, name, ts):
+    pd = PdClient([address])
+    try:
+        return await pd.update_service_safe_point(name, database.LASTING_S, ts) <= ts
+    finally:
+        await pd.close()
+
+
 def record_cluster(place):
     ready = place / "ready.json"
     with serving("demo", "--data-dir", place / "demo", "--ready-file", ready):
@@ -87,8 +124,7 @@ def record_cluster(place):
             Queue(raw, b"jobs/").put(b"job")
             raw.run_transaction(lambda txn: txn.put_many(COMMITTED))
         with flaredb.open(address, timeout=HANG_S) as db:
-            database.write(db)
-            modelled.write(db)
+            write_database(db)
         run("backup", "create", place / "backups" / "data", "--pd", address)
         run("ctl", "pd", "backup", place / "backups" / "pd.json", "--pd", address)
         leave_range_lock(address)
@@ -99,9 +135,10 @@ def record_cluster(place):
 def record_directory(shop):
     with flaredb.open(shop, timeout=HANG_S) as db:
         run(*KEEP_VERSIONS, "--db", shop)
-        database.write(db)
-        modelled.write(db)
+        write_database(db)
+        run("backup", "create", shop.with_name("owned"), "--prefix", "db/", "--db", shop)
         leave_range_lock(shop)
+    pack(shop.with_name("owned"), "-owned")
     pack(shop, "-directory")
     with contextlib.ExitStack() as nodes:
         for line in nodes.enter_context(serving("grow", shop, *GROWN_HOSTS)).stdout:
@@ -128,6 +165,21 @@ def record_policies(directory):
     pack(directory, "-policies")
 
 
+def record_leftovers(directory):
+    """What killed programs leave: a barrier that an operator has ended, an unfinished restore, and a lease."""
+    with Cluster(1, split_keys=[BEFORE_ROWS], directory=directory) as cluster:
+        run(*KEEP_VERSIONS, "--pd", cluster.url)
+        with flaredb.open(cluster.url, timeout=HANG_S) as db:
+            with db.snapshot() as now:
+                now.get(b"any")
+            db.put(b"barrier", b"%d" % now.ts)
+        assert asyncio.run(sets_barrier(cluster.address, "ended", now.ts))
+        Pd(cluster.url).delete("/holds/ended")
+        Pd(cluster.url).post("/backups/restores", {"restore": UNFINISHED_RESTORE, "is_over": False})
+        subprocess.run([sys.executable, "-c", DIE_WITH_A_LEASE, cluster.url], check=True, timeout=HANG_S)
+    pack(directory, "-leftovers")
+
+
 def record_continuous_backup(directory):
     """Only the keys ``base/`` are in the base backup. The log has all others, and then their deletion."""
     place = str(directory / "data")
@@ -144,13 +196,14 @@ def record_continuous_backup(directory):
         run("ctl", "config", "set", "backup-place", place, "--pd", cluster.url)
         saved_timestamp()  # the window may begin after this one
         moments = {"base": str(saved_timestamp())}
-        database.write(db)
-        modelled.write(db)
+        write_database(db)
         db.put(b"base/changed", b"2")
         saved_timestamp()
         moments["written"] = datetime.now(UTC).isoformat()
         saved_timestamp()
         modelled.issues_in(db).drop()
+        versioned.parcels_in(db, 3).drop()
+        versioned.parcels_in(db, 2, "db-returns").drop()
         db.delete_range(b"c", b"\xff")
         db.put(b"base/changed", b"3")
         saved_timestamp()
@@ -163,4 +216,5 @@ if __name__ == "__main__":
         record_cluster(Path(temporary))
         record_directory(Path(temporary, "shop"))
         record_policies(Path(temporary, "policies"))
+        record_leftovers(Path(temporary, "leftovers"))
         record_continuous_backup(Path(temporary, "continuous"))

@@ -1,5 +1,6 @@
 """What a release stored opens whole. record.py writes the archives; never rewrite those of a release."""
 
+import asyncio
 import json
 import math
 import re
@@ -9,6 +10,7 @@ import tarfile
 import pytest
 
 import flaredb
+from flaredb.cli.disk.directory import open_store
 from flaredb.errors import RequestRefusedError
 from flaredb.local.certificates import CLIENT_NAME
 from flaredb.local.growing import NODES
@@ -17,12 +19,14 @@ from flaredb.recipes import Queue
 from flaredb.security import certificates
 from flaredb.server.data_format import check_format
 from flaredb.status.pd_http import Pd
+from flaredb.store.offline import read_replicas
 from flaredb.testing import Cluster
+from flaredb.txn.read_leases import is_lease
 from tests.cli.rig import run as run_here
 from tests.integration.test_demo import demo
 from tests.patience import HANG_S
-from tests.releases import database, modelled
-from tests.releases.record import COMMITTED, RAW_ROWS, run, serving
+from tests.releases import database, modelled, versioned
+from tests.releases.record import BEFORE_ROWS, COMMITTED, RAW_ROWS, UNFINISHED_RESTORE, run, serving, sets_barrier
 from tests.releases.test_surface import HERE, RECORDED
 
 pytestmark = pytest.mark.process
@@ -30,6 +34,8 @@ pytestmark = pytest.mark.process
 WITH_DATABASE = [release for release in RECORDED if "python flaredb.open" in RECORDED[release]]
 WITH_TABLES = [release for release in RECORDED if "python flaredb.Table" in RECORDED[release]]
 """From 0.4 on, which also has range locks, range tombstones, policies and the continuous backup."""
+WITH_VERSIONS = [release for release in RECORDED if "python flaredb.Database.tables" in RECORDED[release]]
+"""From 0.5 on, which also has leases, fragments of tombstones, range deletes in the log, and owners of backups."""
 NEWEST_IS_QUICK = [*(pytest.param(each, marks=pytest.mark.thorough) for each in WITH_DATABASE[:-1]), WITH_DATABASE[-1]]
 
 
@@ -55,6 +61,8 @@ def check_database(release, db, *, has_history=True):
     database.check(db, has_history=has_history)
     if release in WITH_TABLES:
         modelled.check(db)
+    if release in WITH_VERSIONS:
+        versioned.check(db)
 
 
 def check_cluster(release, address, *, has_history=True):
@@ -83,18 +91,31 @@ def test_the_demo_of_a_release_goes_on(tmp_path, release):
         check_cluster(release, facts["pd"])
 
 
-@pytest.mark.parametrize(("suffix", "store"), [("", "store-1"), ("-directory", "store")])
+@pytest.mark.parametrize(("suffix", "store"), [("", "store-?"), ("-directory", "store")])
 @pytest.mark.parametrize("release", WITH_TABLES)
 def test_the_stores_of_a_release_have_a_range_lock_and_a_tombstone(tmp_path, release, suffix, store):
-    directory = unpack(release + suffix, tmp_path) / store
-    assert check_format(directory) >= 4
-    assert count_spans(directory) == [1, 1]
+    """A follower may have stopped with the lock only in its log."""
+    directories = list(unpack(release + suffix, tmp_path).glob(store))
+    assert min(map(check_format, directories)) >= (5 if release in WITH_VERSIONS else 4)
+    assert max(map(count_spans, directories)) == [1, 1]
 
 
-@pytest.mark.parametrize("release", WITH_DATABASE)
+@pytest.mark.parametrize("release", NEWEST_IS_QUICK)
 def test_the_directory_of_a_release_goes_on(tmp_path, release):
     with flaredb.open(unpack(f"{release}-directory", tmp_path / "shop"), timeout=HANG_S) as db:
         check_database(release, db)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("release", WITH_VERSIONS)
+def test_the_backups_of_a_release_refuse_a_copy_of_their_directory(tmp_path, release):
+    shop, place = (unpack(f"{release}-{name}", tmp_path / name) for name in ("directory", "owned"))
+    [owner] = place.glob("owners/*")
+    with flaredb.open(shop, timeout=HANG_S):
+        backup = ("backup", "create", str(place), "--db", str(shop))
+        assert "another copy of this database" in run_here(*backup).err
+        owner.unlink()
+        assert run_here(*backup).code == 0
 
 
 @pytest.mark.thorough
@@ -109,6 +130,8 @@ def test_the_grown_directory_of_a_release_goes_on(tmp_path, release):
     with serving("node", shop / NODES[2]), flaredb.open(shop, timeout=HANG_S) as db:
         with serving("node", shop / NODES[1]):
             check_database(release, db)
+            if release in WITH_VERSIONS:  # the cluster still owns the backups of the directory that it grew from
+                run("backup", "create", unpack(f"{release}-owned", tmp_path / "owned"), "--db", shop)
         with serving("node", shop):
             assert db.increment(b"db/today") == 2, "the first node makes the majority now"
 
@@ -138,6 +161,7 @@ def test_the_pd_backup_of_a_release_serves_its_stores(tmp_path, release):
 def test_the_continuous_backup_of_a_release_is_restored_to_each_moment(tmp_path, release):
     place = unpack(f"{release}-continuous", tmp_path) / "data"
     moments = json.loads((tmp_path / "moments.json").read_text())
+    assert max(file.read_bytes()[0] for file in place.glob("log/*/0*")) >= (2 if release in WITH_VERSIONS else 1)
     run("backup", "verify", place)
     with Cluster(1) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
         restore = ("backup", "restore", place, "--pd", cluster.address, "--replace", "--as-of")
@@ -172,6 +196,25 @@ def test_the_rights_and_limits_of_a_release_hold(tmp_path, release):
                 db.get(b"shop/cards/1")
             with pytest.raises(RequestRefusedError, match="may not write"):
                 db.put(b"shop/orders/1", b"two lamps")
+
+
+@pytest.mark.parametrize("release", WITH_VERSIONS)
+def test_what_killed_programs_of_a_release_left_is_understood(tmp_path, release):
+    with open_store(unpack(f"{release}-leftovers", tmp_path) / "store-1") as engine:
+        [lock] = [lock for replica in read_replicas(engine) if replica.spans for lock in replica.spans.locks()]
+    assert is_lease(lock)
+    with (
+        Cluster(1, split_keys=[BEFORE_ROWS], directory=tmp_path) as cluster,
+        flaredb.open(cluster.url, timeout=HANG_S) as db,
+    ):
+        assert Pd(cluster.url).backups().restores == (UNFINISHED_RESTORE,)
+        assert not asyncio.run(sets_barrier(cluster.address, "ended", int(db[b"barrier"])))
+        assert asyncio.run(sets_barrier(cluster.address, "other", int(db[b"barrier"])))
+        (file := tmp_path / "prices.csv").write_text("id,cents\n2,5\n")
+        run("table", "import", "prices", file, "--pd", cluster.url)  # needs the stored types of the fields
+        prices = db.table("prices", modelled.Price, key="id", indexes={"cents": ("cents",)})
+        prices.build_indexes()  # changes the leased definition
+        assert [price.id for price in prices.index("cents").scan()] == [2, 1]
 
 
 def test_a_store_of_format_3_goes_on(tmp_path):
