@@ -31,8 +31,14 @@ deleted."""
 
 FIRST = "c3079db7e8b9f9fa6a7f7d25ea5b2a2af78e375f"
 SECOND = "4ed4f5fc210270c4aec9389a716b8834255eeb3c"
-RELEASES = {"0.3.0": "2fc514cbdfdad2cd9252cbe2295f1c5d560e4d1c", "0.4.0": "63f811bc2f3e0f5ce33190563b09a6e93c2179dd"}
+RELEASES = {
+    "0.3.0": "2fc514cbdfdad2cd9252cbe2295f1c5d560e4d1c",
+    "0.4.0": "63f811bc2f3e0f5ce33190563b09a6e93c2179dd",
+    "0.5.0": "0190e797a87b0291990d5add98000ae70590ecbe",
+}
 """The commits of the releases since then. Their processes, and those of SECOND, must serve together with today's."""
+NEWEST_FORMATS = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5}
+"""Of the data directories that each release opens."""
 
 
 def test_a_cluster_of_the_first_format_goes_on(tmp_path: Path) -> None:
@@ -76,7 +82,8 @@ SHORT_LOGS = {
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, release: str) -> None:
     former = environment_of(RELEASES[release], tmp_path)
-    has_tables = release != "0.3.0"
+    former_format = NEWEST_FORMATS[release]
+    has_tables, has_fragments = former_format >= 4, former_format >= 5
     cluster = Cluster(tmp_path, 3, config=SHORT_LOGS, pds=3)
     children = [*cluster.pds, *(store.child for store in cluster.stores)]
     for child in children:
@@ -97,7 +104,7 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
         for number in (1, 2, 3):
             restart_store(cluster, number, environment, by_snapshot=number == 1)
             # A range tombstone would end the way back to 0.3, and to 0.4 while the stores believe that all run 0.5.
-            if has_tables and (number == 3) == bool(environment):
+            if has_fragments or (has_tables and (number == 3) == bool(environment)):
                 load.db.put_many({b"log/%d" % at: b"v" for at in range(300)})
                 load.db.delete_range(prefix=b"log/")
                 assert not load.db.count(prefix=b"log/")
@@ -109,7 +116,7 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
         change_pd({})
         change_stores({})
         assert upgraded(tmp_path) == len(children)
-        assert max(formats(tmp_path)) == (4 if has_tables else 3)
+        assert max(formats(tmp_path)) == former_format
         change_stores(former)
         change_pd(former)
         assert not upgraded(tmp_path)
@@ -121,7 +128,7 @@ def test_ranges_are_deleted_throughout_an_upgrade_and_then_end_the_way_back(tmp_
     cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)
     for child in (cluster.pd, *(store.child for store in cluster.stores)):
         child.environment = former
-    former_format = 3 if release == "0.3.0" else 4
+    former_format = NEWEST_FORMATS[release]
     rows = {b"%b/%04d" % (name, at): b"v" for name in (b"log", b"mail") for at in range(1_000)}
 
     def restart(number: int, environment: dict[str, str], *, by_snapshot: bool = False) -> None:
