@@ -36,9 +36,9 @@ from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.conf_change import propose_change
 from flaredb.store.state import StoreState, undetermined
-from flaredb.store.txn.admission import answer_as_read, collect_deletion, collect_txn, take_late_txns
-from flaredb.store.txn.deadlocks import waits_ended
-from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.txn.admission import collect_deletion, collect_txn
+from flaredb.store.txn.latches import WaitReason
+from flaredb.store.txn.waiting import expire_waits
 from flaredb.store.watches.gap_times import date_gaps
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import check_room, collect_write
@@ -93,7 +93,7 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
     for region_id in pd_time.take_regions():
         peer = store.awake.get(region_id)
         if peer is not None and peer.txns is not None:
-            peer.txns.resume()
+            peer.txns.resume_all(WaitReason.TIMESTAMP)
             store.touched.add(region_id)
     for parked in store.parked.take(Awaited.TIMESTAMP):
         request, command = parked.request, parked.request.command
@@ -271,23 +271,10 @@ def expire(store: StoreState, peer: Peer) -> None:
     for request in rounds.take_expired(peer, store.now_ms):
         store.answer(request, ReadIndexNotReady(peer.region.id, "no quorum confirmed the leader in time"))
     if peer.txns is not None:
-        _expire_txns(store, peer, peer.txns)
+        expire_waits(store, peer, peer.txns)
     limit_ms = store.now_ms - store.config.write_timeout_ms
     if peer.split is not None and peer.split.asked_ms <= limit_ms:
         give_up_split(store, peer, ServerIsBusy("PD granted no ids for a split in time", BUSY_BACKOFF_MS))
     timeout_ms = proposal_timeout_ms(store, peer)
     for request in peer.proposals.take_late(store.now_ms - timeout_ms):
         store.answer(request, undetermined(request, peer.region.id, timeout_ms))
-
-
-def _expire_txns(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
-    still_locked, late = take_late_txns(txns, store.now_ms)
-    waits_ended(store, txns)
-    if txns.released_reads:
-        store.touched.add(peer.region.id)
-    for request in still_locked:
-        answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
-        store.touched.add(peer.region.id)
-    for request in late:
-        reason = f"other commands on the same keys of region {peer.region.id} are still under way"
-        store.answer(request, ServerIsBusy(reason, BUSY_BACKOFF_MS))

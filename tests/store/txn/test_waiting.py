@@ -6,12 +6,13 @@ from typing import Any
 
 import pytest
 
-from flaredb.model.commands import TxnRead
+from flaredb.model.commands import TxnDelete, TxnRead
 from flaredb.model.ids import RegionId
+from flaredb.store.txn.latches import WaitReason
 from flaredb.store.txn.waiting import PREWRITE_WAIT_MS, READ_WAIT_MS
 from flaredb.store.writes.batching import CLEAN_UP_MS
 from flaredb.txn.answers import Locked, WriteConflict
-from flaredb.txn.commands import BatchRollback, KvBatchGet, KvGet, KvScan, PessimisticRollback
+from flaredb.txn.commands import BatchRollback, KvBatchGet, KvGet, KvScan, PessimisticRollback, ResolveLock
 from flaredb.txn.rows import encode_key
 from flaredb.txn.versions import lock_on
 from tests.store.harness import CONFIG
@@ -191,3 +192,24 @@ def test_a_command_does_not_wait_for_the_entry_under_way(cause: str) -> None:
         assert rig.leader.store.next_deadline_ms() <= rig.leader.store.now_ms + CONFIG.coalesce_ms
         step_leader(rig, CONFIG.coalesce_ms)
     assert last_index(rig) == before + 1
+
+
+@pytest.mark.parametrize("reason", ["TURN", "TIMESTAMP", "COMMIT", "EMPTY_LOG", "PARTS"])
+def test_every_wait_expires_with_its_reason(reason: str) -> None:
+    rig = Rig(CONFIG.changed(read_timeout_ms=100))
+    ts, _ = locked_async(rig, OTHER)
+    rig.run_for(200)
+    rig.drop, rig.grants_timestamps = lambda envelope: bool(envelope.message.entries), False
+    rig.leader.store.single_gets.note(b"got")
+    rig.ask(prewrite(rig.take_ts(), KEY, try_one_pc=True))
+    rig.ask(write(BatchRollback([OTHER], ts)))
+    rig.round()
+    command = {
+        "TURN": prewrite(rig.take_ts(), KEY),
+        "TIMESTAMP": prewrite(rig.take_ts(), b"got", try_one_pc=True),
+        "COMMIT": TxnRead(KvGet(KEY, rig.take_ts())),
+        "EMPTY_LOG": TxnDelete(b"", b""),
+        "PARTS": write(ResolveLock({ts: 0}, [])),
+    }[reason]
+    assert WaitReason[reason] in str(rig.do(command))
+    assert not rig.leader.store.awake[RegionId(1)].txns.waiting

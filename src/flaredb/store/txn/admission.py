@@ -1,11 +1,11 @@
-"""Takes the commands of transactions into their region, and refuses those that waited too long."""
+"""Takes the commands of transactions into their region."""
 
 from __future__ import annotations
 
 from flaredb.model.commands import Request, TxnWrite
 from flaredb.store.footprints import footprint_of
 from flaredb.store.replicas.peer import Peer
-from flaredb.store.txn.latches import Pending, Walk
+from flaredb.store.txn.latches import Pending, WaitReason, Walk
 from flaredb.store.txn.region_txns import RegionTxns
 
 
@@ -28,14 +28,14 @@ def collect_txn(peer: Peer, request: Request, deadline_ms: int) -> None:
     if footprint.keys:
         txns.add(Pending(request, command.command, list(dict.fromkeys(footprint.keys)), range=footprint.latched_range))
     else:
-        txns.walks.append(Walk(request, peer.region.start_key))
+        txns.wait(Walk(request, command.command, [], next_start=peer.region.start_key), WaitReason.PARTS)
 
 
 def collect_deletion(peer: Peer, request: Request, deadline_ms: int) -> None:
     """Queue the deletion of a range."""
     if not request.deadline_ms:
         request.deadline_ms = deadline_ms
-    txns_of(peer).deletions.append(request)
+    txns_of(peer).wait(Pending(request, request.command, []), WaitReason.EMPTY_LOG)
 
 
 def answer_as_read(peer: Peer, request: Request, deadline_ms: int) -> None:
@@ -43,25 +43,3 @@ def answer_as_read(peer: Peer, request: Request, deadline_ms: int) -> None:
     led."""
     request.deadline_ms = deadline_ms
     peer.reads.add(request)
-
-
-def take_late_txns(txns: RegionTxns, now_ms: int) -> tuple[list[Request], list[Request]]:
-    """Remove the requests whose deadline has passed. Returns those that can be answered, because the lock in their way
-    is known, and those that cannot."""
-    txns.expire_searches(now_ms)
-    txns.release_patient_reads(now_ms)
-    answered, late = [], txns.take_late_reads(now_ms)
-    for pending in list(txns.waiting):
-        if pending.awaited_lock and pending.awaited_until_ms <= now_ms:
-            txns.drop(pending)
-            txns.expect_return(pending, now_ms)
-            answered.append(pending.request)
-        elif not pending.awaited_lock and pending.walk is None and pending.request.deadline_ms <= now_ms:
-            txns.drop(pending)
-            late.append(pending.request)
-    late += [request for request in txns.deletions if request.deadline_ms <= now_ms]
-    txns.deletions = [request for request in txns.deletions if request.deadline_ms > now_ms]
-    for walk in [walk for walk in txns.walks if walk.request.deadline_ms <= now_ms]:
-        txns.walks.remove(walk)
-        late.append(walk.request)
-    return answered, late

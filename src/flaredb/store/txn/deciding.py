@@ -4,21 +4,19 @@ Why a decision holds: the leader has applied an entry of its own term, so its en
 committed; the keys are latched from the decision until its entry is applied or lost; and an entry of a region
 that was split meanwhile is refused as a whole. So nothing can change the rows that a decision was based on.
 A restore takes no latches; commands on its keys are refused while its entries are not applied.
+
+Deciding a command has one of three outcomes: Propose, Respond or WaitFor. Only ``_act`` carries them out.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from typing import Any
+
+from msgspec import Struct
+
 from flaredb.engine.base import TooManyDeleted
-from flaredb.model.commands import (
-    CHANGE_SPANS,
-    DELETE_RANGE,
-    PUT,
-    TXN_CFS,
-    Operation,
-    Request,
-    TxnDelete,
-    TxnWrite,
-)
+from flaredb.model.commands import CHANGE_SPANS, DELETE_RANGE, PUT, TXN_CFS, Operation, TxnDelete, TxnWrite
 from flaredb.model.errors import RaftEntryTooLarge, RegionError, ServerIsBusy, StaleCommand
 from flaredb.model.features import Feature
 from flaredb.model.limits import ENTRY_ROOM_BYTES
@@ -32,10 +30,10 @@ from flaredb.store.state import StoreState
 from flaredb.store.txn.admission import answer_as_read
 from flaredb.store.txn.deadlocks import waits_ended
 from flaredb.store.txn.hot_keys import decide_successors
-from flaredb.store.txn.latches import Pending, Walk
-from flaredb.store.txn.referring import refers, rows_to_keep
+from flaredb.store.txn.latches import Pending, WaitReason, Walk
+from flaredb.store.txn.referring import referral, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.store.txn.waiting import add_waited_time, command_waits, lock_in_way
+from flaredb.store.txn.waiting import add_waited_time, await_lock, command_waits, lock_in_way
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
 from flaredb.txn.answers import PessimisticRollbackAnswer, PrewriteAnswer, ResolveLockAnswer
@@ -46,12 +44,12 @@ from flaredb.txn.commands import (
     PessimisticLock,
     PessimisticRollback,
     Prewrite,
-    RangeCommand,
     ResolveLock,
 )
 from flaredb.txn.conditional import declined
 from flaredb.txn.decide import decide, ts_read
 from flaredb.txn.decision import Decision
+from flaredb.txn.doubts import InDoubt
 from flaredb.txn.issued import refuse_ahead
 from flaredb.txn.parts import InParts
 from flaredb.txn.ranges import next_slice
@@ -71,6 +69,39 @@ _WALKED = {
 """Answers to commands on a whole region, sent once all of it is done."""
 
 
+class Propose(Struct):
+    """The operations go into the log, and the answer is sent once they are applied."""
+
+    operations: list[Operation]
+    size_bytes: int
+    answer: object = None
+    blocks_reads_from: int = 0
+
+
+class Respond(Struct):
+    """The command writes nothing. ``result`` is its answer, a RegionError, or an InDoubt for the referee."""
+
+    result: object
+
+
+class WaitFor(Struct):
+    """The command is decided again later. A wait for a lock or a leader has a ``result`` for when it is in vain."""
+
+    reason: WaitReason
+    result: Any = None
+
+
+Outcome = Propose | Respond | WaitFor
+
+
+class _Entry(Struct):
+    """The decided commands that will share the next log entry."""
+
+    size_bytes_max: int
+    size_bytes: int = 0
+    commands: list[Pending] = []
+
+
 def decide_txns(store: StoreState, peer: Peer) -> None:
     """Decide the commands that have their latches. Their writes share log entries, whoever sent them."""
     txns = peer.txns
@@ -78,47 +109,31 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
     if not can_decide(peer):
         return
     txns.lead(peer.leadership)
+    entry = _Entry(min(store.config.batch_entry_size_bytes, store.config.raftstore.raft_entry_max_size_bytes))
     if txns.deletions and not txns.in_log:
-        _delete(store, peer, txns)
+        _act(store, peer, txns, entry, txns.deletions[0], _decide_deletion(store, txns, txns.deletions[0]))
     if txns.deletions or (txns.is_deleting and txns.in_log):
         return
     txns.end_hurry()
     for walk in list(txns.walks):
-        if not walk.is_under_way:
-            _go_on(store, peer, txns, walk)
-    share_bytes = min(store.config.batch_entry_size_bytes, store.config.raftstore.raft_entry_max_size_bytes)
-    batch: list[Pending] = []
-    size_bytes = 0
+        if walk.part is None and not _go_on(store, peer, txns, walk):
+            _act(store, peer, txns, entry, walk, Respond(_WALKED[type(walk.command)]()))
     keys_left = KEYS_PER_STEP
     while txns.ready and keys_left > 0:
         pending = txns.ready.popleft()
         keys_left -= min(len(pending.keys), KEYS_PER_STEP)
-        more_bytes = _decide(store, peer, txns, pending)
-        if not more_bytes:
-            continue
-        if batch and size_bytes + more_bytes > share_bytes:
-            _propose(store, peer, txns, batch, size_bytes)
-            batch, size_bytes = [], 0
-        # A replica without spans looks for a change of them in an entry's first operation only.
-        batch.insert(len(batch) if pending.range is None else 0, pending)
-        size_bytes += more_bytes
+        if type(pending.command) is PessimisticRollback:
+            # The client no longer waits for these locks. If they were still granted, nobody would release them.
+            for unwanted in txns.unwanted_locks(pending.command):
+                asked: Any = unwanted.request.command
+                _act(store, peer, txns, entry, unwanted, Respond(asked.answer))
+            waits_ended(store, txns)
+        _act(store, peer, txns, entry, pending, _decide(store, peer, txns, pending))
         if type(pending.command) is ConditionalWrite and pending.reads_wait_from:
-            size_bytes += _add_successors(store, txns.queue_at(pending.keys[0]), batch, share_bytes - size_bytes)
-    if batch:
-        _propose(store, peer, txns, batch, size_bytes)
-
-
-def _add_successors(store: StoreState, queue: list[Pending], batch: list[Pending], room_bytes: int) -> int:
-    """Put the next writes of a hot key into the same entry. Returns their size. Reads wait for the first of them."""
-    size_bytes = 0
-    for pending, decision in decide_successors(queue, store.engine, store.read_times) if len(queue) > 1 else ():
-        total_bytes = size_bytes + _entry_size_bytes(decision.operations)
-        if total_bytes > room_bytes or not store.space.is_roomy_for_write(total_bytes, store.waiting_write_bytes):
-            break
-        pending.operations, size_bytes = decision.operations, total_bytes
-        _set_answer(pending.request, decision.answer)
-        batch.append(pending)
-    return size_bytes
+            for successor, outcome in _successors(store, txns.queue_at(pending.keys[0]), entry):
+                _act(store, peer, txns, entry, successor, outcome)
+    if entry.commands:
+        _propose(store, peer, txns, entry)
 
 
 def can_decide(peer: Peer) -> bool:
@@ -132,80 +147,73 @@ def settle(store: StoreState, txns: RegionTxns) -> None:
     waits_ended(store, txns)
 
 
-def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> int:
-    """Decide a command, or a part of it. Returns the size of its entry; 0: there is none, or none yet."""
-    command = pending.command
+# ------------------------------------------------ deciding
+
+
+def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> Outcome:
+    """Decide a command that has its latches, or the next part of it."""
+    asked = pending.request.command
+    assert type(asked) is TxnWrite
     if peer.proposals.restored and _meets_restore(peer, pending):
-        if txns.drop_request(pending):
-            store.answer(pending.request, ServerIsBusy("these keys are being restored", BUSY_BACKOFF_MS))
-        return 0
+        return Respond(ServerIsBusy("these keys are being restored", BUSY_BACKOFF_MS))
     if _must_await_pd(store, peer, pending):
-        _await_pd(store, peer, txns, pending)
-        return 0
-    if isinstance(command, PessimisticRollback):
-        # The client no longer waits for the lock. If it were still granted, nobody would release it.
-        for request in txns.give_up_locks(command):
-            answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
-        waits_ended(store, txns)
+        return WaitFor(WaitReason.TIMESTAMP)
     pending.spans = peer.spans
-    if refers(store, peer.region, txns, pending):
-        return 0
-    store.read_times.note(ts_read(command))
-    pending.max_ts = store.read_times.max_ts
+    if (asked.is_guarded or asked.access) and pending.under_decision is None:
+        if (referred := referral(store, peer.region, pending, asked)) is not None:
+            return Respond(referred)
+    decision = _evaluate(store, txns, pending)
+    if decision is None:
+        return WaitFor(WaitReason.TURN)
+    if not decision.operations:
+        lock = lock_in_way(decision.answer)
+        if lock is not None and command_waits(store, pending, lock):
+            return WaitFor(WaitReason.LOCK, decision.answer)
+        store.pushed_commits.note(decision.answer, store.now_ms)
+        return Respond(decision.answer)
+    if decision.required_ts > store.read_times.issued_ts:
+        # It follows a version that is itself one above PD's newest. A chain of such commits would creep ahead.
+        pending.under_decision, pending.pd_request = None, pending.pd_request or store.pd_time.request()
+        if not store.pd_time.answered(pending.pd_request):
+            return WaitFor(WaitReason.TIMESTAMP)
+        # A release before 0.5 has stored that version.
+        return Respond(refuse_ahead(pending.command, store.read_times.issued_ts, decision.blocks_reads_from))
+    size_bytes = _entry_size_bytes(decision.operations)
+    size_bytes_max = store.config.raftstore.raft_entry_max_size_bytes
+    if size_bytes > size_bytes_max + ENTRY_ROOM_BYTES:
+        return Respond(RaftEntryTooLarge(peer.region.id, size_bytes, size_bytes_max))
+    try:
+        check_space(store, peer, asked, size_bytes)  # only now, so that a full disk does not refuse a repeated command
+    except LeaderUnknown as error:
+        return WaitFor(WaitReason.LEADER, error)
+    except RegionError as error:
+        return Respond(error)
+    if type(pending.command) is Prewrite and type(decision.answer) is PrewriteAnswer:
+        decision.answer.cluster_version = store.features.version
+    if decision.reads_at:
+        store.read_times.note(decision.reads_at)
+    return Propose(decision.operations, size_bytes, decision.answer, decision.blocks_reads_from)
+
+
+def _evaluate(store: StoreState, txns: RegionTxns, pending: Pending) -> Decision | None:
+    """Run the command on the stored rows. None: it has more keys than one step takes."""
+    command, times = pending.command, store.read_times
+    times.note(ts_read(command))
+    pending.max_ts = times.max_ts
     if pending.awaited_since_ms:
         add_waited_time(store, pending)
     if type(command) is LockRange:
         command.is_behind_others = txns.has_older_waiter(command)
     elif type(command) is CheckTxnStatus:
         store.pushed_commits.restrain(command, store.now_ms)
-    view = store.engine if peer.spans is None else SpanView(store.engine, peer.spans)
-    if type(command) is ConditionalWrite and command.terms.has_conditions:
-        decision = _decide_with_conditions(store, txns, pending)
-    elif len(pending.keys) > KEYS_PER_STEP:
-        if pending.under_decision is None:
-            pending.under_decision = InParts(command, KEYS_PER_STEP)
-        part = pending.under_decision.go_on(view, pending.max_ts, store.read_times.safe_point)
-        if part is None:
-            txns.ready.append(pending)
-            return 0
-        decision = part
-    else:
-        decision = decide(command, view, pending.max_ts, store.read_times.safe_point)
-    lock = None if decision.operations else lock_in_way(decision.answer)
-    if lock is not None:
-        _set_answer(pending.request, decision.answer)
-        if command_waits(store, txns, pending, lock):
-            return 0
-    if not decision.operations:
-        store.pushed_commits.note(decision.answer, store.now_ms)
-        if pending.walk is not None and decision.answer == _WALKED[type(command)]():
-            txns.drop(pending)  # its locks went meanwhile
-        elif txns.drop_request(pending):
-            _answer(store, peer, pending.request, decision.answer)
-        return 0
-    if decision.required_ts > store.read_times.issued_ts:
-        # It follows a version that is itself one above PD's newest. A chain of such commits would creep ahead.
-        pending.under_decision, pending.pd_request = None, pending.pd_request or store.pd_time.request()
-        if not store.pd_time.answered(pending.pd_request):
-            _await_pd(store, peer, txns, pending)
-        elif txns.drop_request(pending):  # a release before 0.5 has stored that version
-            refusal = refuse_ahead(command, store.read_times.issued_ts, decision.blocks_reads_from)
-            _answer(store, peer, pending.request, refusal)
-        return 0
-    size_bytes = _entry_size_bytes(decision.operations)
-    size_bytes_max = store.config.raftstore.raft_entry_max_size_bytes
-    if size_bytes > size_bytes_max + ENTRY_ROOM_BYTES:
-        if txns.drop_request(pending):
-            store.answer(pending.request, RaftEntryTooLarge(peer.region.id, size_bytes, size_bytes_max))
-        return 0
-    if not _has_space(store, peer, txns, pending, size_bytes):
-        return 0
-    store.read_times.note(decision.reads_at)
-    if type(command) is Prewrite and type(decision.answer) is PrewriteAnswer:
-        decision.answer.cluster_version = store.features.version
-    pending.operations, pending.reads_wait_from = decision.operations, decision.blocks_reads_from
-    _set_answer(pending.request, decision.answer)
-    return size_bytes
+    elif type(command) is ConditionalWrite and command.terms.has_conditions:
+        return _decide_with_conditions(store, txns, pending)
+    view = store.engine if pending.spans is None else SpanView(store.engine, pending.spans)
+    if len(pending.keys) <= KEYS_PER_STEP:
+        return decide(command, view, pending.max_ts, times.safe_point)
+    if pending.under_decision is None:
+        pending.under_decision = InParts(command, KEYS_PER_STEP)
+    return pending.under_decision.go_on(view, pending.max_ts, times.safe_point)
 
 
 def _decide_with_conditions(store: StoreState, txns: RegionTxns, pending: Pending) -> Decision:
@@ -225,23 +233,6 @@ def _meets_restore(peer: Peer, pending: Pending) -> bool:
     return any(term == peer.term for term, _, _ in peer.proposals.restored.values())
 
 
-def _has_space(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending, size_bytes: int) -> bool:
-    """False if the command is refused, or waits for another leader. A repeated one writes nothing, and so is not."""
-    command = pending.request.command
-    assert isinstance(command, TxnWrite)
-    try:
-        check_space(store, peer, command, size_bytes)
-    except LeaderUnknown as error:
-        if txns.drop_request(pending):
-            await_region(store, pending.request, error)
-    except RegionError as error:
-        if txns.drop_request(pending):
-            store.answer(pending.request, error)
-    else:
-        return True
-    return False
-
-
 def _must_await_pd(store: StoreState, peer: Peer, pending: Pending) -> bool:
     """True if the decision depends on what only PD's next response covers: the reads that earlier leaders served, the
     records that they removed, or single gets of the command's keys. Then PD is asked."""
@@ -253,23 +244,8 @@ def _must_await_pd(store: StoreState, peer: Peer, pending: Pending) -> bool:
     return not store.pd_time.answered(store.pd_time.request_once(peer))
 
 
-def _await_pd(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> None:
-    txns.await_timestamp(pending)
-    store.pd_time.hold_region(peer.region.id)
-
-
 def _chooses_timestamp(command: object) -> bool:
     return isinstance(command, Prewrite) and (command.use_async_commit or command.try_one_pc)
-
-
-def _set_answer(request: Request, answer: object) -> None:
-    assert isinstance(request.command, TxnWrite)
-    request.command.answer = answer
-
-
-def _answer(store: StoreState, peer: Peer, request: Request, answer: object) -> None:
-    _set_answer(request, answer)
-    answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
 
 
 def _entry_size_bytes(operations: list[Operation]) -> int:
@@ -281,7 +257,91 @@ def _entry_size_bytes(operations: list[Operation]) -> int:
     return size_bytes
 
 
-def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pending], size_bytes: int) -> None:
+def _successors(store: StoreState, queue: list[Pending], entry: _Entry) -> Iterator[tuple[Pending, Propose]]:
+    """The next writes of a hot key, as long as they fit into the same entry. Reads wait for the first of the queue."""
+    for pending, decision in decide_successors(queue, store.engine, store.read_times) if len(queue) > 1 else ():
+        size_bytes = _entry_size_bytes(decision.operations)
+        all_bytes = entry.size_bytes + size_bytes
+        if all_bytes > entry.size_bytes_max or not store.space.is_roomy_for_write(all_bytes, store.waiting_write_bytes):
+            return
+        yield pending, Propose(decision.operations, size_bytes, decision.answer)
+
+
+def _decide_deletion(store: StoreState, txns: RegionTxns, pending: Pending) -> Outcome:
+    """Decide the deletion of a range. Pre: no command of the region is in the log, so none is decided on old rows."""
+    command, kept = pending.command, rows_to_keep(store, txns, pending.request)
+    if not isinstance(kept, list):
+        return Respond(kept)
+    operations: list[Operation] = [(DELETE_RANGE, cf, command.start, command.end) for cf in TXN_CFS]
+    operations += kept
+    size_bytes = _entry_size_bytes(operations)
+    if size_bytes > store.config.raftstore.raft_entry_max_size_bytes + ENTRY_ROOM_BYTES:
+        return Respond(ServerIsBusy("too many transactions still use the range", BUSY_BACKOFF_MS))
+    return Propose(operations, size_bytes)
+
+
+def _go_on(store: StoreState, peer: Peer, txns: RegionTxns, walk: Walk) -> bool:
+    """Look for the next keys that a command on the whole region concerns, and queue them. False at the region's end."""
+    asked = walk.request.command
+    assert isinstance(asked, TxnWrite)
+    view, among = with_spans(store.engine, peer.spans), None if asked.access is None else asked.access.readable
+    part = next_slice(walk.command, view, walk.next_start, peer.region.end_key, among)
+    if part.command is not None:
+        walk.part = Pending(walk.request, part.command, part.command.keys, walk)
+        txns.add(walk.part)
+        walk.next_start = encode_key(part.command.keys[0])  # to look again: the part may never be applied
+    elif part.next_start is not None:
+        walk.next_start = part.next_start
+    else:
+        return False
+    return True
+
+
+# ------------------------------------------------ acting
+
+
+def _act(store: StoreState, peer: Peer, txns: RegionTxns, entry: _Entry, pending: Pending, outcome: Outcome) -> None:
+    """Carry out the outcome of a command. The part of a walk that fails ends the whole walk."""
+    request = pending.request
+    asked: Any = request.command
+    if isinstance(outcome, Propose):
+        if entry.commands and entry.size_bytes + outcome.size_bytes > entry.size_bytes_max:
+            _propose(store, peer, txns, entry)
+        pending.operations, pending.reads_wait_from = outcome.operations, outcome.blocks_reads_from
+        # A replica without spans looks for a change of them in an entry's first operation only.
+        entry.commands.insert(len(entry.commands) if pending.range is None else 0, pending)
+        entry.size_bytes += outcome.size_bytes
+        if type(asked) is TxnDelete:
+            txns.begin_deletion(pending)
+            _propose(store, peer, txns, entry)
+        else:
+            asked.answer = outcome.answer
+    elif isinstance(outcome, Respond):
+        if pending.walk is not None and outcome.result == _WALKED[type(pending.command)]():
+            txns.drop(pending)  # the locks of this part went meanwhile, and the walk goes on
+            return
+        txns.drop(pending.walk or pending)
+        if isinstance(outcome.result, (RegionError, InDoubt)):
+            store.answer(request, outcome.result)
+        else:
+            asked.answer = outcome.result
+            answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
+    elif outcome.reason is WaitReason.LEADER:
+        txns.drop(pending.walk or pending)
+        await_region(store, request, outcome.result)
+    elif outcome.reason is WaitReason.LOCK:
+        asked.answer = outcome.result
+        await_lock(store, peer, txns, pending, outcome.result.errors[0].lock)
+    else:
+        txns.wait(pending, outcome.reason)
+        if outcome.reason is WaitReason.TIMESTAMP:
+            store.pd_time.hold_region(peer.region.id)
+
+
+def _propose(store: StoreState, peer: Peer, txns: RegionTxns, entry: _Entry) -> None:
+    """Give the entry's commands to Raft, and leave it empty for the next ones."""
+    batch, size_bytes = entry.commands, entry.size_bytes
+    entry.commands, entry.size_bytes = [], 0
     # A deletion of rows must begin its entry, or it would be no gap for watches.
     may_fragment = store.features.has(Feature.FRAGMENTS) and not isinstance(batch[0].command, TxnDelete)
     operations = fragmenting(peer.spans) if may_fragment else []
@@ -290,8 +350,7 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
     version = peer.region.epoch.version
     if not propose_entry(peer, store.outbox, encode_write(version, operations)):
         for pending in batch:
-            if txns.drop_request(pending):
-                await_region(store, pending.request, StaleCommand())
+            _act(store, peer, txns, entry, pending, WaitFor(WaitReason.LEADER, StaleCommand()))
         return
     for pending in batch:
         txns.proposed(pending)
@@ -299,44 +358,3 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, batch: list[Pendin
     requests = [pending.request for pending in batch if pending.walk is None]
     proposal = Proposal(index, peer.term, version, store.now_ms, operations, requests, size_bytes, txns=batch)
     peer.proposals.add(proposal)
-
-
-def _delete(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
-    """Propose the deletion of a range. Pre: no command of the region is in the log, so none is decided on old rows."""
-    request = txns.deletions.pop(0)
-    command = request.command
-    assert isinstance(command, TxnDelete)
-    kept = rows_to_keep(store, txns, request)
-    if kept is None:
-        return
-    alone = Pending(request, command, [])
-    alone.operations = [(DELETE_RANGE, cf, command.start, command.end) for cf in TXN_CFS]
-    alone.operations += kept
-    size_bytes = _entry_size_bytes(alone.operations)
-    if size_bytes > store.config.raftstore.raft_entry_max_size_bytes + ENTRY_ROOM_BYTES:
-        store.answer(request, ServerIsBusy("too many transactions still use the range", BUSY_BACKOFF_MS))
-        return
-    txns.waiting[alone] = None
-    txns.is_deleting = True
-    txns.overtake(command)
-    for pending in txns.ready:
-        pending.under_decision = None  # the range may have the rows that it was decided on
-    _propose(store, peer, txns, [alone], size_bytes)
-
-
-def _go_on(store: StoreState, peer: Peer, txns: RegionTxns, walk: Walk) -> None:
-    """Find the next keys that a command on the whole region concerns; answer it if there are no more."""
-    command = walk.request.command
-    assert isinstance(command, TxnWrite)
-    assert isinstance(command.command, RangeCommand)
-    view, among = with_spans(store.engine, peer.spans), None if command.access is None else command.access.readable
-    part = next_slice(command.command, view, walk.next_start, peer.region.end_key, among)
-    if part.command is not None:
-        walk.is_under_way = True
-        txns.add(Pending(walk.request, part.command, part.command.keys, walk))
-        walk.next_start = encode_key(part.command.keys[0])  # to look again: the part may never be applied
-    elif part.next_start is not None:
-        walk.next_start = part.next_start
-    else:
-        txns.walks.remove(walk)
-        _answer(store, peer, walk.request, _WALKED[type(command.command)]())

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import field
+from enum import StrEnum
 from typing import Any
 
 from flaredb.lazy_dataclasses import dataclass
@@ -21,21 +22,34 @@ from flaredb.txn.parts import InParts
 from flaredb.txn.spans import Spans
 
 
-@dataclass(slots=True, eq=False)
-class Walk:
-    """A request that concerns a whole region. It is carried out in parts, each of them an ordinary command."""
+class WaitReason(StrEnum):
+    """What a request waits for in its region. The text goes into its error if the wait takes too long."""
 
-    request: Request
-    next_start: bytes
-    """Where the next part begins, encoded like the region's bounds."""
+    TURN = "other commands on the same keys"
+    """The command queues for its latches, or has them and is ready to be decided."""
 
-    is_under_way: bool = False
-    """A part is latched, proposed or being applied."""
+    TIMESTAMP = "a timestamp of PD"
+    """The command keeps its latches."""
+
+    LOCK = "another transaction's lock"
+    """The command or read has no latches, because the holder needs them to finish."""
+
+    COMMIT = "a commit of its keys to be applied"
+    """A read must see a commit that has chosen its timestamp."""
+
+    EMPTY_LOG = "the region's other commands to be applied"
+    """The deletion of a range runs alone, because its keys have no latches."""
+
+    PARTS = "all its parts to be applied"
+    """The request is a Walk."""
+
+    LEADER = "a leader"
+    """The request leaves the region's queues, and is parked (store/parked.py)."""
 
 
 @dataclass(slots=True, eq=False)
 class Pending:
-    """A command of a transaction that has not been applied yet."""
+    """A command of a transaction that has not been applied yet, or a read that waits for one."""
 
     request: Request
     command: Any
@@ -52,6 +66,9 @@ class Pending:
 
     spans: Spans | None = None
     """Those of the region when it was decided."""
+
+    reason: WaitReason = WaitReason.TURN
+    """What the request waits for, until it is proposed."""
 
     blocked_at: int = 0
     """Number of keys at which other commands are ahead."""
@@ -75,7 +92,7 @@ class Pending:
     """Reads of the keys at this timestamp or later wait until the operations are applied; 0: none."""
 
     awaited_lock: bytes = b""
-    """The key whose lock this command waits for; b"" and ``awaited_until_ms`` 0: it does not wait."""
+    """The encoded key whose lock this request has last waited for."""
 
     wait: Wait | None = None
     """The wait as the deadlock detector knows it; None if it cannot be part of a deadlock."""
@@ -83,16 +100,31 @@ class Pending:
     holder_ts: int = 0
     """The start_ts of the last transaction whose lock this command has waited for; 0: none."""
 
-    has_met_range_lock: bool = False
     awaited_until_ms: int = 0
     """When the command stops waiting for locks."""
 
     awaited_since_ms: int = 0
     """When its last wait began; 0 once it is decided again."""
 
+    @property
+    def until_ms(self) -> int:
+        """When the present wait expires."""
+        return self.awaited_until_ms if self.reason is WaitReason.LOCK else self.request.deadline_ms
+
     def covers(self, key: bytes) -> bool:
         """True if the key is in its ``range``."""
         return self.range is not None and self.range[0] <= key and (not self.range[1] or key < self.range[1])
+
+
+@dataclass(slots=True, eq=False)
+class Walk(Pending):
+    """A request that concerns a whole region. It is carried out in parts, each of them an ordinary command."""
+
+    next_start: bytes = b""
+    """Where the next part begins, encoded like the region's bounds."""
+
+    part: Pending | None = None
+    """The part that is latched, proposed or being applied."""
 
 
 _Latch = bytes | Pending

@@ -25,23 +25,18 @@ SEARCH_MS = 30_000
 """How long a leader notes the writes to a range while the referee searches the cluster's locks."""
 
 
-def refers(store: StoreState, region: Region, txns: RegionTxns, pending: Pending) -> bool:
-    """True if the command, which has its latches, went to the referee instead of being decided."""
-    asked = pending.request.command
-    if not isinstance(asked, TxnWrite) or not (asked.is_guarded or asked.access) or pending.under_decision is not None:
-        return False
+def referral(store: StoreState, region: Region, pending: Pending, asked: TxnWrite) -> InDoubt | StaleCommand | None:
+    """The response that sends a command, which has its latches, to the referee. None: it can be decided here."""
     engine = store.engine
     view = with_spans(engine, pending.spans)
     locks = foreign = [] if asked.access is None else foreign_locks(pending.command, view, asked.access.writable)
     if not foreign and asked.is_guarded:
         locks = doubted_locks(pending.command, view, lambda key: engine if region.contains(encode_key(key)) else None)
-    if locks and txns.drop_request(pending):
-        _refer(store, pending.request, asked, locks, is_foreign=bool(foreign))
-    return bool(locks)
+    return _refer(pending.request, asked, locks, is_foreign=bool(foreign)) if locks else None
 
 
-def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[Operation] | None:
-    """The operations that follow the deletion of a range; None: it went to the referee first, or was refused.
+def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[Operation] | InDoubt | StaleCommand:
+    """The operations that follow the deletion of a range, or the response that refers or refuses it.
 
     Pre: no command of the region is in the log.
     """
@@ -50,8 +45,7 @@ def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[
     if not command.is_guarded:
         return []
     if command.referrals and not txns.take_back(command):
-        store.answer(request, StaleCommand("another attempt may have deleted the range meanwhile; retry the command"))
-        return None
+        return StaleCommand("another attempt may have deleted the range meanwhile; retry the command")
     witnesses, command.witnesses = command.witnesses, None
     if txns.end_search(witnesses):
         return restore_evidence(witnesses.evidence(store.engine), store.read_times.safe_point)
@@ -67,21 +61,14 @@ def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[
     elif not locks:
         return restore_evidence(evidence, store.read_times.safe_point)
     txns.note_referred(command, store.now_ms + 2 * SEARCH_MS)
-    _refer(store, request, command, locks)
-    return None
+    return _refer(request, command, locks)
 
 
 def _refer(
-    store: StoreState,
-    request: Request,
-    command: TxnWrite | TxnDelete,
-    locks: list[LockInfo],
-    *,
-    is_foreign: bool = False,
-) -> None:
+    request: Request, command: TxnWrite | TxnDelete, locks: list[LockInfo], *, is_foreign: bool = False
+) -> InDoubt | StaleCommand:
     command.referrals += 1
     request.deadline_ms = 0
     if command.referrals > REFERRALS_MAX:
-        store.answer(request, StaleCommand("other transactions are still being finished; retry the command"))
-    else:
-        store.answer(request, InDoubt(request, locks, is_foreign=is_foreign))
+        return StaleCommand("other transactions are still being finished; retry the command")
+    return InDoubt(request, locks, is_foreign=is_foreign)

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections import deque
 from typing import Any
 
-from flaredb.model.commands import DELETE, TXN_LOCK, Request, TxnDelete
+from flaredb.model.commands import DELETE, TXN_LOCK, Request, TxnDelete, TxnRead
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import ranges_overlap
-from flaredb.store.txn.latches import Latches, Pending, Walk
+from flaredb.store.txn.latches import Latches, Pending, WaitReason, Walk
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.commands import (
     MAX_TS,
@@ -43,16 +43,15 @@ def _turn(pending: Pending) -> tuple[bool, int]:
 class RegionTxns:
     """The commands of transactions in one region, from their arrival until their writes are applied.
 
-    Invariants: a command that is not proposed is in ``waiting``, and either in ``ready``, or behind others in the
-    latches, or in ``lock_waits``, or waits for a timestamp of PD. A proposed one keeps its latches until ``settle``.
+    Invariants: every request that waits is in ``waiting``, and in the one queue that its ``reason`` names. It leaves
+    by ``proposed`` or ``drop``. A proposed command keeps its latches until ``settle``.
     """
 
     __slots__ = (
         "_barred_reads",
         "_barriers",
-        "_clockless",
         "_latches",
-        "_locked_reads",
+        "_queues",
         "_referred",
         "_returning",
         "_searches",
@@ -77,10 +76,10 @@ class RegionTxns:
         self.is_hurried = False
         """Commits that only clean up must not wait any longer (writes/batching.py)."""
         self.waiting: dict[Pending, None] = {}
-        """All commands that are not proposed, in the order of their arrival."""
+        """All commands that are not proposed and all reads that wait, in the order of their arrival."""
         self.in_log = 0
         """Number of commands that are proposed and not settled."""
-        self.deletions: list[Request] = []
+        self.deletions: list[Pending] = []
         """Deletions of ranges. Each runs alone, because its keys have no latches: while one waits or is in the log,
         nothing is decided."""
         self.is_deleting = False
@@ -92,27 +91,28 @@ class RegionTxns:
         """Proposed commands whose entry is applied, or never will be. They keep their latches until ``settle``."""
         self.walks: list[Walk] = []
         self.lock_waits: dict[bytes, list[Pending]] = {}
-        """Commands that wait for a lock to go, by its encoded key. They hold no latch."""
+        """Commands and reads that wait for a lock to go, by its encoded key. They hold no latch."""
         self._returning: list[tuple[Pending, int]] = []
         """Commands that have waited for a range lock in vain, and until when each is expected back."""
         self._term = 0
-        self._clockless: list[Pending] = []
-        """Commands that wait for a timestamp of PD. They have their latches."""
         self.ended_waits: list[Wait] = []
         """Waits for locks that have ended, and are not yet reported to the deadlock detector."""
         self._barriers: dict[bytes, int] = {}
         """Keys whose new version is being written, and the timestamp from which reads must see it."""
-        self._barred_reads: list[Request] = []
-        self._locked_reads: dict[bytes, list[tuple[Request, int]]] = {}
-        """Reads that wait for a lock to go, and until when, by its encoded key."""
+        self._barred_reads: list[Pending] = []
+        self._queues: dict[WaitReason, list[Any]] = {
+            WaitReason.TIMESTAMP: [],
+            WaitReason.COMMIT: self._barred_reads,
+            WaitReason.EMPTY_LOG: self.deletions,
+            WaitReason.PARTS: self.walks,
+        }
         self.released_reads: list[Request] = []
-        """Reads that waited for one of these keys, and can try again."""
+        """Reads whose wait has ended. They run again in this step."""
 
     def is_idle(self) -> bool:
         """True if nothing waits, and nothing is latched."""
-        return not (self._searches or self._referred or self._returning or self._locked_reads) and not (
-            self.waiting or self.walks or self.deletions or self.in_log or self._barred_reads or self.released_reads
-        )
+        is_expecting = self._searches or self._referred or self._returning
+        return not (self.waiting or self.in_log or self.released_reads or is_expecting)
 
     def has_work(self) -> bool:
         """True if there is something to decide."""
@@ -120,7 +120,7 @@ class RegionTxns:
             return False  # a deletion runs alone
         if self.ready or self.deletions:
             return True
-        return bool(self.walks) and any(not walk.is_under_way for walk in self.walks)
+        return bool(self.walks) and any(walk.part is None for walk in self.walks)
 
     # ------------------------------------------------ commands
 
@@ -138,28 +138,51 @@ class RegionTxns:
             if freed in self.waiting:  # else it was proposed in the same entry (hot_keys.py)
                 self.ready.append(freed)
 
-    def drop(self, pending: Pending) -> None:
-        """Forget a command that was not proposed."""
-        del self.waiting[pending]
-        if pending.awaited_lock:
-            self._leave_lock_wait(pending)
-            return
-        if not pending.blocked_at:
-            for queue in (self.ready, self._clockless):
-                if pending in queue:
-                    queue.remove(pending)
-        self._unlatch(pending)
-        if pending.walk is not None:
-            pending.walk.is_under_way = False
+    def wait(self, pending: Pending, reason: WaitReason) -> None:
+        """Queue a request that is new, or was taken from ``ready``. Waits for locks begin with ``await_lock``."""
+        self.waiting[pending], pending.reason = None, reason
+        (self.ready if reason is WaitReason.TURN else self._queues[reason]).append(pending)
 
-    def drop_request(self, pending: Pending) -> bool:
-        """Like drop, and end the walk that the command is a part of. False if the request has its answer already."""
-        self.drop(pending)
+    def resume(self, pending: Pending) -> None:
+        """End a wait, so that the read runs again or the command is decided again."""
+        if type(pending.request.command) is TxnRead:
+            self.drop(pending)
+            self.released_reads.append(pending.request)
+        elif self._leave_queue(pending):
+            self.ready.append(pending)
+        else:
+            self._latch(pending)
+
+    def resume_all(self, reason: WaitReason) -> None:
+        """End all waits for this reason."""
+        for pending in list(self._queues[reason]):
+            self.resume(pending)
+
+    def drop(self, pending: Pending) -> None:
+        """Forget a request that was not proposed. A walk takes its waiting part with it."""
+        del self.waiting[pending]
+        if self._leave_queue(pending):
+            self._unlatch(pending)
         if pending.walk is not None:
-            if pending.walk not in self.walks:
-                return False  # it was refused meanwhile, because it took too long
-            self.walks.remove(pending.walk)
+            pending.walk.part = None
+        elif type(pending) is Walk and pending.part in self.waiting:
+            self.drop(pending.part)
+
+    def _leave_queue(self, pending: Pending) -> bool:
+        """Take a request out of the queue of its reason. False if it gave up its latches for that wait."""
+        reason, pending.reason = pending.reason, WaitReason.TURN
+        if reason is WaitReason.LOCK:
+            self._leave_lock_wait(pending)
+            return False
+        if reason is not WaitReason.TURN:
+            self._queues[reason].remove(pending)
+        elif not pending.blocked_at and pending in self.ready:
+            self.ready.remove(pending)
         return True
+
+    def expired(self, now_ms: int) -> list[Pending]:
+        """The requests whose wait is over, whatever its reason."""
+        return [pending for pending in self.waiting if pending.walk is None and pending.until_ms <= now_ms]
 
     def hurry(self) -> bool:
         """End the wait of the commits that only clean up. False if there are none."""
@@ -175,15 +198,6 @@ class RegionTxns:
         if term != self._term:
             self._term = term
             self._searches, self._referred = [], []
-
-    def await_timestamp(self, pending: Pending) -> None:
-        """Let a ready command wait until PD has given a timestamp."""
-        self._clockless.append(pending)
-
-    def resume(self) -> None:
-        """Let the commands that wait for a timestamp look again."""
-        self.ready += self._clockless
-        self._clockless = []
 
     def is_latched(self, key: bytes) -> bool:
         """True if a command on the key is under way."""
@@ -202,15 +216,11 @@ class RegionTxns:
 
     def take_waiting(self) -> list[Request]:
         """Remove everything that is not proposed, and return the requests."""
-        requests = [pending.request for pending in self.waiting if pending.walk is None]
-        for pending in list(self.waiting):
+        taken = [pending for pending in self.waiting if pending.walk is None]
+        for pending in taken:
             self.drop(pending)
-        requests += [walk.request for walk in self.walks]
-        requests += self.deletions + self._barred_reads + self.released_reads
-        requests += [request for reads in self._locked_reads.values() for request, _ in reads]
-        self._locked_reads.clear()
-        self.walks, self.deletions, self._barred_reads, self.released_reads = [], [], [], []
-        return requests
+        released, self.released_reads = self.released_reads, []
+        return [pending.request for pending in taken] + released
 
     def proposed(self, pending: Pending) -> None:
         """Note that the command's operations are in the log. It keeps its latches."""
@@ -230,13 +240,13 @@ class RegionTxns:
             if pending.reads_wait_from:
                 for key in pending.keys:
                     del self._barriers[key]
-            if self.lock_waits or self._locked_reads:
+            if self.lock_waits:
                 self._wake(pending)
             self._unlatch(pending)
             if pending.walk is not None:
-                pending.walk.is_under_way = False
-        self.released_reads += self._barred_reads
-        self._barred_reads = []
+                pending.walk.part = None
+        if self._barred_reads:
+            self.resume_all(WaitReason.COMMIT)
 
     # ------------------------------------------------ deletions that need the referee
 
@@ -250,9 +260,13 @@ class RegionTxns:
         self._referred = [each for each in self._referred if each[0] is not deletion]
         return len(self._referred) < count
 
-    def overtake(self, deletion: TxnDelete) -> None:
-        """End the other attempts to delete this range: they would delete what the client writes next."""
-        bounds = deletion.start, deletion.end
+    def begin_deletion(self, pending: Pending) -> None:
+        """Note that a deletion is about to be proposed. Other attempts at it end, or they would delete later writes."""
+        self._leave_queue(pending)
+        self.is_deleting = True
+        for other in self.ready:
+            other.under_decision = None  # the range may have the rows that it was decided on
+        bounds = pending.command.start, pending.command.end
         self._referred = [each for each in self._referred if (each[0].start, each[0].end) != bounds]
         self._searches = [search for search in self._searches if (search.start, search.end) != bounds]
 
@@ -278,7 +292,10 @@ class RegionTxns:
     def await_lock(self, pending: Pending, key: bytes | None) -> None:
         """Let a command that has its latches wait without them until the lock on ``key``, or a range, is gone."""
         self._unlatch(pending)
-        pending.has_met_range_lock = key is None
+        self._join_lock_wait(pending, key)
+
+    def _join_lock_wait(self, pending: Pending, key: bytes | None) -> None:
+        self.waiting[pending], pending.reason = None, WaitReason.LOCK
         pending.awaited_lock = _ANY_RANGE if key is None else encode_memcomparable(key)
         self.lock_waits.setdefault(pending.awaited_lock, []).append(pending)
 
@@ -288,7 +305,7 @@ class RegionTxns:
 
     def expect_return(self, pending: Pending, now_ms: int) -> None:
         """Keep new shared locks behind a writer whose wait is over, or a stream of them would starve it."""
-        if pending.has_met_range_lock and getattr(pending.command, "mode", None) != RangeMode.SHARED:
+        if pending.awaited_lock == _ANY_RANGE and getattr(pending.command, "mode", None) != RangeMode.SHARED:
             self._returning.append((pending, now_ms + RETURN_MS))
 
     def has_older_waiter(self, command: LockRange) -> bool:
@@ -301,14 +318,14 @@ class RegionTxns:
             for bounds in ([pending.range] if pending.range else ((key, key + b"\x00") for key in pending.keys))
         )
 
-    def give_up_locks(self, command: PessimisticRollback) -> list[Request]:
-        """Remove and return the requests by which a transaction waits for locks that it no longer wants.
+    def unwanted_locks(self, command: PessimisticRollback) -> list[Pending]:
+        """The requests by which a transaction waits for locks that it no longer wants.
 
         Some may have been woken already, by the end of the transaction that they waited for: they queue behind
         ``command`` for their keys.
         """
         keys = set(command.keys)
-        given_up = [
+        return [
             pending
             for pending in self.waiting
             if pending.awaited_until_ms
@@ -317,19 +334,12 @@ class RegionTxns:
             and pending.command.for_update_ts <= command.for_update_ts
             and (command.for_update_ts == MAX_TS if pending.range else not keys.isdisjoint(pending.keys))
         ]
-        for pending in given_up:
-            self.drop(pending)
-        return [pending.request for pending in given_up]
 
     def _leave_lock_wait(self, pending: Pending) -> None:
         waits = self.lock_waits[pending.awaited_lock]
         waits.remove(pending)
         if not waits:
             del self.lock_waits[pending.awaited_lock]
-        self._end_wait(pending)
-
-    def _end_wait(self, pending: Pending) -> None:
-        pending.awaited_lock = b""
         if pending.wait is not None:
             self.ended_waits.append(pending.wait)
             pending.wait = None
@@ -339,13 +349,18 @@ class RegionTxns:
 
         Pre: ``done`` still has its latches.
         """
-        woken: list[Pending] = []
+        unlocked: dict[bytes, None] = {}
         for operation in done.operations:
             if operation[0] == DELETE and operation[1] == TXN_LOCK:
-                woken += self.lock_waits.pop(operation[2], ())
-                self.released_reads += [request for request, _ in self._locked_reads.pop(operation[2], ())]
+                unlocked[operation[2]] = None
             elif ends_locks(operation):
-                woken += self.lock_waits.pop(_ANY_RANGE, ())
+                unlocked[_ANY_RANGE] = None
+        woken: list[Pending] = []
+        for pending in [pending for key in unlocked for pending in self.lock_waits.get(key, ())]:
+            if type(pending.request.command) is TxnRead:
+                self.resume(pending)
+            else:
+                woken.append(pending)
         if not woken:
             return
         behind = {pending for key in done.keys for pending in self._latches.queue(key)[1:]}
@@ -353,37 +368,21 @@ class RegionTxns:
         for pending in newcomers:
             self._unlatch(pending)
         for pending in sorted(woken, key=_turn):
-            self._end_wait(pending)
-            self._latch(pending)
+            self.resume(pending)
         for pending in newcomers:
             self._latch(pending)
 
     # ------------------------------------------------ reads
 
-    @property
-    def has_waiting_reads(self) -> bool:
-        """True if a read waits for a lock."""
-        return bool(self._locked_reads)
-
-    def await_unlock(self, request: Request, encoded_key: bytes, until_ms: int) -> None:
+    def await_unlock(self, request: Request, key: bytes, until_ms: int) -> None:
         """Keep a read until the lock on the key is gone, or until that time."""
-        self._locked_reads.setdefault(encoded_key, []).append((request, until_ms))
-
-    def release_patient_reads(self, now_ms: int) -> None:
-        """Let the reads try again that have waited for a lock for long enough."""
-        locked, self._locked_reads = self._locked_reads, {}
-        for encoded_key, reads in locked.items():
-            for request, until_ms in reads:
-                if until_ms <= now_ms:
-                    self.released_reads.append(request)
-                else:
-                    self.await_unlock(request, encoded_key, until_ms)
+        self._join_lock_wait(Pending(request, None, [], awaited_until_ms=until_ms), key)
 
     def bars(self, request: Request) -> bool:
         """True if the read must wait for a version that is being written. It is kept until it can try again."""
         if not self._barriers or not self._is_barred(request.command.command):  # type: ignore[union-attr]
             return False
-        self._barred_reads.append(request)
+        self.wait(Pending(request, None, []), WaitReason.COMMIT)
         return True
 
     def _is_barred(self, read: Any) -> bool:
@@ -395,10 +394,3 @@ class RegionTxns:
         version = read.version if isinstance(read, KvScan) else read.max_version
         start, end = read.start_key, read.end_key
         return any(ts <= version and start <= key and (not end or key < end) for key, ts in barriers.items())
-
-    def take_late_reads(self, now_ms: int) -> list[Request]:
-        """Remove and return the reads whose deadline has passed."""
-        late = [request for request in self._barred_reads if request.deadline_ms <= now_ms]
-        if late:
-            self._barred_reads = [request for request in self._barred_reads if request.deadline_ms > now_ms]
-        return late

@@ -11,11 +11,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from flaredb.model.commands import Request
+from flaredb.model.commands import Request, TxnWrite
+from flaredb.model.errors import ServerIsBusy
+from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.store.txn.admission import txns_of
-from flaredb.store.txn.deadlocks import wait_begins
-from flaredb.store.txn.latches import Pending
+from flaredb.store.txn.admission import answer_as_read, txns_of
+from flaredb.store.txn.deadlocks import wait_begins, waits_ended
+from flaredb.store.txn.latches import Pending, WaitReason
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
@@ -43,32 +46,56 @@ def lock_in_way(answer: object) -> LockInfo | None:
     return errors[0].lock if errors and type(errors[0]) is Locked else None
 
 
-def command_waits(store: StoreState, txns: RegionTxns, pending: Pending, lock: LockInfo) -> bool:
-    """Let a command wait for ``lock``, if its client allows that and the time is not over."""
+def command_waits(store: StoreState, pending: Pending, lock: LockInfo) -> bool:
+    """True if the command may wait for ``lock``."""
     command: Prewrite | PessimisticLock = pending.command
     if isinstance(command, PessimisticLock):
-        if command.wait_timeout < 0:
-            return False
-        limit_ms = min(command.wait_timeout or LOCK_WAIT_MS_MAX, LOCK_WAIT_MS_MAX)
-    else:
-        if command.for_update_ts or not command.may_wait or _is_abandoned(store, lock, command.start_ts):
-            return False
-        if not command.try_one_pc and (lock.op == Op.PESSIMISTIC_LOCK or lock.start_ts > command.start_ts):
-            return False
-        if type(command) is ConditionalWrite and pending.holder_ts not in (0, lock.start_ts):
-            return False  # its keys may never be free all at once, so its client must lock them in turn
-        limit_ms = PREWRITE_WAIT_MS
-    pending.awaited_until_ms = pending.awaited_until_ms or store.now_ms + limit_ms
-    if pending.awaited_until_ms <= store.now_ms:
-        txns.expect_return(pending, store.now_ms)
+        return command.wait_timeout >= 0
+    if command.for_update_ts or not command.may_wait or _is_abandoned(store, lock, command.start_ts):
         return False
+    if type(command) is ConditionalWrite and pending.holder_ts not in (0, lock.start_ts):
+        return False  # its keys may never be free all at once, so its client must lock them in turn
+    return command.try_one_pc or (lock.op != Op.PESSIMISTIC_LOCK and lock.start_ts <= command.start_ts)
+
+
+def await_lock(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending, lock: LockInfo) -> None:
+    """Let a command wait for ``lock``. All its waits for locks share one time limit."""
+    command, limit_ms = pending.command, PREWRITE_WAIT_MS
+    if isinstance(command, PessimisticLock):
+        limit_ms = min(command.wait_timeout or LOCK_WAIT_MS_MAX, LOCK_WAIT_MS_MAX)
+    pending.awaited_until_ms = pending.awaited_until_ms or store.now_ms + limit_ms
     pending.awaited_since_ms, pending.holder_ts = store.now_ms, lock.start_ts
     pending.under_decision = None
     txns.await_lock(pending, None if is_range_lock(lock) else lock.key)
-    if isinstance(command, PessimisticLock) and not command.is_first_lock:
+    if pending.until_ms <= store.now_ms:
+        _expire(store, peer, txns, pending)
+    elif isinstance(command, PessimisticLock) and not command.is_first_lock:
         pending.wait = Wait(command.start_ts, lock.start_ts, lock.key)
         wait_begins(store, pending.wait)
-    return True
+
+
+def expire_waits(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
+    """End the waits of a region whose time is up, for locks and for every other reason."""
+    txns.expire_searches(store.now_ms)
+    for pending in txns.expired(store.now_ms):
+        _expire(store, peer, txns, pending)
+        store.touched.add(peer.region.id)
+    waits_ended(store, txns)
+
+
+def _expire(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -> None:
+    """Tell the client which lock is in its way, or else that the store is busy."""
+    request, reason = pending.request, pending.reason
+    if reason is not WaitReason.LOCK:
+        txns.drop(pending)
+        text = f"the request has waited too long in region {peer.region.id} for {reason}"
+        store.answer(request, ServerIsBusy(text, BUSY_BACKOFF_MS))
+    elif type(request.command) is TxnWrite:
+        txns.drop(pending)
+        txns.expect_return(pending, store.now_ms)
+        answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
+    else:
+        txns.resume(pending)  # the read meets the lock again, and has no time left to wait
 
 
 def add_waited_time(store: StoreState, pending: Pending) -> None:
@@ -98,7 +125,7 @@ def read_waits(store: StoreState, request: Request, answer: Any) -> bool:
     present = lock_on(store.engine, encoded)  # a long read has seen the rows of an earlier step
     if present is None or present.start_ts != lock.start_ts or _is_abandoned(store, lock, 0):
         return False
-    txns.await_unlock(request, encoded, until_ms)
+    txns.await_unlock(request, lock.key, until_ms)
     store.with_deadlines.add(request.region_id)
     return True
 

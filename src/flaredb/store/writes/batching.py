@@ -55,7 +55,7 @@ def _are_few_behind_entry(store: StoreState, peer: Peer) -> bool:
 
 def _only_clean_up(store: StoreState, peer: Peer) -> bool:
     txns = peer.txns
-    if txns is None or peer.writes.requests or txns.is_hurried or txns.has_waiting_reads:
+    if txns is None or peer.writes.requests or txns.is_hurried:
         return False
     if not 0 < len(txns.ready) == len(txns.waiting) <= CLEAN_UPS_MAX or type(txns.ready[-1].command) is not Commit:
         return False
