@@ -146,6 +146,5 @@ def test_ok_comes_after_the_commit(line, rig, monkeypatch):
         raise UndeterminedError("no answer")
 
     monkeypatch.setattr("flaredb.client.core.txn.commit.commit", fail)
-    monkeypatch.setattr("flaredb.client.core.txn.conditional.send", fail)
     ran = rig.kv(*line.split(), "--txn")
     assert (ran.code, ran.out) == (1, "")

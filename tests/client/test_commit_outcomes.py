@@ -7,9 +7,8 @@ from itertools import product
 import pytest
 
 from flaredb.client.core.errors import ClientError
-from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AskTxnStore
-from flaredb.client.core.txn.protocol import Protocol, choose_protocol
+from flaredb.client.core.txn.old_locks import finish_locks_of
 from flaredb.model.modify import Action
 from flaredb.model.outcomes import Cause, NotSent, ResponseLost
 from flaredb.sim.reruns import run_transaction
@@ -248,16 +247,42 @@ def test_a_retry_makes_a_new_attempt_from_the_same_writes():
     assert repr(txn.txn.buffer) == buffer
 
 
+def puts(count, *more):
+    return "put_many", dict.fromkeys([*(b"a%d" % number for number in range(count)), *more], b"")
+
+
 @pytest.mark.parametrize(
-    ("options", "keys", "deletes_ranges", "validates", "expected"),
+    ("make", "options", "expected"),
     [
-        ({}, [b"k"] * 256, False, False, Protocol(tries_one_phase=True, is_async=True)),
-        ({}, [b"k"] * 257, False, False, Protocol(tries_one_phase=True)),
-        ({}, [bytes(4_097)], False, False, Protocol(tries_one_phase=True)),
-        ({}, [b"k"], True, False, Protocol()),
-        ({}, [b"k"], False, True, Protocol(validates=True)),
-        (TWO_PHASES, [b"k"], False, False, Protocol()),
+        (block(puts(512), ("get", b"l/1")), {}, "conditional"),
+        (block(puts(1), ("count", b"l", b"m", None)), {}, "two phases"),
+        (block(("get", b"a"), ("add", b"a", 1)), {}, "one phase"),
+        (block(("put", b"a", bytes(1 << 20))), {}, "one phase"),
+        (block(puts(257), pessimistic=True), {}, "one phase"),
+        (on_older_stores(block(puts(1))), {}, "one phase"),
+        (block(puts(1)), {"one_phase_commit": False}, "async"),
+        (block(puts(255, b"z")), {}, "async"),
+        (block(puts(256, b"z")), {}, "two phases"),
+        (block(puts(1, b"z" * 4_096)), {}, "two phases"),
+        (block(("delete_range", b"l", b"m", None)), {}, "two phases"),
+        (block(READ, PUT), {}, "two phases"),
+        (block(puts(1)), TWO_PHASES, "two phases"),
     ],
 )
-def test_the_protocol_is_chosen_as_the_guide_says(options, keys, deletes_ranges, validates, expected):
-    assert choose_protocol(ClientOptions(**options), keys, deletes_ranges, validates) == expected
+def test_the_form_is_chosen_as_the_guide_says(make, options, expected):
+    client, sent = Stepped(**options), []
+    client.write(BEFORE)
+    client.result(client.run(make(client)), lambda step: sent.append(step) or client.apply(step))
+    first = next(step.command for step in sent if isinstance(getattr(step, "command", None), Prewrite))
+    forms = {"conditional": type(first) is not Prewrite, "one phase": first.try_one_pc, "async": first.use_async_commit}
+    assert next((form for form in forms if forms[form]), "two phases") == expected
+
+
+def test_the_outcome_of_a_transaction_that_is_ended_by_force_needs_no_cache():
+    client = Stepped(**TWO_PHASES)
+    txn = client.transaction()
+    client.do(txn.put_many(BOTH))
+    client.serve(client.run(txn.commit()).done)  # the second key stays locked
+    operator = Stepped(client)
+    operator.txns.note_outcome = lambda *_: None
+    assert operator.do(finish_locks_of(operator.txns, txn.txn.start_ts, 5_000)) == txn.txn.commit_ts > 0

@@ -12,6 +12,8 @@ from flaredb.client.txn.participation import Participation
 from flaredb.errors import ConflictError
 from flaredb.txn.commands import Prewrite, ResolveLock
 from flaredb.txn.read_leases import LEASE_MS, last_ts_of, lease_request
+from flaredb.txn.rows import encode_key
+from tests.client.driving import region
 from tests.client.stepping import Stepped
 
 KEY = b"definition"
@@ -190,3 +192,12 @@ def test_a_writer_that_takes_its_turn_does_not_wait_for_leases(holder, lost_on):
     began_ms = writer.script.now_ms
     writer.do(repeated(writer.txns, work, 0.5, then_locks=False))
     assert writer.script.now_ms - began_ms < LEASE_MS / 10
+
+
+def test_a_key_at_the_very_end_of_its_region_gets_no_lease(monkeypatch, caplog):
+    bound = encode_key(KEY + b"\x00")
+    monkeypatch.setattr("tests.client.stepping.HALVES", (region(1, b"", bound), region(2, bound, b"")))
+    client = Stepped()
+    client.write({KEY: b"1"})
+    assert "LockRange" not in keep_busy(client, 2 * RENEWAL_MS)
+    assert not caplog.records

@@ -287,6 +287,28 @@ def test_timeouts_hold_while_the_thread_is_blocked(db, key, monkeypatch):
         may_end.set()
 
 
+def test_a_write_that_timed_out_on_a_blocked_thread_does_not_commit_afterwards(db, key, monkeypatch):
+    monkeypatch.setattr(runner, "MISSED_MAX", 3)
+    db.put(key, b"old")
+    may_go_on, has_ended = threading.Event(), threading.Event()
+    put = db._operations.put(key, b"late", None, None, None, 0.01)
+
+    def plan():
+        may_go_on.wait(HANG_S)
+        try:
+            yield from put
+        finally:
+            has_ended.set()
+
+    try:
+        with pytest.raises(UndeterminedError, match="was blocked"):
+            db._client._run(plan(), 0.01)
+    finally:
+        may_go_on.set()
+    assert has_ended.wait(HANG_S)
+    assert db.get(key) == b"old"
+
+
 def test_every_call_tells_its_timeout(db, key, monkeypatch):
     timeouts, run, begin = set(), runner.Runner.run, runner.Runner.begin
     monkeypatch.setattr(runner.Runner, "run", lambda *a, **k: timeouts.add(round(a[2] or 0)) or run(*a, **k))

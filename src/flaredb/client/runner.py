@@ -139,6 +139,7 @@ class Runner:
                 missed += 1
                 if missed >= MISSED_MAX and now_s() >= due_s and not call.is_over:
                     if call.take() is None:
+                        (self._core.txn or self._core).has_overdue_calls = True
                         raise UndeterminedError(f"{_BLOCKED}; {_UNKNOWN}")
                     call.set_exception(TimeoutError(_BLOCKED))
 

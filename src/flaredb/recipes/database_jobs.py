@@ -225,7 +225,7 @@ class DatabaseJobs:
             if (state := self._claimed.pop(owner, None)) is None:
                 state = _state_in(txn.get(self._state + job_id))
             else:
-                txn.join().require_value(self._state + job_id, state.encoded())
+                txn.join().assume_value(self._state + job_id, state.encoded())
             self._remove(txn, job_id, state.place)
 
         self._db.run_transaction(work, timeout=self._timeout)
@@ -408,7 +408,7 @@ class DatabaseJobs:
                 offer, ahead = wanted, None
                 txn.join().make_one_call(start_ts or txn.new_id())
                 for key, value in zip(self._keys_of(offer.place), offer[1:], strict=True):
-                    txn.join().require_value(key, value)
+                    txn.join().assume_value(key, value)
             else:
                 txn.join().make_one_call(start_ts)
                 offer, ahead = self._read_run(txn, wanted)

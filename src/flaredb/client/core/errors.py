@@ -64,10 +64,14 @@ class UndeterminedError(ClientError):
     """A write was sent, and its outcome is unknown: it may be applied now, later, or never.
 
     Read the key to find out, and retry only if applying the write twice is harmless. A transaction is applied either
-    completely or not at all. On raw data, ``idempotent=True`` makes the client retry by itself.
+    completely or not at all, and a read is final once ``db.new_id()`` is above the error's ``last_commit_ts``. On raw
+    data, ``idempotent=True`` makes the client retry by itself.
     """
 
     undetermined = True
+
+    last_commit_ts: int = 0
+    """The last timestamp that a store may choose for the commit; 0 if there is none to wait for, or it is unknown."""
 
 
 class PartialWriteError(UndeterminedError):

@@ -100,6 +100,8 @@ class Core:
     """The longest timeout that a call has by default."""
     small_pages_until_ms = 0
     """Until then the pages of scans do not grow: under a limit of bytes, each must be paid for within a timeout."""
+    has_overdue_calls = False
+    """A caller was told UndeterminedError while its plan could not run (client/runner.py). That plan may go on."""
     txn: Core | None = None
     """The same for transactions; made by the first one (client/txn/cores.py)."""
 
@@ -153,12 +155,13 @@ class Core:
         idempotent: bool = False,
         fits: Callable[[Region], bool] | None = None,
         history: History | None = None,
+        prepare: Callable[[], Plan[None]] | None = None,
     ) -> Plan[T]:
         """Send the command built by ``make`` to the region that holds ``key``, retrying until ``deadline_ms``.
 
         ``below``: choose the region that holds the largest possible key below ``key``. ``patient``: one attempt may
         take all of the time. ``idempotent``: a write may be applied twice. ``fits``: whether the request can go to the
-        region as it is now. ``history``: to look at afterwards.
+        region as it is now. ``history``: to look at afterwards. ``prepare``: runs before each ``make``.
 
         Errors: ClientError; Moved if the region does not fit any more; AnswerTooLarge, for reads of several rows only.
         """
@@ -174,6 +177,9 @@ class Core:
                     now_ms = self.now_ms()
                 if fits is not None and not fits(route.region):
                     raise Moved(history)
+                if prepare is not None:
+                    yield from prepare()
+                    now_ms = self.now_ms()
                 command: Any = make(route.region)
                 is_write = type(command) is Write
                 due_ms = deadline_ms

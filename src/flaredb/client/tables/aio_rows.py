@@ -104,7 +104,7 @@ class Rows(Generic[R]):
         self.definition, self._stored, self._is_assumed = layout.parse(stored), stored, True
         self._guard = joined.add(layout.definition, _Guard(layout.definition, stored))
         for key in keys:
-            joined.require_value(layout.rows + key, None)
+            joined.assume_value(layout.rows + key, None)
             self.changes[key] = Change(None, None, None, None)
 
     def settled_definition(self) -> bytes | None:
@@ -275,7 +275,7 @@ class Rows(Generic[R]):
         held: dict[bytes, bytes] = {}
         if self._is_assumed:
             for entry in entries:
-                self._txn.join().require_value(entry, None)
+                self._txn.join().assume_value(entry, None)
         else:
             await self._txn.lock(*entries)
             held = await self._txn.get_dict(entries)

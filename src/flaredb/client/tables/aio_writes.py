@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from flaredb.client.core.errors import CodecError, ConflictError, TableError, UniqueError
+from flaredb.client.core.errors import ConflictError
 from flaredb.client.core.limits import check_exact_ttl
 from flaredb.client.core.txn.write_buffer import WriteBuffer
 from flaredb.client.tables.aio_deletes import DELETED_AT_ONCE, Deletion, IndexWrites, RangeDeletes
@@ -128,7 +128,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
                 for key, row in given.items():
                     rows.put(key, row, ttl, is_insert)
                 await rows.write()
-            except (TableError, CodecError, UniqueError) as error:
+            except Exception as error:
                 if assumed is None:
                     raise
                 raise ConflictError(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
 from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
 from typing import TypeVar
@@ -45,6 +46,12 @@ class _Reads(AsyncReads, Paging, AsyncDictReads):
     def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
         return self._client._begin(plan, self._operations.seconds_for(timeout))
 
+    async def _end_after_error(self) -> None:
+        """Roll back without replacing the exception that is being raised, even if the client was closed meanwhile."""
+        if self._operations.is_open:
+            with suppress(ClientError):
+                await self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
+
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
         if operations is not None:
@@ -86,7 +93,10 @@ class Snapshot(_Reads):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
-        await self._run(self._operations.roll_back())
+        if kind is None:
+            await self._run(self._operations.roll_back())
+        else:
+            await self._end_after_error()
 
 
 class UncheckedReads(AsyncReads, Paging, AsyncDictReads):
@@ -214,8 +224,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
                     await participant.prepare(self)
                 await self._order.change(self._operations.commit())
         except BaseException:
-            if self._operations.is_open:
-                await self.rollback()
+            await self._end_after_error()
             raise
 
     async def rollback(self) -> None:
@@ -229,8 +238,8 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
         try:
-            if kind is not None and self._operations.is_open:
-                await self.rollback()
+            if kind is not None:
+                await self._end_after_error()
             elif self._operations.is_open:
                 await self.commit()
         finally:

@@ -116,6 +116,11 @@ class Participation(Generic[Order]):
         if reads.keys[key] != mark_of(value):
             raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
 
+    def assume_value(self, key: bytes, value: bytes | None) -> None:
+        """Like require_value, for a guess that saves a read. After ConflictError the caller reads instead."""
+        self.require_value(key, value)
+        self._reads().has_guesses = True
+
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""
         self._reads().note_page(ReadRange(low, high, False, True, NO_ROWS.keys), [], is_last=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
 from typing import TypeVar
@@ -45,6 +46,12 @@ class _Reads(SyncReads, Paging, DictReads):
     def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
         return self._client._begin(plan, self._operations.seconds_for(timeout))
 
+    def _end_after_error(self) -> None:
+        """Roll back without replacing the exception that is being raised, even if the client was closed meanwhile."""
+        if self._operations.is_open:
+            with suppress(ClientError):
+                self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
+
     def __del__(self) -> None:
         operations = getattr(self, "_operations", None)
         if operations is not None:
@@ -84,7 +91,10 @@ class Snapshot(_Reads):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        self._run(self._operations.roll_back())
+        if kind is None:
+            self._run(self._operations.roll_back())
+        else:
+            self._end_after_error()
 
 
 class UncheckedReads(SyncReads, Paging, DictReads):
@@ -212,8 +222,7 @@ class Transaction(_Reads, DictCalls, DictWrites):
                     participant.prepare(self)
                 self._order.change(self._operations.commit())
         except BaseException:
-            if self._operations.is_open:
-                self.rollback()
+            self._end_after_error()
             raise
 
     def rollback(self) -> None:
@@ -225,8 +234,8 @@ class Transaction(_Reads, DictCalls, DictWrites):
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         try:
-            if kind is not None and self._operations.is_open:
-                self.rollback()
+            if kind is not None:
+                self._end_after_error()
             elif self._operations.is_open:
                 self.commit()
         finally:

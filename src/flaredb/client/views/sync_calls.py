@@ -5,13 +5,22 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import nullcontext, suppress
+from contextvars import copy_context
 from datetime import timedelta
+from functools import partial
 from itertools import starmap, tee
 from operator import methodcaller
 from typing import Any, Literal, TypeVar, Unpack, overload
 
 from flaredb.client.clock import now_s
-from flaredb.client.core.errors import RequestRefusedError, TimeoutError, ValueTooLargeError, shown
+from flaredb.client.core.errors import (
+    ConflictError,
+    DeadlockError,
+    RequestRefusedError,
+    TimeoutError,
+    ValueTooLargeError,
+    shown,
+)
 from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
 from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.pages import Page
@@ -27,7 +36,7 @@ T = TypeVar("T")
 Ttl = float | timedelta
 
 SWAPS_MAX = 3
-"""How often get_and_set and get_and_delete try compare-and-swap on raw data. Many callers on one key would starve."""
+"""How often a call tries compare-and-swap if it has another way. Many callers on one key would starve."""
 
 
 class TypedReads(TypedDictReads[K, V]):
@@ -167,11 +176,32 @@ def _decoded(rows: Iterator[Any], decode: Callable[[Any], Any]) -> Iterator[Any]
 class _Attempts:
     """The attempts of a call that repeats compare-and-swap. Only a ``timeout`` of the call itself limits them."""
 
-    def __init__(self, name: bytes, timeout: float | None) -> None:
+    def __init__(self, calls: Any, name: bytes, timeout: float | None) -> None:
+        self._is_database = hasattr(calls, "_repeated")
         self._name = name
         self._timeout = timeout
         self._began_s = now_s()
         self._lost = 0
+
+    @property
+    def timeout(self) -> float | None:
+        """For the next call. A raw swap keeps the whole timeout, because nothing can settle one that is cut short."""
+        if self._timeout is None or not self._is_database:
+            return self._timeout
+        return max(0.001, self._began_s + self._timeout - now_s())
+
+    @property
+    def needs_turn(self) -> bool:
+        """True if the call is to go on by ``in_turn``."""
+        return self._is_database and self._lost >= SWAPS_MAX
+
+    def in_turn(self, view: Any, call: Callable[[TypedWrites[Any, Any]], T]) -> T:
+        """Make the call by run_transaction, which cannot lose for ever to quicker writers as a swap can."""
+        while True:
+            with suppress(ConflictError, DeadlockError):
+                result: T = view.run_transaction(call, timeout=self.timeout)
+                return result
+            self.note_lost()
 
     def note_lost(self) -> None:
         """Errors: TimeoutError if no time is left for another one."""
@@ -321,10 +351,10 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         ``return``. That is allowed if it has emptied the value.
         """
         coding, name = self._coding, self._coding.new_name(key)
-        attempts = _Attempts(name, timeout)
+        attempts = _Attempts(self._calls, name, timeout)
         with self._as_one_call():
             before = self._read_to_change(name, {"timeout": timeout})
-            while True:
+            while not attempts.needs_turn:
                 old = coding.value(name, before)
                 value = change(old)
                 if value is None and old and coding.data(name, old) != coding.data(name, coding.value(name, before)):
@@ -332,11 +362,13 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
                         "the function has changed the value, but returned None, which removes it: return the value"
                     )
                 data = coding.data(name, value)
-                swapped = self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=timeout)
+                swapped = self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=attempts.timeout)
                 if swapped:
                     return value
                 attempts.note_lost()
                 before = swapped.previous
+        outside = partial(copy_context().run, change)  # the program knows of no transaction, so it gets no warning
+        return attempts.in_turn(self, lambda txn: txn.update(key, outside, ttl=ttl))
 
     def increment(
         self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
@@ -436,9 +468,9 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     def _combine(self, name: bytes, combine: Callable[[Any, Any], Any], operand: Any, options: dict[str, Any]) -> bytes:
         """What the stores cannot compute for this codec, by compare-and-swap. A value keeps its expiry."""
         options.pop("idempotent", None)
-        ttl, attempts = options.pop("ttl", None), _Attempts(name, options.get("timeout"))
+        ttl, attempts = options.pop("ttl", None), _Attempts(self._calls, name, options.get("timeout"))
         with self._as_one_call():
-            while True:
+            while not attempts.needs_turn:
                 before = self._read_to_change(name, options)
                 value = operand
                 if before is not None:
@@ -448,9 +480,11 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
                         raise RequestRefusedError(f"the value of key {shown(name)} is {kinds}", key=name)
                     value = combine(old, operand)
                 data = self._coding.encoded(name, value)
-                if self._swap_keeping_expiry(name, before, data, ttl, options):
+                if self._swap_keeping_expiry(name, before, data, ttl, dict(options, timeout=attempts.timeout)):
                     return data
                 attempts.note_lost()
+                options["timeout"] = attempts.timeout
+        return attempts.in_turn(self, lambda txn: txn._combine(name, combine, operand, dict(options, ttl=ttl)))
 
     def _swap_keeping_expiry(
         self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]

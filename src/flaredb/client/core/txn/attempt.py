@@ -101,6 +101,9 @@ class Attempt(Struct, eq=False):
     async_keys: int = 0
     """Once so many keys are prewritten, it is committed; 0: it is no async commit, or a server has declined that."""
 
+    max_commit_ts: int = 0
+    """The largest commit timestamp that any of its requests lets a store choose."""
+
     is_unanswered: bool = False
     """A request that commits it by itself has got no response."""
 
@@ -109,6 +112,9 @@ class Attempt(Struct, eq=False):
 
     commit_ts: int = 0
     """Other than 0: it is known to be committed."""
+
+    result: bytes | None = None
+    """What the leader has returned for the change of a single call."""
 
     def begin(self, ts: int, now_ms: int) -> None:
         """Take a timestamp as ``start_ts``, unless another call of the transaction was quicker."""
@@ -152,10 +158,18 @@ class Attempt(Struct, eq=False):
         self.prewritten.update(keys)
         self.is_unanswered |= may_have_committed
 
-    def note_conditional_write(self, keys: list[bytes], commit_ts: int) -> None:
-        """Note the commit of these keys by one request, or with 0 that its outcome is unknown."""
-        self.commit_key, self.commit_ts = keys[0], commit_ts
-        self.note_prewrite(keys, may_have_committed=not commit_ts)
+    def allow_until(self, ts: int) -> int:
+        """Note the ``max_commit_ts`` of a request, and return it."""
+        self.max_commit_ts = max(self.max_commit_ts, ts)
+        return ts
+
+    def note_conditional_write(self, keys: set[bytes], commit_ts: int, result: bytes | None) -> None:
+        """Note the commit of these keys by one request, or with 0 that it had nothing to change."""
+        self.prewritten, self.commit_ts, self.result = keys, commit_ts, result
+
+    def note_unanswered_write(self, primary: bytes) -> None:
+        """Note a conditional write whose outcome is unknown."""
+        self.commit_key, self.is_unanswered = primary, True
 
     @property
     def may_be_committed(self) -> bool:
@@ -179,5 +193,5 @@ class Attempt(Struct, eq=False):
             region_id=getattr(cause, "region_id", 0),
             history=getattr(cause, "history", ""),
         )
-        error.__cause__ = cause
+        error.__cause__, error.last_commit_ts = cause, self.max_commit_ts
         return error

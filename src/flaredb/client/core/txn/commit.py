@@ -4,10 +4,10 @@ Each attempt goes through the same stages:
 
 1. **Queue.** A small optimistic transaction waits for its client's other commits of the same keys. One that has read
    nothing, and has lost before, takes its turn instead (retries.py).
-2. **One request.** If it holds no lock and lies in one region, the leader decides all the rest (conditional.py).
-   Keys under a read lease do not count for that (read_leases.py).
+2. **Conditional write.** One try to let the leader decide all the rest (conditional.py), if forms.py allows that.
+   Keys under a read lease need not lie in the same region (read_leases.py).
 3. **Lock.** An attempt that holds any lock, or needs one, locks all of its keys, and then its counters (sums.py).
-4. **Prewrite and commit**, by the quickest protocol that suits it (protocol.py).
+4. **Prewrite and commit**, in the quickest form that is allowed (protocol.py).
 5. **Clean up**, in the background.
 
 No stage changes the write buffer. So if an attempt has certainly failed, and the retry policy agrees, a new one can do
@@ -16,11 +16,13 @@ the same. Otherwise the last attempt says what the caller is told (attempt.py).
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.steps import Background, Plan, shielded
 from flaredb.client.core.txn import reads
-from flaredb.client.core.txn.conditional import commit_at_once
+from flaredb.client.core.txn.conditional import Declined, try_conditional
 from flaredb.client.core.txn.expiry import check_unexpired
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_errors import AGAIN
@@ -29,23 +31,34 @@ from flaredb.client.core.txn.protocol import clean_up, run_phases, ttl_ms_for
 from flaredb.client.core.txn.range_locks import protect
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.releasing import release, release_all
-from flaredb.client.core.txn.retries import RetryPolicy
+from flaredb.client.core.txn.retries import Retry, RetryPolicy
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.sums import compute_sums
 from flaredb.client.core.txn.validation import validate_locked_reads
 from flaredb.client.core.txn.view import ReadView
 from flaredb.txn.commands import RangeMode
 
+Rerun = Callable[[], tuple[TxnState, Plan[None]]]
+"""Begins a single call again. Returns its new transaction, and the plan that makes its reads and writes."""
 
-def commit(core: TxnCore, txn: TxnState, retries: RetryPolicy, deadline: Deadline) -> Plan[None]:
+
+def commit(
+    core: TxnCore, txn: TxnState, retries: RetryPolicy, deadline: Deadline, rerun: Rerun | None = None
+) -> Plan[None]:
     """Commit. ``txn.commit_ts`` is set if it wrote anything.
 
     Errors: ConflictError, LockTimeoutError and others: nothing was applied. UndeterminedError: all or nothing was.
     """
     txn.check_open()
     if txn.unprotected is None and not txn.buffer.is_empty:
-        return commit_writes(core, txn, retries, bool(txn.attempt.start_ts), deadline)
+        retries.start(core, deadline)
+        return _Commit(core, txn, retries, rerun).run()
     return _check_reads(core, txn, retries, deadline)
+
+
+def retry_work(core: TxnCore, txn: TxnState, retries: RetryPolicy, rerun: Rerun, failure: ConflictError) -> Plan[None]:
+    """Like commit, for a single call that has had a conflict before its commit, and is rolled back."""
+    return _Commit(core, txn, retries, rerun).run(failure)
 
 
 def roll_back(core: TxnCore, txn: TxnState, retries: RetryPolicy) -> Plan[None]:
@@ -76,64 +89,94 @@ def _end(core: TxnCore, txn: TxnState, retries: RetryPolicy, phase: Phase) -> li
     return release_all(core, txn.attempt)
 
 
-def commit_writes(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool, deadline: Deadline) -> Plan[None]:
-    """Like commit, for a transaction with writes. ``has_read``: they may depend on its reads or locks.
+class _Commit:
+    """The attempts to commit a transaction with writes. They go on if the caller gives up, as the manual promises."""
 
-    It goes on if the caller gives up, because others would have to wait until its locks expire.
-    """
-    retries.start(core, deadline)
-    try:
-        yield from shielded(_make_attempts(core, txn, retries, has_read))
-    except Exception as error:
-        told = txn.attempt.error_for(retries.explain(error))
-        raise told from told.__cause__
+    __slots__ = ("_core", "_has_read", "_rerun", "_retries", "_txn")
 
+    def __init__(self, core: TxnCore, txn: TxnState, retries: RetryPolicy, rerun: Rerun | None) -> None:
+        self._core, self._txn, self._retries, self._rerun = core, txn, retries, rerun
+        self._has_read = bool(txn.attempt.start_ts)
+        """The writes may depend on the transaction's reads or locks."""
 
-def _make_attempts(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool) -> Plan[None]:
-    txn.enter(Phase.COMMITTING)
-    core.commits += 1
-    try:
-        while (failure := (yield from _attempt(core, txn, retries, has_read))) is not None:
-            yield from retries.retry_commit(core, txn, has_read, failure)
-    except Exception as error:
-        txn.enter(Phase.UNKNOWN if txn.attempt.may_be_committed else Phase.ROLLED_BACK)
-        retries.note_failure(core, error)
-        raise
-    except GeneratorExit:  # its driver has dropped it: the heartbeats must end
-        txn.enter(Phase.UNKNOWN)
-        raise
-    finally:
-        core.commits -= 1
-    txn.enter(Phase.COMMITTED)
-    retries.note_commit(core, txn)
+    def run(self, failure: Exception | None = None) -> Plan[None]:
+        try:
+            yield from shielded(self._retry_loop(failure))
+        except Exception as error:
+            told = self._txn.attempt.error_for(self._retries.explain(error))
+            raise told from told.__cause__
 
+    def _retry_loop(self, failure: Exception | None) -> Plan[None]:
+        core, retries = self._core, self._retries
+        core.commits += 1
+        try:
+            failure = failure or (yield from self._attempt())
+            while failure is not None:
+                retry = yield from retries.prepare(core, self._txn, failure, self._has_read, self._rerun is not None)
+                failure = yield from (self._attempt() if retry is Retry.COMMIT else self._work_and_attempt())
+        except Exception as error:
+            self._txn.enter(Phase.UNKNOWN if self._txn.attempt.may_be_committed else Phase.ROLLED_BACK)
+            retries.note_failure(core, error)
+            raise
+        except GeneratorExit:  # its driver has dropped it: the heartbeats must end
+            self._txn.enter(Phase.UNKNOWN)
+            raise
+        finally:
+            core.commits -= 1
+        self._txn.enter(Phase.COMMITTED)
+        if self._txn.commit_ts:
+            retries.note_commit(core, self._txn)
 
-def _attempt(core: TxnCore, txn: TxnState, retries: RetryPolicy, has_read: bool) -> Plan[Exception | None]:
-    """Result: None if the attempt has committed; otherwise what has stopped it."""
-    attempt, buffer, deadline_ms = txn.attempt, txn.buffer, retries.deadline.ms
-    held, failure = len(attempt.locks), None
-    if attempt.asked:  # but not those that the commit will lock
-        unused = [key for key in attempt.asked if key not in buffer.adds and key not in buffer.writes]
-        yield Background(release(core, attempt, unused, is_final=True))
-    try:
-        if retries.awaited_key is not None:
-            yield from _lock_since_snapshot(core, txn, retries.awaited_key, deadline_ms)
-        else:
-            yield from retries.queue(core, txn, has_read)
-            if txn.reads is not None and txn.reads.stable and buffer.writes:
-                from flaredb.client.core.txn.read_leases import rely_on_leases  # here, because only tables need it
-
-                yield from rely_on_leases(core, txn)
-            yield from commit_at_once(core, txn, deadline_ms)
-            if attempt.commit_ts:
+    def _work_and_attempt(self) -> Plan[Exception | None]:
+        """Like _attempt, after a single call has made its reads and writes in a new transaction."""
+        assert self._rerun is not None
+        core, retries, earlier = self._core, self._retries, self._txn
+        txn, work = self._rerun()
+        self._txn = txn
+        if not earlier.may_be_conditional:
+            txn.rule_out_conditional()
+        try:
+            if retries.needs_turn and not txn.is_pessimistic:
+                yield from retries.take_turn(core, txn)
+            yield from work
+            if txn.unprotected is not None or txn.buffer.is_empty:
+                yield from _check_reads(core, txn, retries, retries.deadline)
                 return None
-            if attempt.for_update_ts or buffer.adds:
-                yield from _lock(core, txn, has_read, deadline_ms)
-        yield from run_phases(core, txn, not has_read or len(attempt.locks) > held, retries.deadline)
-    except Exception as error:
-        failure = error
-    yield from clean_up(core, txn)
-    return None if attempt.commit_ts else failure
+        except Exception as error:
+            yield from roll_back(core, txn, retries)
+            return error
+        self._has_read = bool(txn.attempt.start_ts)
+        return (yield from self._attempt())
+
+    def _attempt(self) -> Plan[Exception | None]:
+        """Result: None if the attempt has succeeded; otherwise what has stopped it."""
+        core, txn, retries, has_read = self._core, self._txn, self._retries, self._has_read
+        attempt, buffer, deadline_ms = txn.attempt, txn.buffer, retries.deadline.ms
+        held, failure = len(attempt.locks), None
+        txn.enter(Phase.COMMITTING)
+        if attempt.asked:  # but not those that the commit will lock
+            unused = [key for key in attempt.asked if key not in buffer.adds and key not in buffer.writes]
+            yield Background(release(core, attempt, unused, is_final=True))
+        try:
+            if retries.awaited_key is not None:
+                yield from _lock_since_snapshot(core, txn, retries.awaited_key, deadline_ms)
+            else:
+                yield from retries.queue(core, txn, has_read)
+                if txn.reads is not None and txn.reads.stable and buffer.writes:
+                    from flaredb.client.core.txn.read_leases import rely_on_leases  # here, because only tables need it
+
+                    yield from rely_on_leases(core, txn)
+                if (yield from try_conditional(core, txn, deadline_ms)):
+                    return None
+                if buffer.change is not None:
+                    return Declined()
+                if attempt.for_update_ts or buffer.adds:
+                    yield from _lock(core, txn, has_read, deadline_ms)
+            yield from run_phases(core, txn, not has_read or len(attempt.locks) > held, retries.deadline)
+        except Exception as error:
+            failure = error
+        yield from clean_up(core, txn)
+        return None if attempt.commit_ts else failure
 
 
 def _lock(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Plan[None]:

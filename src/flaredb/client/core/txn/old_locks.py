@@ -44,17 +44,16 @@ def finish_locks_of(core: TxnCore, start_ts: int, region_ms: int) -> Plan[int | 
 
     Result: its commit timestamp, or 0; None if it holds no locks. Errors: ClientError.
     """
-    is_found = False
+    outcomes: list[int] = []
 
     def finish_some(locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
-        nonlocal is_found
         own = [lock for lock in locks if lock.start_ts == start_ts]
-        is_found |= bool(own)
-        return finish_all(core, own, deadline_ms)
+        for alike in by_txn(own):
+            outcomes.append((yield from _force_outcome(core, alike, deadline_ms)))
 
     now_ts = yield from core.timestamp(core.now_ms() + region_ms)
     yield from walk_locks(core, min(start_ts, now_ts), region_ms, finish_some)
-    return (core.outcome_of(start_ts) or 0) if is_found else None
+    return max(outcomes, default=None)
 
 
 def walk_locks(
@@ -94,8 +93,14 @@ def walk_locks(
 def finish_all(core: TxnCore, locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
     """Replace locks by the outcome of their transactions. Those that are undecided are rolled back."""
     for alike in by_txn(locks):
-        # Without a TTL the transaction counts as expired.
-        status = yield from status_of(core, replace(alike[0], ttl=0), 0, deadline_ms)
-        if status.ttl_ms:
-            raise lock_timeout(alike[0])
-        yield from finish(core, alike, status.commit_ts, deadline_ms)
+        yield from _force_outcome(core, alike, deadline_ms)
+
+
+def _force_outcome(core: TxnCore, alike: list[LockInfo], deadline_ms: int) -> Plan[int]:
+    """Result: the commit timestamp of the locks' transaction, or 0."""
+    # Without a TTL the transaction counts as expired.
+    status = yield from status_of(core, replace(alike[0], ttl=0), 0, deadline_ms)
+    if status.ttl_ms:
+        raise lock_timeout(alike[0])
+    yield from finish(core, alike, status.commit_ts, deadline_ms)
+    return status.commit_ts

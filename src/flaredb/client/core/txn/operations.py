@@ -554,11 +554,11 @@ class TxnOperations:
         txn.fix_view(ReadView(past_timestamp(at, txn.attempt.start_ts, self.core.offset())))
         yield from keep_versions(self.core, txn, deadline_ms)
 
-    def commit(self) -> Plan[None]:
+    def commit(self, rerun: commit.Rerun | None = None) -> Plan[None]:
         """Errors: see commit.commit."""
         txn = self.txn
         # One that run_transaction repeats has until its end: there is no call behind it that needs time.
-        yield from commit.commit(self.core, txn, self._retries, txn.limit or self._deadline())
+        yield from commit.commit(self.core, txn, self._retries, txn.limit or self._deadline(), rerun)
 
     def roll_back(self) -> Plan[None]:
         """Give all writes and locks up."""

@@ -4,9 +4,9 @@
 2. The transaction is committed as soon as the primary's lock has become a value. The other keys follow in the
    background; a client that meets one of their locks before that asks the primary.
 
-Two forms save round trips. If one request has all keys, the server commits them at once (one-phase commit). A small
-transaction is committed as soon as all of its keys are locked (asynchronous commit): the primary's lock lists the
-others, and the servers have chosen the commit timestamp.
+Two forms save round trips, where forms.py allows them. In a one-phase commit the server commits all keys at once. An
+asynchronous one is committed as soon as all keys are locked: the primary's lock lists the others, and the servers have
+chosen the commit timestamp.
 
 A serializable transaction that has read keys which it does not lock takes both phases, and validates its reads between.
 It need not do so for keys under a read lease, nor for those that it inserts, whose absence the prewrite checks.
@@ -20,7 +20,7 @@ also takes both phases, and between them prewrites those keys again, with times 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from functools import partial
 from typing import NamedTuple
 
@@ -30,11 +30,12 @@ from flaredb.client.core.batches import cut
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ConflictError, TimeoutError, shown
 from flaredb.client.core.history import History
-from flaredb.client.core.limits import ClientOptions, value_too_large
+from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS, Attempt
-from flaredb.client.core.txn.expiry import check_unexpired, last_commit_ts, set_expiries, tolerance_ms
+from flaredb.client.core.txn.expiry import check_unexpired, set_expiries, tolerance_ms
+from flaredb.client.core.txn.forms import LARGE_BYTES, Candidate, Form, max_commit_ts
 from flaredb.client.core.txn.keeping import SHORT_MS, keep_alive, prolong
 from flaredb.client.core.txn.key_errors import (
     AGAIN,
@@ -49,7 +50,7 @@ from flaredb.client.core.txn.range_locks import finish_deletes, prewrite_deletes
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_together
 from flaredb.client.core.txn.releasing import release_all, release_ranges
 from flaredb.client.core.txn.state import Phase, TxnState
-from flaredb.client.core.txn.validation import needs_validation, validate, value_changed
+from flaredb.client.core.txn.validation import confirm_guesses, needs_validation, validate, value_changed
 from flaredb.client.core.txn.view import Expiry
 from flaredb.model.errors import DENIED
 from flaredb.model.limits import MIB
@@ -81,15 +82,8 @@ from flaredb.txn.times import is_expired
 TTL_MS_MIN = 3_000
 """How long the locks of a small optimistic transaction outlive its client. They exist for the commit only."""
 
-LARGE_BYTES = MIB
-"""From this size on the commit may take long, so that its locks get heartbeats."""
-
 AWAITED_DELETES = 64
 """A commit waits until the locks of so many deletes are gone, because the next scan would have to pass them all."""
-
-ASYNC_KEYS_MAX = 256
-ASYNC_KEY_BYTES_MAX = 4_096
-"""Of an asynchronous commit, whose primary lock lists all other keys."""
 
 WINDOW_MS = 2_000
 """Servers may choose a commit timestamp so far ahead of the present; otherwise the client asks PD for one."""
@@ -113,14 +107,6 @@ class Protocol(NamedTuple):
     is_async: bool = False
     validates: bool = False
     """Its reads are checked at the commit timestamp."""
-
-
-def choose_protocol(options: ClientOptions, keys: Collection[bytes], deletes_ranges: bool, validates: bool) -> Protocol:
-    """The quickest way to commit these keys."""
-    if validates or deletes_ranges:
-        return Protocol(validates=validates)
-    is_small = len(keys) <= ASYNC_KEYS_MAX and sum(map(len, keys)) <= ASYNC_KEY_BYTES_MAX
-    return Protocol(options.one_phase_commit, options.async_commit and is_small)
 
 
 class _Job(Struct):
@@ -221,7 +207,8 @@ def _make_job(core: TxnCore, txn: TxnState, deadline: Deadline) -> _Job:
     for key in inserted:
         mutations[key].op = Op.INSERT
     validates = needs_validation(txn, mutations, {*inserted, *attempt.leased})
-    protocol = choose_protocol(core.options, mutations, bool(buffer.deleted), validates)
+    candidate = Candidate(core, txn, mutations, validates)
+    protocol = Protocol(candidate.allows(Form.ONE_PHASE), candidate.allows(Form.ASYNC), validates)
     primary = next(iter(mutations)) if attempt.primary is None else attempt.primary
     return _Job(txn, attempt, mutations, expiries, primary, protocol, deadline)
 
@@ -251,8 +238,8 @@ def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None
     if not protocol.validates:  # each push would undo the validation
         job.min_commit_ts = (now_ts or attempt.newest_ts) + 1
     if servers_choose:
-        limits = job.timely_ts, last_commit_ts(job.txn), attempt.leased_until_ts
-        job.max_commit_ts = min(job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS), *limits)
+        last_ts = max_commit_ts(job.txn, job.min_commit_ts - 1, min(WINDOW_MS, job.deadline.ms - core.now_ms()))
+        job.max_commit_ts = attempt.allow_until(min(last_ts, job.timely_ts))
 
 
 def _with_deletes(core: TxnCore, job: _Job, keys: Plan[object]) -> Plan[None]:
@@ -300,7 +287,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             try_one_pc=is_one_phase,
             max_commit_ts=job.max_commit_ts if now_ms <= job.timely_ms else NO_CHOICE_TS,
             is_retry_request=tries > 1,
-            may_wait=job.deadline.ms - now_ms >= WAITING_LEFT_MS,
+            may_wait=job.deadline.ms - now_ms >= WAITING_LEFT_MS and not (txn.reads and txn.reads.has_guesses),
             may_use_reserve=txn.may_use_reserve,
         )
 
@@ -344,6 +331,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             raise error_of(refusal, items[0][0])
         if (protocol.validates or not has_all) and mutations[0].key not in attempt.prewritten:
             _give_way(core, attempt, locks)
+        yield from confirm_guesses(core, txn, job.deadline.ms)
         yield from clear_way(core, locks, waits, job.deadline.ms)
 
 
@@ -406,6 +394,8 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan[None]:
 def _commit_timestamp(core: TxnCore, job: _Job) -> Plan[int]:
     """Result: a new timestamp, at which the reads of a serializable transaction hold. Errors: ConflictError."""
     commit_ts = yield from core.timestamp(job.deadline.ms)
+    if core.has_overdue_calls and core.now_ms() >= job.deadline.ms:  # the program may have settled its outcome
+        raise TimeoutError("the deadline passed before the commit; to wait longer, pass timeout=", key=job.primary)
     check_unexpired(job.txn, commit_ts)
     if job.protocol.validates or commit_ts > job.attempt.leased_until_ts:
         yield from validate(core, job.txn, job.mutations, commit_ts, job.deadline)

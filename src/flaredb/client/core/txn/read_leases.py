@@ -6,6 +6,7 @@ requests: nobody waits for one, and a commit that comes after its end checks the
 
 from __future__ import annotations
 
+from flaredb.client.core.retry import Moved
 from flaredb.client.core.steps import Background, Plan, Wait
 from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.locks import CLEANUP_MS, status_of
@@ -60,7 +61,10 @@ def _hold(core: TxnCore, key: bytes, lease: ReadLease) -> Plan[None]:
     until_ms = core.now_ms() + LEASE_MS
     command = lease_request(key, (yield from core.timestamp(until_ms)))
     lease.asked_ts = command.start_ts
-    answer = yield from ask_region(core, [(key,), (command.primary,)], lambda: command, until_ms)
+    try:
+        answer = yield from ask_region(core, [(key,), (command.primary,)], lambda: command, until_ms)
+    except Moved:  # a region ends right after the key, which leaves no room for the lease's primary
+        return
     if answer.errors:
         return
     view = ReadView((yield from core.timestamp(until_ms)))  # it sees all commits that came before the lock

@@ -54,6 +54,9 @@ class ReadSet:
     stable: set[bytes] = field(default_factory=set)
     """Those of them that rarely change, and so are worth a lease (read_leases.py)."""
 
+    has_guesses: bool = False
+    """The ``required`` values were assumed instead of read, and nothing has confirmed them yet."""
+
     key_bytes: int = 0
     is_outdated: bool = False
     """A validation has found a change, so another one would too."""

@@ -2,6 +2,9 @@
 
     the attempt                                              what is retried
     may be committed                                         nothing
+    rests on a wrong guess                                   the whole work, by its caller
+    is conditional, and has met the lock of one holder       the commit, after a wait for that lock
+    is conditional, and is declined or meets another holder  the general commit; for a call on one key, its work
     has read nothing; a conflict, or GC has passed it        the commit: its writes may as well come later
     is optimistic, and has met a lock that protects a range  the commit, which then waits for that lock
     has a conflict, a deadlock or a lock's timeout           the whole work, in run_transaction and in single calls
@@ -14,18 +17,24 @@ no reason to fare better waits for a random, growing time.
 
 from __future__ import annotations
 
+from enum import Enum, auto
+
 from flaredb.client.core.deadlines import Deadline, conflicts
 from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError, UndeterminedError
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS
+from flaredb.client.core.txn.conditional import Declined
+from flaredb.client.core.txn.forms import LARGE_BYTES
 from flaredb.client.core.txn.keeping import SHORT_MS
 from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, is_passed_by_gc
 from flaredb.client.core.txn.local_latches import KEYS_MAX, Place
+from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.outside_writes import OutsideCall
-from flaredb.client.core.txn.protocol import LARGE_BYTES, TTL_MS_MIN
+from flaredb.client.core.txn.protocol import TTL_MS_MIN
 from flaredb.client.core.txn.regions import TxnCore, cut_range
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.turns import TURN_KEYS_MAX, Turn
+from flaredb.client.core.txn.validation import confirm_guesses
 
 CONFLICTS_BEFORE_TURN = 2
 """One is enough for a transaction that deletes a whole range, or has time for only a few attempts."""
@@ -45,6 +54,15 @@ RETRY_MS_MIN = 2
 RETRY_MS_MAX = 500
 
 
+class Retry(Enum):
+    """What the retry loop does next (commit.py)."""
+
+    COMMIT = auto()
+    """Another attempt with the same writes."""
+    WORK = auto()
+    """The single call from its start, in a new transaction."""
+
+
 class RetryPolicy:
     """Accompanies all attempts of one run_transaction, one single call, or the commit of one ``with`` block."""
 
@@ -52,13 +70,17 @@ class RetryPolicy:
     """That of all attempts, from ``start`` on."""
 
     awaited_key: bytes | None = None
-    """The key at which the next attempt of the commit waits for the lock of a range."""
+    """If set, the next attempt begins after its snapshot, and locks this key first, at which the last one failed."""
 
     _first_ms = _began_ms = 0
     """When the first and the present attempt began."""
 
     _lost = _conflicts = _pauses = _turn_ms = 0
     _missing_right = ""
+    _lock_wait: LockWait | None = None
+    _holders: frozenset[int] = frozenset()
+    """While a conditional write waits for locks: their transactions."""
+
     _turn: Turn | None = None
     _place: Place | None = None
     _keeps_place = _is_started = _is_over = False
@@ -76,25 +98,67 @@ class RetryPolicy:
 
     # ------------------------------------------------------------ whether to retry
 
-    def retry_commit(self, core: TxnCore, txn: TxnState, has_read: bool, error: Exception) -> Plan[None]:
-        """Give the transaction a new attempt for the same writes. Errors: ``error`` if that cannot help."""
-        attempt, now_ms = txn.attempt, core.now_ms()
-        if attempt.may_be_committed or (txn.reads is not None and txn.reads.is_outdated):
+    def prepare(self, core: TxnCore, txn: TxnState, error: Exception, has_read: bool, can_rerun: bool) -> Plan[Retry]:
+        """Decide what follows a failed attempt, and wait for its time. Errors: ``error`` if nothing can help."""
+        if isinstance(error, Declined):
+            return (yield from self._after_conditional(core, txn, error, has_read))
+        waits, self._lock_wait = self._lock_wait, None
+        if waits is not None and isinstance(error, ClientError) and isinstance(error, TimeoutError):
+            if not txn.attempt.may_be_committed:
+                waits.blame(error)
+            raise waits.explain(error) from error.__cause__
+        if txn.attempt.may_be_committed:
             raise error
+        if self._can_retry_commit(core, txn, error, has_read):
+            yield from confirm_guesses(core, txn, self.deadline.ms)
+            if isinstance(error, TransactionError) and has_read:
+                self.awaited_key = error.key
+                self.unlatch(core)
+            elif isinstance(error, TransactionError):
+                yield from self.pause(core, txn, error)
+            txn.renew_attempt(has_read)
+            return Retry.COMMIT
+        if not isinstance(error, ConflictError | TimeoutError):
+            yield from confirm_guesses(core, txn, self.deadline.ms)
+        if not (can_rerun and isinstance(error, ConflictError | DeadlockError)):
+            raise error
+        txn.enter(Phase.ROLLED_BACK)
+        self.unlatch(core)
+        yield from self.pause(core, txn, self.check_rerun(txn, error))
+        return Retry.WORK
+
+    def _after_conditional(self, core: TxnCore, txn: TxnState, declined: Declined, has_read: bool) -> Plan[Retry]:
+        """A conditional write waits for the first holders that it meets, because many callers that all locked a hot key
+        would be slow. But it has no place in the line for a lock, so it takes the general way once another passes it.
+        """
+        yield from confirm_guesses(core, txn, self.deadline.ms)
+        holders = frozenset(lock.start_ts for lock in declined.locks)
+        if self._lock_wait is None:
+            self._lock_wait, self._holders = LockWait(), holders
+        if holders and holders <= self._holders:
+            yield from clear_way(core, declined.locks, self._lock_wait, self.deadline.ms)
+        else:
+            self._lock_wait = None
+            txn.rule_out_conditional()
+            if txn.buffer.change is not None:
+                return Retry.WORK
+        if declined.cancelled_at is not None:
+            self.awaited_key = declined.cancelled_at if has_read else None
+            self.unlatch(core)
+            txn.renew_attempt(has_read)
+        return Retry.COMMIT
+
+    def _can_retry_commit(self, core: TxnCore, txn: TxnState, error: Exception, has_read: bool) -> bool:
+        """True if a new attempt with the same writes may succeed."""
+        now_ms = core.now_ms()
+        if txn.phase is not Phase.COMMITTING or (txn.reads is not None and txn.reads.is_outdated):
+            return False
         if txn.buffer.deleted and now_ms < core.ranges_refused_until_ms:  # only the call can find their keys
-            raise error
+            return False
         if not isinstance(error, ConflictError | DeadlockError):
             # No barrier protects it while it waits for a store. One that is too old at once would be so again.
-            if has_read or not is_passed_by_gc(error) or now_ms - attempt.began_ms < SHORT_MS:
-                raise error
-        elif not has_read:
-            yield from self.pause(core, txn, error)
-        elif self._must_wait(error) and not txn.is_pessimistic and now_ms < self.deadline.ms:
-            self.awaited_key = error.key
-            self.unlatch(core)
-        else:
-            raise error
-        txn.renew_attempt(has_read)
+            return not has_read and is_passed_by_gc(error) and now_ms - txn.attempt.began_ms >= SHORT_MS
+        return not has_read or (self._must_wait(error) and not txn.is_pessimistic and now_ms < self.deadline.ms)
 
     def _must_wait(self, error: TransactionError) -> bool:
         """True if nothing has changed: a range's lock was in the way, or the wait for it has ended in a deadlock."""

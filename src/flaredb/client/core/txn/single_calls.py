@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from typing import Any, Generic
 
-from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import ClientError
+from flaredb.client.core.errors import ClientError, ConflictError
 from flaredb.client.core.limits import (
     check_deleted_range,
     check_family,
@@ -19,24 +18,22 @@ from flaredb.client.core.limits import (
 from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.scans import Cursor
-from flaredb.client.core.steps import Plan, T, shielded
-from flaredb.client.core.txn import conditional, protocol, reads, tallies
+from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.txn import commit, protocol, reads, tallies
 from flaredb.client.core.txn.adds import Summing, decimal_sum
-from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.features import probe_features
-from flaredb.client.core.txn.key_ranges import NO_RANGES
 from flaredb.client.core.txn.operations import TxnOperations, from_commit
 from flaredb.client.core.txn.outside_writes import outside_call
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.view import Expiry, ReadView
-from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES
+from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
 from flaredb.model.features import Feature
 from flaredb.model.modify import Action
 from flaredb.txn.answers import GetAnswer
 from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op
-from flaredb.txn.terms import Change, Terms
+from flaredb.txn.terms import Change
 
 BATCH_KEYS = 1_000
 """Keys that one transaction of a range delete in batches takes."""
@@ -148,10 +145,8 @@ class SingleCalls:
         key = check_key(key, core.options)
         old, new = (None if each is None else check_pair(key, each, core.options)[1] for each in (old, new))
         mutation = Mutation(Op.DELETE, key) if new is None else Mutation(Op.PUT, key, new)
-        call = _KeyCall(core, mutation, Change(expected=(old,)), expiry, timeout)
-        return call.run(
-            lambda was: SwapResult(was == old, was), lambda txn: txn.compare_and_swap(key, old, new, expiry)
-        )
+        call = _Call(core, lambda txn: txn.compare_and_swap(key, old, new, expiry), timeout)
+        return call.change_key(mutation, Change(expected=(old,)), expiry, lambda was: SwapResult(was == old, was))
 
     def change(
         self, action: Action, key: Any, operand: Any, ttl: Any, cf: str | None, timeout: float | None
@@ -161,8 +156,8 @@ class SingleCalls:
         key, operand = check_pair(key, operand, core.options)
         mutation = Mutation(Op.DELETE if action == Action.REMOVE else Op.PUT, key, operand)
         change = Change(action, None, core.options.write_size_bytes_max - len(key))
-        call = _KeyCall(core, mutation, change, expiry, timeout)
-        return call.run(lambda answer: answer, lambda txn: txn.change(action, key, operand, expiry))
+        call = _Call(core, lambda txn: txn.change(action, key, operand, expiry), timeout)
+        return call.change_key(mutation, change, expiry, lambda answer: answer)
 
     def count_with(
         self,
@@ -192,8 +187,8 @@ class SingleCalls:
     def set_ttl(self, key: Any, ttl: Any, timeout: float | None) -> Plan[bool]:
         """Let a value expire after ``ttl``; None: never."""
         key, expiry = check_key(key, self._core.options), from_commit(ttl)
-        call = _KeyCall(self._core, Mutation(Op.PUT, key), Change(Action.EXPIRE), expiry, timeout)
-        return call.run(lambda answer: answer is not None, lambda txn: txn.set_ttl(key, expiry))
+        call = _Call(self._core, lambda txn: txn.set_ttl(key, expiry), timeout)
+        return call.change_key(Mutation(Op.PUT, key), Change(Action.EXPIRE), expiry, lambda answer: answer is not None)
 
 
 def get(core: TxnCore, key: Any, timeout: float | None) -> Plan[bytes | None]:
@@ -218,56 +213,21 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
 def put(core: TxnCore, key: Any, value: Any, timeout: float | None, ttl: Any = None) -> Plan[None]:
     """Write a pair."""
     (key, value), expiry = check_pair(key, value, core.options), from_commit(ttl)
-    call = _KeyCall(core, Mutation(Op.PUT, key, value), _OVERWRITE, expiry, timeout)
-    return call.run(lambda _: None, lambda txn: txn.put(key, value, expiry))
+    call = _Call(core, lambda txn: txn.put(key, value, expiry), timeout, then_locks=False)
+    return call.change_key(Mutation(Op.PUT, key, value), _OVERWRITE, expiry, lambda _: None)
 
 
 def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan[None]:
     """Remove a key."""
     key = check_key(key, core.options)
-    call = _KeyCall(core, Mutation(Op.DELETE, key), _OVERWRITE, None, timeout)
-    return call.run(lambda _: None, lambda txn: txn.delete(key))
-
-
-class _KeyCall:
-    """A call that changes one key: by a conditional write, or else in a transaction."""
-
-    __slots__ = ("_command", "_core", "_deadline", "_outside", "_size_bytes", "_timeout")
-
-    def __init__(
-        self, core: TxnCore, mutation: Mutation, change: Change, expiry: Expiry | None, timeout: float | None
-    ) -> None:
-        self._core, self._timeout, self._deadline, self._outside = core, timeout, core.deadline(timeout), outside_call()
-        expiries = {} if expiry is None else {mutation.key: expiry}
-        self._command = conditional.write_of([mutation], expiries, Terms({0: change}, wants_result=change.reads))
-        expected = (change.expected and change.expected[0]) or b""
-        self._size_bytes = len(mutation.key) + len(mutation.value) + len(expected) + PAIR_OVERHEAD_BYTES
-
-    def run(self, from_result: Callable[[bytes | None], T], in_transaction: Call[T]) -> Plan[T]:
-        """Result: that of one of the two functions."""
-        core, command, deadline = self._core, self._command, self._deadline
-        if conditional.is_possible(core, self._size_bytes):
-            attempt = Attempt()
-            try:
-                answer = yield from conditional.send(core, attempt, command, deadline.ms)
-            except ClientError as error:
-                told = attempt.error_for(error)
-                raise told from told.__cause__
-            if attempt.commit_ts and self._outside is not None:
-                self._outside.note_commit(core, [command.primary], NO_RANGES, attempt.commit_ts)
-            if attempt.commit_ts or answer.is_unchanged:
-                return from_result(answer.result)
-        retries = RetryPolicy(self._outside, then_locks=command.terms.wants_result)
-        if command.terms.wants_result:
-            return (yield from _repeated(core, in_transaction, self._timeout, retries, deadline))
-        operations = TxnOperations(core, False, self._timeout, deadline, retries=retries)
-        return (yield from _attempt(operations, in_transaction(operations)))
+    call = _Call(core, lambda txn: txn.delete(key), timeout, then_locks=False)
+    return call.change_key(Mutation(Op.DELETE, key), _OVERWRITE, None, lambda _: None)
 
 
 def once(core: TxnCore, call: Call[T], timeout: float | None, retries: RetryPolicy | None = None) -> Plan[T]:
     """Run a call that only reads or only writes. Its commit repeats what conflicts."""
     operations = TxnOperations(core, False, timeout, core.deadline(timeout), retries=retries)
-    return _attempt(operations, call(operations))
+    return _run(operations, call(operations))
 
 
 def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bool = True) -> Plan[T]:
@@ -275,43 +235,68 @@ def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bo
 
     ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
     """
-    return _repeated(core, call, timeout, RetryPolicy(outside_call(), then_locks), core.deadline(timeout))
+    return _Call(core, call, timeout, then_locks).run()
 
 
-def _repeated(core: TxnCore, call: Call[T], timeout: float | None, retries: RetryPolicy, deadline: Deadline) -> Plan[T]:
-    retries.start(core, deadline)
+class _Call(Generic[T]):
+    """A call whose work the retry loop of its commit can do again, because no code of the program is part of it."""
 
-    def begin() -> tuple[TxnState, Plan[T]]:
-        operations = TxnOperations(core, retries.is_pessimistic, timeout, retries.deadline, None, True, retries)
-        txn, plan = operations.txn, call(operations)
-        txn.attempt.limit_locks(protocol.TTL_MS_MIN)  # if the caller dies, others wait for less than their timeout
-        if txn.is_pessimistic:  # or others would have to wait until the locks of a caller who gives up expire
-            return txn, shielded(_attempt(operations, plan))
-        return txn, _attempt(operations, in_turn(txn, plan) if retries.needs_turn else plan)
+    __slots__ = ("_core", "_results", "_retries", "_timeout", "_work")
 
-    def in_turn(txn: TxnState, plan: Plan[T]) -> Plan[T]:
-        yield from retries.take_turn(core, txn)
-        return (yield from plan)
+    def __init__(self, core: TxnCore, work: Call[T], timeout: float | None, then_locks: bool = True) -> None:
+        self._core, self._work, self._timeout = core, work, timeout
+        self._retries = RetryPolicy(outside_call(), then_locks)
+        self._retries.start(core, core.deadline(timeout))
+        self._results: list[T] = []
+        """That of the last run of the work, if there was one."""
 
-    def attempts(txn: TxnState, plan: Plan[T]) -> Plan[T]:
-        while True:
-            try:
-                return (yield from plan)
-            except ClientError as error:
-                yield from retries.pause(core, txn, retries.check_rerun(txn, error))
-            txn, plan = begin()
+    def run(self) -> Plan[T]:
+        """Begin with the work."""
+        return self._work_and_commit(*self._begin())
 
-    return attempts(*begin())
+    def change_key(
+        self, mutation: Mutation, change: Change, expiry: Expiry | None, result_of: Callable[[bytes | None], T]
+    ) -> Plan[T]:
+        """Begin with the commit of a change that has the same effect. The work is done only if that is declined."""
+        core, expected = self._core, (change.expected and change.expected[0]) or b""
+        size_bytes = len(mutation.key) + len(mutation.value) + len(expected) + PAIR_OVERHEAD_BYTES
+        txn = TxnState(WriteBuffer(core.options, change=(mutation, change, expiry), size_bytes=size_bytes), False, 0)
+        yield from commit.commit(core, txn, self._retries, self._retries.deadline, self._rerun)
+        return self._results[0] if self._results else result_of(txn.attempt.result)
+
+    def _begin(self) -> tuple[TxnOperations, Plan[None]]:
+        policy = self._retries
+        operations = TxnOperations(
+            self._core, policy.is_pessimistic, self._timeout, policy.deadline, None, True, policy
+        )
+        operations.txn.attempt.limit_locks(protocol.TTL_MS_MIN)  # if it dies, others wait for less than their timeout
+        return operations, self._keep_result(self._work(operations))
+
+    def _rerun(self) -> tuple[TxnState, Plan[None]]:
+        operations, work = self._begin()
+        return operations.txn, work
+
+    def _keep_result(self, work: Plan[T]) -> Plan[None]:
+        self._results = [(yield from work)]
+
+    def _work_and_commit(self, operations: TxnOperations, work: Plan[None]) -> Plan[T]:
+        try:
+            yield from _run(operations, work, self._rerun)
+        except ConflictError as error:
+            if self._results:  # the retry loop has given up
+                raise
+            yield from commit.retry_work(self._core, operations.txn, self._retries, self._rerun, error)
+        return self._results[0]
 
 
-def _attempt(operations: TxnOperations, plan: Plan[T]) -> Plan[T]:
+def _run(operations: TxnOperations, plan: Plan[T], rerun: commit.Rerun | None = None) -> Plan[T]:
     try:
         try:
             result = yield from plan
         except Exception:
             yield from operations.roll_back()
             raise
-        yield from operations.commit()
+        yield from operations.commit(rerun)
         return result
     finally:
         operations.abandon()

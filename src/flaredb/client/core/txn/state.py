@@ -142,6 +142,9 @@ class TxnState:
     """It runs within one call of the program, so its commit may lie anywhere after ``start_ts``. Other commits take a
     new timestamp, to follow all that the program has seen end meanwhile."""
 
+    may_be_conditional: bool = True
+    """False once the retry policy has given conditional writes up."""
+
     is_abandoned: bool = False
     """Its caller has left it, or its object was collected: the keeper gives up what it still has."""
 
@@ -202,6 +205,10 @@ class TxnState:
     def enter(self, phase: Phase) -> None:
         """Go on to a later phase."""
         self.phase = phase
+
+    def rule_out_conditional(self) -> None:
+        """Let its attempts take the general way."""
+        self.may_be_conditional = False
 
     def abandon(self) -> None:
         """Have the keeper give up its locks and old versions. Safe in any thread."""

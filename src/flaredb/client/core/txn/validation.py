@@ -77,6 +77,18 @@ def validate_locked_reads(core: TxnCore, txn: TxnState, deadline: Deadline) -> P
         yield from validate(core, txn, txn.attempt.locks, ts, deadline)
 
 
+def confirm_guesses(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
+    """Read the values that the transaction has assumed, before its commit waits, retries or reports a refusal.
+
+    After a wrong guess the call might not have written these keys at all. Errors: ConflictError; other ClientErrors.
+    """
+    guessed, start_ts = txn.reads, txn.attempt.start_ts
+    if guessed is not None and guessed.has_guesses and start_ts:
+        view = ReadView(start_ts, SeenTxns(resolved={start_ts}))
+        yield from _check_keys(core, view, guessed, sorted(guessed.required), deadline_ms)
+        guessed.has_guesses = False
+
+
 def _view_at(txn: TxnState, ts: int) -> ReadView:
     return ReadView(ts, SeenTxns(holder_ts=txn.attempt.start_ts, resolved={txn.attempt.start_ts}))
 

@@ -13,9 +13,14 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.adds import Add, Summing, decimal_sum
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
 from flaredb.client.core.txn.view import Changes, Expiry
+from flaredb.txn.commands import Mutation
+from flaredb.txn.terms import Change
 
 PAIR_OVERHEAD_BYTES = 64
 COUNTER_BYTES = 20
+
+KeyChange = tuple[Mutation, Change | None, Expiry | None]
+"""The write of one key, as a conditional write has it."""
 
 
 class WriteBuffer(Struct):
@@ -38,12 +43,15 @@ class WriteBuffer(Struct):
     checked: set[bytes] = field(default_factory=set)
     """Optimistic: keys to lock at the commit although they are not written."""
 
+    change: KeyChange | None = None
+    """In place of all these: a single call's change of the newest value, which only a conditional write can make."""
+
     size_bytes: int = 0
 
     @property
     def is_empty(self) -> bool:
         """True if a commit would write nothing."""
-        return not self.writes and not self.adds
+        return not self.writes and not self.adds and self.change is None
 
     def write_all(self, pairs: Changes, expiry: Expiry | None) -> None:
         """Take all of these writes or, after TransactionTooLargeError, none."""
