@@ -38,6 +38,9 @@ Ttl = float | timedelta
 SWAPS_MAX = 3
 """How often a call tries compare-and-swap if it has another way. Many callers on one key would starve."""
 
+SWAP_S_MIN = 0.5
+"""A swap gets this long even if the program's function has used up the time, or its outcome would be unknown."""
+
 
 class TypedReads(AsyncTypedDictReads[K, V]):
     """Reads of the keys below a prefix, which is no part of K. Guarantees and errors are those of ``raw``.
@@ -192,7 +195,7 @@ class _Attempts:
         """For the next call. A raw swap keeps the whole timeout, because nothing can settle one that is cut short."""
         if self._timeout is None or not self._is_database:
             return self._timeout
-        return max(0.001, self._began_s + self._timeout - now_s())
+        return max(min(SWAP_S_MIN, self._timeout), self._began_s + self._timeout - now_s())
 
     @property
     def needs_turn(self) -> bool:

@@ -188,7 +188,7 @@ class Attempt(Struct, eq=False):
         error = UndeterminedError(
             f"the outcome of the transaction that began at {self.start_ts} is unknown, because its commit got no "
             f"response: either all of its writes are applied or none. Read one of its keys, such as "
-            f"{shown(self.commit_key)}, to find out ({cause})",
+            f"{shown(self.commit_key)}, to find out, once new_id() is above {self.max_commit_ts} ({cause})",
             key=self.commit_key,
             region_id=getattr(cause, "region_id", 0),
             history=getattr(cause, "history", ""),

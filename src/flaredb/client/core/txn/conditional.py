@@ -29,6 +29,9 @@ from flaredb.txn.answers import Abort, ConflictReason, Locked, LockInfo, Prewrit
 from flaredb.txn.commands import ConditionalWrite, Mutation, Op
 from flaredb.txn.terms import Change, RangeCondition, Terms, ValueCondition
 
+VALID_MS_MAX = 20_000
+"""However long the call's timeout is, a request can commit only for so long. Whoever settles its outcome must wait."""
+
 _ADD = Change(Action.INCREMENT)
 
 
@@ -146,7 +149,8 @@ def _send(
 
     def make(_region: Region) -> ConditionalWrite:
         command.start_ts, command.min_commit_ts = attempt.start_ts, now_ts + 1
-        command.max_commit_ts = attempt.allow_until(max_commit_ts(txn, now_ts, deadline_ms - taken_ms))
+        until_ms = min(deadline_ms, core.now_ms() + VALID_MS_MAX)
+        command.max_commit_ts = attempt.allow_until(max_commit_ts(txn, now_ts, until_ms - taken_ms))
         command.may_wait = deadline_ms - core.now_ms() >= WAITING_LEFT_MS
         return command
 

@@ -40,9 +40,10 @@ WAIT_MS_MAX = 100
 HOLDER_WAITS_MAX = 6
 """A validation gives way to a younger transaction at once, like a prewrite, and to an older one after so many waits."""
 
-LAST_TRY_MS = 10
-"""A write that has waited is sent again only with this much more time than the look at the lock's holder took. With
-less, its outcome would be unknown at the deadline."""
+LAST_TRY_MS_MIN = 10
+LAST_TRY_MS_MAX = 400
+"""A write that has waited is sent again only if it has more time left than its look at the lock's holder took, within
+these limits. Otherwise its outcome would be unknown at the deadline."""
 
 CLEANUP_MS = 20_000
 """How long background requests go on."""
@@ -169,7 +170,7 @@ def clear_way(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadlin
         if status.ttl_ms and (held is None or status.ttl_ms > held[1]):
             held = lock, status.ttl_ms
     if held is not None:
-        needed_ms = LAST_TRY_MS + core.now_ms() - began_ms
+        needed_ms = min(LAST_TRY_MS_MIN + core.now_ms() - began_ms, LAST_TRY_MS_MAX)
         yield from waits.wait(core, *held, deadline_ms)
         if (left_ms := deadline_ms - core.now_ms()) < needed_ms:
             yield Wait(max(left_ms, 0))

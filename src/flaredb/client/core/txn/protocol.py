@@ -268,6 +268,8 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
 
     def make() -> Prewrite:
         nonlocal tries
+        if tries and txn.reads is not None and txn.reads.is_outdated:  # another region has found a guess wrong
+            raise ConflictError(f"a value that this transaction relies on has changed: {AGAIN}", key=job.primary)
         tries += 1
         now_ms = core.now_ms()
         return Prewrite(
