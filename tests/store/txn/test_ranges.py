@@ -290,3 +290,13 @@ def test_a_new_lease_stays_behind_the_writer_that_has_removed_the_last_one():
         is_leased = rig.do(write(status)).lock_ttl > 0
     assert rig.do(write(lease_request(b"k1", rig.take_ts()))).errors
     assert not rig.do(change).errors
+
+
+def test_a_transaction_gives_up_in_the_step_that_grants_its_range():
+    rig = filled()
+    holder, ts = rig.take_ts(), rig.take_ts()
+    rig.do(lock_range(holder))
+    waiting = rig.ask(lock_range(ts))
+    rig.do(release(holder))
+    assert not rig.do(write(PessimisticRollback(ts, MAX_TS, [b"a"]))).errors
+    assert not rig.answered(waiting).errors

@@ -329,6 +329,7 @@ class RegionTxns:
             pending
             for pending in self.waiting
             if pending.awaited_until_ms
+            and not pending.operations  # or it has been granted in this step, and is about to be proposed
             and isinstance(pending.command, PessimisticLock)
             and pending.command.start_ts == command.start_ts
             and pending.command.for_update_ts <= command.for_update_ts
