@@ -53,6 +53,7 @@ from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.pushes import PushedCommits
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.single_gets import SingleGets
+from flaredb.store.txn.value_budget import ValueBudget
 from flaredb.store.txn.wait_graph import WaitGraph
 from flaredb.store.watches.followed import Followed
 from flaredb.store.watches.queue import Watches
@@ -160,6 +161,7 @@ class StoreState:
         self.expiring = Expiring(self.read_times, self.pd_time)
         self.pushed_commits = PushedCommits()
         self.single_gets = SingleGets(self.pd_time)
+        self.value_budget = ValueBudget(config, lambda: self.clients)
         self.waits = WaitGraph()
         """All transactions' waits for locks, while this store leads the first region."""
         self.waiting_requests = 0
@@ -241,6 +243,8 @@ class StoreState:
         self.waiting_requests -= 1
         if type(request.command) in WRITES:
             self.waiting_write_bytes -= request.command.size_bytes  # type: ignore[union-attr]
+        if self.value_budget.charges:
+            self.value_budget.release(request)
         if request.token is None or isinstance(result, RegionError):
             self.reply(request, result)
         else:

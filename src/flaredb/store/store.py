@@ -151,7 +151,9 @@ class Store(StoreState):
         self._next_expiry_ms = now_ms
         heartbeat_ms = config.raftstore.raft_heartbeat_ticks * config.raftstore.raft_base_tick_interval_ms
         self._round_patience_ms = min(2 * heartbeat_ms, config.read_timeout_ms // 4)
-        self._executor = ReadExecutor(engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes)
+        self._executor = ReadExecutor(
+            engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes + self.value_budget.held_bytes
+        )
         self.upkeep = Upkeep(self, self._executor.empty_ranges)
         self._slow_disks = SlowDisks()
         self._was_full = False
@@ -245,6 +247,8 @@ class Store(StoreState):
             due_ms = min(due_ms, look_ms)
         if self.waiting_requests:
             due_ms = min(due_ms, self._next_expiry_ms)
+            if self.value_budget.waiters:
+                due_ms = min(due_ms, self.now_ms + self.value_budget.look_after_ms)
             if self.delays.delayed:
                 due_ms = min(due_ms, *self.delays.delayed.values())
         return due_ms - self._lost_ms

@@ -70,7 +70,9 @@ def _lock_key(
         if conflict_ts > for_update_ts and not command.force_lock:  # the client has not heard of that conflict
             return WriteConflict(start_ts, 0, conflict_ts, key, command.primary, ConflictReason.PESSIMISTIC_RETRY)
     seen = version_row(view, encoded, row, max(for_update_ts, conflict_ts))
-    value = value_of(view, encoded, seen) if has_value(seen, max(for_update_ts, conflict_ts)) else None
+    value = None
+    if has_value(seen, max(for_update_ts, conflict_ts)):
+        value = value_of(view, encoded, seen) if command.return_values or conflict_ts else b""
     if value is not None and mutation.assertion == Assertion.NOT_EXIST:
         if conflict_ts:
             latest = decode_version(row or b"")

@@ -105,6 +105,11 @@ def is_version_key(key: bytes) -> bool:
     return key[-SUFFIX_BYTES:-8] == _VERSION
 
 
+def is_value_key(key: bytes) -> bool:
+    """Whether a key of ``txn-history`` was made by :func:`value_key`."""
+    return key[-SUFFIX_BYTES:-8] == _VALUE
+
+
 def is_rollback_key(key: bytes) -> bool:
     """Whether a key of ``txn-history`` was made by :func:`rollback_key`."""
     return key[-SUFFIX_BYTES:-8] == _ROLLBACK

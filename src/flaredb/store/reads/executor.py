@@ -21,15 +21,12 @@ from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
 from flaredb.store.expiry.rows import is_expired, read_ttl
 from flaredb.store.messages import Note, PurgeRange
 from flaredb.store.reads.empty_ranges import EmptyRanges
-from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, SLICE_BYTES, ReadJob, clip
+from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, ROOM_LOOK_MS, SLICE_BYTES, STEP_BYTES, ReadJob, clip
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import GetAnswer, Locked, PairsAnswer
 from flaredb.txn.commands import MAX_TS, KvBatchGet, KvGet
 from flaredb.txn.reads import FEW_KEYS, get, get_few
 from flaredb.txn.span_view import for_readers
-
-STEP_BYTES = 4 * SLICE_BYTES
-"""How much the reads of one step may take together. The last of them may exceed it."""
 
 SHARED_MS = 10
 """For this long after a step with answers or a sync for others, a step runs one slice of a long read, not several."""
@@ -39,9 +36,6 @@ DELETED_UNNOTED = 1_000
 
 JOBS_MAX = 8
 """Largest number of long reads of one client at the same time."""
-
-ROOM_LOOK_MS = 10
-"""How often to check whether clients have read their answers, while reads wait for that."""
 
 
 class ReadExecutor:
@@ -148,7 +142,9 @@ class ReadExecutor:
     def run(self, peer: Peer, request: Request) -> None:
         """Answer the read, now or over the next steps. Pre: its keys are in the region."""
         command, client = request.command, request.client
-        if self._left_bytes <= 0:
+        if type(command) is TxnWrite:
+            self._answer(request, command.answer)  # the answer is in memory already (txn/value_budget.py)
+        elif self._left_bytes <= 0:
             self._late.append(request)
         elif client is not None and client.unsent_bytes >= self._config.client_answers_bytes_max:
             self._held.append(request)
@@ -169,8 +165,6 @@ class ReadExecutor:
             self._left_bytes -= len(command.key) + 2 * GET_BYTES
             peer.stats.traffic.keys_read += 1
             self._answer(request, read_ttl(self._engine, command.key, self._wall_ms))
-        elif isinstance(command, TxnWrite):
-            self._answer(request, command.answer)
         elif isinstance(command, TxnRead) and self._get_few_versions(peer, request, command.command):
             pass
         elif client is not None and sum(job.request.client is client for job in self._jobs) >= JOBS_MAX:

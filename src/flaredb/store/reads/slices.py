@@ -39,6 +39,12 @@ Rows = list[Row]
 SLICE_BYTES = 128 * KIB
 """Size of a slice: the bytes of its keys and values, plus a fixed cost per row (StoreConfig.scan_slice_rows)."""
 
+STEP_BYTES = 4 * SLICE_BYTES
+"""How much the reads of one step may take together. The last of them may exceed it."""
+
+ROOM_LOOK_MS = 10
+"""How often to check whether clients have read their answers, while reads wait for that."""
+
 GET_BYTES = 512
 """Cost of looking up a key, in addition to its bytes."""
 

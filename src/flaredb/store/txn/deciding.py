@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import CHANGE_SPANS, DELETE_RANGE, PUT, TXN_CFS, Operation, TxnDelete, TxnWrite
-from flaredb.model.errors import RaftEntryTooLarge, RegionError, ServerIsBusy, StaleCommand
+from flaredb.model.errors import AnswerTooLarge, RaftEntryTooLarge, RegionError, ServerIsBusy, StaleCommand
 from flaredb.model.features import Feature
 from flaredb.model.limits import ENTRY_ROOM_BYTES
 from flaredb.store.admission import await_region
@@ -33,6 +33,7 @@ from flaredb.store.txn.hot_keys import decide_successors
 from flaredb.store.txn.latches import Pending, WaitReason, Walk
 from flaredb.store.txn.referring import referral, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.txn.value_budget import UNCHARGED_BYTES, MeteredView, NoRoom
 from flaredb.store.txn.waiting import add_waited_time, await_lock, command_waits, lock_in_way
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
@@ -56,11 +57,15 @@ from flaredb.txn.ranges import next_slice
 from flaredb.txn.rows import encode_key
 from flaredb.txn.span_changes import fragmenting
 from flaredb.txn.span_view import SpanView, with_spans
+from flaredb.txn.view import View
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 
 KEYS_PER_STEP = 256
 """Keys of a region that are decided in one step, which takes some milliseconds. Commands on more keys are decided in
 several steps, so that other commands are not delayed."""
+
+_READING_VALUES = (ConditionalWrite, PessimisticLock)
+"""The commands whose decisions use stored values. No other command waits for room."""
 
 _WALKED = {
     ResolveLock: ResolveLockAnswer,
@@ -126,11 +131,13 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
             # The client no longer waits for these locks. If they were still granted, nobody would release them.
             for unwanted in txns.unwanted_locks(pending.command):
                 asked: Any = unwanted.request.command
-                _act(store, peer, txns, entry, unwanted, Respond(asked.answer))
+                result = asked.answer or ServerIsBusy(f"there was no {WaitReason.ROOM}", BUSY_BACKOFF_MS)
+                _act(store, peer, txns, entry, unwanted, Respond(result))
             waits_ended(store, txns)
         _act(store, peer, txns, entry, pending, _decide(store, peer, txns, pending))
         if type(pending.command) is ConditionalWrite and pending.reads_wait_from:
-            for successor, outcome in _successors(store, txns.queue_at(pending.keys[0]), entry):
+            queue = txns.queue_at(pending.keys[0])
+            for successor, outcome in _successors(store, queue, entry) if len(queue) > 1 else ():
                 _act(store, peer, txns, entry, successor, outcome)
     if entry.commands:
         _propose(store, peer, txns, entry)
@@ -162,7 +169,13 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     if (asked.is_guarded or asked.access) and pending.under_decision is None:
         if (referred := referral(store, peer.region, pending, asked)) is not None:
             return Respond(referred)
-    decision = _evaluate(store, txns, pending)
+    try:
+        decision = _evaluate(store, txns, pending)
+    except NoRoom:
+        pending.under_decision = None
+        return WaitFor(WaitReason.ROOM)
+    except AnswerTooLarge as error:
+        return Respond(error)
     if decision is None:
         return WaitFor(WaitReason.TURN)
     if not decision.operations:
@@ -196,7 +209,7 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
 
 
 def _evaluate(store: StoreState, txns: RegionTxns, pending: Pending) -> Decision | None:
-    """Run the command on the stored rows. None: it has more keys than one step takes."""
+    """Run the command on the stored rows. None: it has more keys than one step takes. Errors: see MeteredView."""
     command, times = pending.command, store.read_times
     times.note(ts_read(command))
     pending.max_ts = times.max_ts
@@ -208,7 +221,11 @@ def _evaluate(store: StoreState, txns: RegionTxns, pending: Pending) -> Decision
         store.pushed_commits.restrain(command, store.now_ms)
     elif type(command) is ConditionalWrite and command.terms.has_conditions:
         return _decide_with_conditions(store, txns, pending)
-    view = store.engine if pending.spans is None else SpanView(store.engine, pending.spans)
+    view: View = store.engine
+    if type(command) in _READING_VALUES:
+        view = MeteredView(view, store.value_budget, pending)
+    if pending.spans is not None:
+        view = SpanView(view, pending.spans)
     if len(pending.keys) <= KEYS_PER_STEP:
         return decide(command, view, pending.max_ts, times.safe_point)
     if pending.under_decision is None:
@@ -220,7 +237,7 @@ def _decide_with_conditions(store: StoreState, txns: RegionTxns, pending: Pendin
     """Conditions are reads, so they take no latches. The command is declined where a read would have to wait."""
     if txns.is_committing(pending.command.terms):
         return declined()
-    view = with_spans(Moment(store.engine, DELETED_MAX), pending.spans)
+    view = with_spans(MeteredView(Moment(store.engine, DELETED_MAX), store.value_budget, pending), pending.spans)
     try:
         return decide(pending.command, view, pending.max_ts, store.read_times.safe_point)
     except TooManyDeleted:
@@ -259,7 +276,7 @@ def _entry_size_bytes(operations: list[Operation]) -> int:
 
 def _successors(store: StoreState, queue: list[Pending], entry: _Entry) -> Iterator[tuple[Pending, Propose]]:
     """The next writes of a hot key, as long as they fit into the same entry. Reads wait for the first of the queue."""
-    for pending, decision in decide_successors(queue, store.engine, store.read_times) if len(queue) > 1 else ():
+    for pending, decision in decide_successors(queue, store.engine, store.read_times, store.value_budget):
         size_bytes = _entry_size_bytes(decision.operations)
         all_bytes = entry.size_bytes + size_bytes
         if all_bytes > entry.size_bytes_max or not store.space.is_roomy_for_write(all_bytes, store.waiting_write_bytes):
@@ -304,6 +321,8 @@ def _act(store: StoreState, peer: Peer, txns: RegionTxns, entry: _Entry, pending
     """Carry out the outcome of a command. The part of a walk that fails ends the whole walk."""
     request = pending.request
     asked: Any = request.command
+    if pending.read_bytes > UNCHARGED_BYTES and type(outcome) is not WaitFor:
+        store.value_budget.charge(request, pending.read_bytes)
     if isinstance(outcome, Propose):
         if entry.commands and entry.size_bytes + outcome.size_bytes > entry.size_bytes_max:
             _propose(store, peer, txns, entry)
@@ -336,6 +355,8 @@ def _act(store: StoreState, peer: Peer, txns: RegionTxns, entry: _Entry, pending
         txns.wait(pending, outcome.reason)
         if outcome.reason is WaitReason.TIMESTAMP:
             store.pd_time.hold_region(peer.region.id)
+        elif outcome.reason is WaitReason.ROOM:
+            store.value_budget.add_waiter(pending)
 
 
 def _propose(store: StoreState, peer: Peer, txns: RegionTxns, entry: _Entry) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.read_times import ReadTimes
+from flaredb.store.txn.value_budget import MeteredView, NoRoom, ValueBudget
 from flaredb.txn.commands import MAX_TS, ConditionalWrite
 from flaredb.txn.decide import decide
 from flaredb.txn.decision import Decision
@@ -23,7 +24,9 @@ from flaredb.txn.view import Overlay, View
 SUCCESSORS_MAX = 63
 
 
-def decide_successors(queue: list[Pending], rows: View, times: ReadTimes) -> Iterator[tuple[Pending, Decision]]:
+def decide_successors(
+    queue: list[Pending], rows: View, times: ReadTimes, budget: ValueBudget
+) -> Iterator[tuple[Pending, Decision]]:
     """Decide the commands behind the first of a key's queue. Pre: that is a conditional write which commits."""
     first, after = queue[0], _WithoutHistory(rows)
     operations, successors = first.operations, list(takewhile(_can_follow, queue[1 : SUCCESSORS_MAX + 1]))
@@ -38,7 +41,11 @@ def decide_successors(queue: list[Pending], rows: View, times: ReadTimes) -> Ite
         committed.add(command.start_ts)
         after.apply(operations)
         pending.spans, pending.max_ts = first.spans, times.max_ts
-        decision = decide(command, with_spans(after, pending.spans), times.max_ts, times.safe_point)
+        view = with_spans(MeteredView(after, budget, pending), pending.spans)
+        try:
+            decision = decide(command, view, times.max_ts, times.safe_point)
+        except NoRoom:
+            return
         if not decision.blocks_reads_from or decision.required_ts > times.issued_ts:
             return
         yield pending, decision

@@ -34,6 +34,9 @@ class WaitReason(StrEnum):
     LOCK = "another transaction's lock"
     """The command or read has no latches, because the holder needs them to finish."""
 
+    ROOM = "room to read a long value (server.max-answers-size)"
+    """The command has no latches, so that it delays no commit of its keys (value_budget.py)."""
+
     COMMIT = "a commit of its keys to be applied"
     """A read must see a commit that has chosen its timestamp."""
 
@@ -84,6 +87,12 @@ class Pending:
 
     max_ts: int = 0
     """The largest timestamp of any read when it was decided."""
+
+    read_bytes: int = 0
+    """The size of the long values that its last decision has read."""
+
+    has_left_latches: bool = False
+    """It has waited without its latches, so later commands may have overtaken it."""
 
     pd_request: int = 0
     """The request to PD that was made because its commit timestamp was too high; 0: none."""

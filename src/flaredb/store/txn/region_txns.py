@@ -102,6 +102,7 @@ class RegionTxns:
         self._barred_reads: list[Pending] = []
         self._queues: dict[WaitReason, list[Any]] = {
             WaitReason.TIMESTAMP: [],
+            WaitReason.ROOM: [],
             WaitReason.COMMIT: self._barred_reads,
             WaitReason.EMPTY_LOG: self.deletions,
             WaitReason.PARTS: self.walks,
@@ -142,6 +143,9 @@ class RegionTxns:
         """Queue a request that is new, or was taken from ``ready``. Waits for locks begin with ``await_lock``."""
         self.waiting[pending], pending.reason = None, reason
         (self.ready if reason is WaitReason.TURN else self._queues[reason]).append(pending)
+        if reason is WaitReason.ROOM:
+            self._unlatch(pending)
+            pending.has_left_latches = True
 
     def resume(self, pending: Pending) -> None:
         """End a wait, so that the read runs again or the command is decided again."""
@@ -178,7 +182,7 @@ class RegionTxns:
             self._queues[reason].remove(pending)
         elif not pending.blocked_at and pending in self.ready:
             self.ready.remove(pending)
-        return True
+        return reason is not WaitReason.ROOM
 
     def expired(self, now_ms: int) -> list[Pending]:
         """The requests whose wait is over, whatever its reason."""
@@ -292,6 +296,7 @@ class RegionTxns:
     def await_lock(self, pending: Pending, key: bytes | None) -> None:
         """Let a command that has its latches wait without them until the lock on ``key``, or a range, is gone."""
         self._unlatch(pending)
+        pending.has_left_latches = True
         self._join_lock_wait(pending, key)
 
     def _join_lock_wait(self, pending: Pending, key: bytes | None) -> None:
@@ -328,7 +333,7 @@ class RegionTxns:
         return [
             pending
             for pending in self.waiting
-            if pending.awaited_until_ms
+            if pending.has_left_latches
             and not pending.operations  # or it has been granted in this step, and is about to be proposed
             and isinstance(pending.command, PessimisticLock)
             and pending.command.start_ts == command.start_ts

@@ -29,6 +29,7 @@ def propose(store: StoreState) -> None:
     if store.merges.by_target:
         continue_merges(store)
     delays, touched = store.delays, store.touched
+    store.value_budget.start_step(store.awake, touched)
     if delays.delayed:
         touched.update(delays.due(store.now_ms))
     saves_beats = len(store.awake) >= store.config.beatless_regions_min
