@@ -302,7 +302,7 @@ def _read_lock_range(request: pb.PessimisticLockRequest) -> TxnWrite:
 def read_pessimistic_rollback(request: pb.PessimisticRollbackRequest, _rules: RequestRules) -> TxnWrite:
     """A PessimisticRollback, of the whole region if it names no keys."""
     keys = list(request.keys)
-    return _write(request, c.PessimisticRollback(request.start_version, request.for_update_ts, keys), keys)
+    return _write(request, c.PessimisticRollback(request.start_version, _ts_or_max(request.for_update_ts), keys), keys)
 
 
 def read_heart_beat(request: pb.TxnHeartBeatRequest, _rules: RequestRules) -> TxnWrite:
@@ -336,7 +336,9 @@ def read_batch_rollback(request: pb.BatchRollbackRequest, rules: RequestRules) -
 def read_cleanup(request: pb.CleanupRequest, _rules: RequestRules) -> TxnWrite:
     """A Cleanup."""
     _check_asked((request.key,))
-    return _ending(request, c.Cleanup(request.key, request.start_version, _current_ts(request)), [request.key])
+    return _ending(
+        request, c.Cleanup(request.key, request.start_version, _ts_or_max(request.current_ts)), [request.key]
+    )
 
 
 def read_check_txn_status(request: pb.CheckTxnStatusRequest, _rules: RequestRules) -> TxnWrite:
@@ -346,7 +348,7 @@ def read_check_txn_status(request: pb.CheckTxnStatusRequest, _rules: RequestRule
         request.primary_key,
         request.lock_ts,
         request.caller_start_ts,
-        _current_ts(request),
+        _ts_or_max(request.current_ts),
         request.rollback_if_not_exist,
         request.force_sync_commit,
         request.resolving_pessimistic_lock,
@@ -355,9 +357,9 @@ def read_check_txn_status(request: pb.CheckTxnStatusRequest, _rules: RequestRule
     return _ending(request, command, [request.primary_key])
 
 
-def _current_ts(request: pb.CleanupRequest | pb.CheckTxnStatusRequest) -> int:
+def _ts_or_max(ts: int) -> int:
     """The Java client has no unsigned numbers, and sends its largest one for MAX_TS."""
-    return c.MAX_TS if request.current_ts == (1 << 63) - 1 else request.current_ts
+    return c.MAX_TS if ts == (1 << 63) - 1 else ts
 
 
 def read_check_secondary_locks(request: pb.CheckSecondaryLocksRequest, _rules: RequestRules) -> TxnWrite | Immediate:

@@ -134,7 +134,7 @@ def test_max_ts_keeps_its_meanings(current_ts):
     cut_off(rig)
     assert rig.read(OTHER, c.MAX_TS) is None
     assert len(over_wire(rig, c.ScanLock(c.MAX_TS)).locks) == 1
-    assert not over_wire(rig, c.PessimisticRollback(ts, c.MAX_TS, [KEY])).errors
+    assert not over_wire(rig, c.PessimisticRollback(ts, current_ts, [KEY])).errors
     assert over_wire(rig, c.CheckTxnStatus(KEY, ts, c.MAX_TS, current_ts)).action is Action.TTL_EXPIRE_ROLLBACK
     assert over_wire(rig, c.Cleanup(KEY, ts, current_ts)).error is None
 
