@@ -93,6 +93,7 @@ verify: $(DEV) ## lint, types, dependency rules; writes nothing
 	@$(BIN)/ruff format --check src tests scripts bench
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-cache
+	@$(BIN)/python -m pytest -q -p no:cacheprovider tests/tidy/test_store_layers.py
 
 fix: $(DEV) ## format and fix what ruff can fix
 	@$(BIN)/ruff check --fix src tests scripts bench

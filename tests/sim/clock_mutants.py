@@ -38,7 +38,7 @@ QUICK_GC = calm_gc(1_000)
 
 def _store_trusts_its_clock():
     true = Timekeeping.settle
-    return [(Timekeeping, "settle", lambda self, store: true(self, store) + self.clock.own_error_ms)]
+    return [(Timekeeping, "settle", lambda self, *step: true(self, *step) + self.clock.own_error_ms)]
 
 
 def _pd_trusts_its_clock():

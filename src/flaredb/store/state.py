@@ -118,7 +118,7 @@ class StoreState:
         """How often another store's clock was found to run faster than leases allow."""
         self.read_counts = ReadCounts()
         start_id = rng.getrandbits(62) + 1
-        self.time = Timekeeping(start_id, engine)
+        self.time = Timekeeping(store_id, start_id, engine)
         self.liveness = StoreLiveness(config.raftstore.election_timeout_ticks_min, start_id, now_ms)
         election_ticks = config.raftstore.election_timeout_ticks_min
         self.speed = StoreSpeed(config.raftstore.raft_base_tick_interval_ms, election_ticks, now_ms)

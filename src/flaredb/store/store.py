@@ -197,7 +197,7 @@ class Store(StoreState):
                 self._tick_all()
             if self.waiting_requests and self.now_ms >= self._next_expiry_ms:
                 self._expire()
-            self.wall_ms = self.time.settle(self)
+            self.wall_ms = self.time.settle(self.now_ms, self.liveness, self.emit)
             propose(self)
             if self.installer:
                 self._executor.empty_ranges.clear()
@@ -371,7 +371,7 @@ class Store(StoreState):
             self.read_times.learn_safe_point(item.safe_point)
         elif isinstance(item, ClockHeard):
             update_partners(self)
-            self.time.on_heard(self, item)
+            self.time.on_heard(self.now_ms, item)
         elif isinstance(item, TimestampGranted):
             on_timestamp(self, item)
         elif isinstance(item, RangePurged):
@@ -463,7 +463,7 @@ class Store(StoreState):
         tick_liveness(self)
         update_lease_trust(self)
         self._tick_space()
-        self.time.log_changes(self)
+        self.time.log_changes(self.note)
         wake_affected(self)
         self._slow_disks.tick(self, self.syncs.oldest_running, self.syncs.sequence)
         # The others may hibernate without a replica that steps aside, so it is not stuck if it hears no leader.
@@ -476,7 +476,7 @@ class Store(StoreState):
             for beat in self.liveness.beats(self.store_id, self.now_ms):
                 self.speed.tell(beat)
                 self.space.tell(beat)
-                self.time.tell(self, beat.to_store)
+                self.time.tell(self.outbox, beat.to_store)
                 self.outbox.put(beat)
         report_hibernated(self)
         check_membership(self)

@@ -5,7 +5,7 @@ While it is not known, requests that depend on it wait, and then are refused. Al
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -26,13 +26,12 @@ from flaredb.model.commands import (
 )
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import TIMESTAMP_KEY
+from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.messages import AskClock, ClockHeard
+from flaredb.store.replication.outbox import Outbox
 from flaredb.wire.clocks import clock_envelope, report_in
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.records import dump_record, load_record
-
-if TYPE_CHECKING:
-    from flaredb.store.state import StoreState
 
 ASK_INTERVAL_MS = 2_000
 ASK_SOON_MS = 200
@@ -46,7 +45,8 @@ SAVE_TIMESTAMP_MS = 10_000
 class Timekeeping:
     """Exchanges clock readings with PD."""
 
-    def __init__(self, process: int, engine: Engine) -> None:
+    def __init__(self, store_id: StoreId, process: int, engine: Engine) -> None:
+        self._store_id, self._engine = store_id, engine
         saved = engine.get(CF_META, TIMESTAMP_KEY)
         self._timestamp_ms = 0 if saved is None else load_record(saved, int)
         self.clock = ClusterClock(process)
@@ -65,23 +65,23 @@ class Timekeeping:
         if wall_ms:
             self.clock.advance(now_ms, wall_ms)
 
-    def settle(self, store: StoreState) -> int:
+    def settle(self, now_ms: int, liveness: StoreLiveness, emit: Callable[[AskClock], None]) -> int:
         """The time of the step, after its inputs. Asks PD if that is due."""
         if not self.is_compared:
-            return store.now_ms
+            return now_ms
         clock = self.clock
-        if not clock.is_agreed and store.liveness.is_cut_off:
+        if not clock.is_agreed and liveness.is_cut_off:
             clock.wait_for_majority()  # PD may share this store's clock
         self.is_known = clock.is_known
-        if self._asked_ms is None and (store.now_ms >= self._next_ask_ms or clock.upsets != self._upsets):
-            self._asked_ms, self._upsets = store.now_ms, clock.upsets
-            store.emit(AskClock(replace(clock.report(PD), timestamp_ms=self._timestamp_ms), store.store_id))
+        if self._asked_ms is None and (now_ms >= self._next_ask_ms or clock.upsets != self._upsets):
+            self._asked_ms, self._upsets = now_ms, clock.upsets
+            emit(AskClock(replace(clock.report(PD), timestamp_ms=self._timestamp_ms), self._store_id))
         return clock.time_ms
 
-    def tell(self, store: StoreState, other: StoreId) -> None:
+    def tell(self, outbox: Outbox, other: StoreId) -> None:
         """Send a clock report to another store, along with a heartbeat."""
         if self.is_compared:
-            store.outbox.put(clock_envelope(store.store_id, other, self.clock.report(("peer", other))))
+            outbox.put(clock_envelope(self._store_id, other, self.clock.report(("peer", other))))
 
     def hear(self, envelope: RaftEnvelope) -> bool:
         """Take a message of region 0. False if it is no clock report."""
@@ -94,33 +94,33 @@ class Timekeeping:
         """Ask PD in this step: it may have restarted, and wait for the time."""
         self._next_ask_ms = 0
 
-    def on_heard(self, store: StoreState, heard: ClockHeard) -> None:
+    def on_heard(self, now_ms: int, heard: ClockHeard) -> None:
         """Take PD's response."""
         clock, asked_ms, self._asked_ms = self.clock, self._asked_ms, None
         if heard.report is not None:
             clock.hear(PD, heard.report)
             if heard.report.timestamp_ms >= self._timestamp_ms + SAVE_TIMESTAMP_MS:
                 self._timestamp_ms = heard.report.timestamp_ms
-                batch = store.engine.batch()
+                batch = self._engine.batch()
                 batch.put(CF_META, TIMESTAMP_KEY, dump_record(self._timestamp_ms))
-                store.engine.write(batch)
+                self._engine.write(batch)
         elif heard.timestamp_ms and asked_ms is not None:
-            latest_ms = heard.timestamp_ms + store.now_ms - asked_ms
+            latest_ms = heard.timestamp_ms + now_ms - asked_ms
             clock.hear_roughly(PD, heard.timestamp_ms - TIMESTAMPS_AHEAD_MS, latest_ms)
-        self._next_ask_ms = store.now_ms + (ASK_INTERVAL_MS if clock.is_known else ASK_SOON_MS)
+        self._next_ask_ms = now_ms + (ASK_INTERVAL_MS if clock.is_known else ASK_SOON_MS)
         if heard.report is not None and heard.report.process != self._pd_process:
             self._pd_process = heard.report.process
             self.ask_soon()  # PD can use only a report that echoes one of its own
 
-    def log_changes(self, store: StoreState) -> None:
+    def log_changes(self, note: Callable[..., None]) -> None:
         """Log when the local clock is found wrong, or right again."""
         error_ms = self.clock.own_error_ms
         if self.clock.is_known and self._is_wrong != bool(error_ms):
             self._is_wrong = bool(error_ms)
             if error_ms:
-                store.note("this machine's clock is wrong: the cluster time is used", level="WARNING", by_ms=error_ms)
+                note("this machine's clock is wrong: the cluster time is used", level="WARNING", by_ms=error_ms)
             else:
-                store.note("this machine's clock agrees with the cluster again")
+                note("this machine's clock agrees with the cluster again")
 
 
 def read_depends_on_time(read: object, rows: Reader) -> bool:
