@@ -12,7 +12,7 @@ from flaredb.server.turns.work import answer_bytes
 from flaredb.store.state import Clients
 from flaredb.txn import versions
 from flaredb.txn.commands import BatchRollback, PessimisticRollback
-from flaredb.txn.terms import Change, Terms
+from flaredb.txn.terms import Change, Terms, ValueCondition, mark_of
 from tests.store.harness import CONFIG
 from tests.store.txn.rig import KEY, OTHER, Rig, commit, lock, prewrite, write
 from tests.store.txn.test_conditional_writes import absent, conditional, timestamps, together
@@ -139,8 +139,38 @@ def test_a_lock_that_is_given_up_while_it_waits_for_room_is_not_granted(rig):
     assert rig.rows(rig.leader.id, "txn-lock") == []
 
 
-@pytest.mark.parametrize(("signs", "values"), [(True, 4), (False, 6)], ids=["flaredb", "tikv"])
+@pytest.mark.parametrize(("signs", "values"), [(True, 6), (False, 8)], ids=["flaredb", "tikv"])
 def test_locks_whose_values_exceed_one_response_are_refused(rig, signs, values):
     rig.signs = signs
     assert isinstance(rig.do(lock(rig.take_ts(), *KEYS, return_values=True)), AnswerTooLarge)
     assert sum(rig.reads) == values
+
+
+@pytest.mark.parametrize("key", KEYS[:2], ids=["same key", "other key"])
+def test_the_newcomers_of_a_hot_key_starve_no_waiter(rig, key):
+    busy, token = Clients(), None
+    for keys in [KEYS[:1] * 20, *[KEYS[:1]] * 10]:
+        for command in rig.commands(swap, keys):
+            rig.ask(command, client=busy)
+        if token is None and len(keys) == 1:
+            token = rig.ask(*rig.commands(swap, [key]), client=Clients())
+        rig.round()
+    assert rig.leader.answers[token].is_unchanged
+
+
+def test_entries_that_wait_for_a_quorum_leave_room_for_reads(rig):
+    rig.drop = lambda envelope: bool(envelope.message.entries)
+    for command in rig.commands(RETURNING["get_and_set"]):
+        rig.ask(command)
+    rig.run_for(300)
+    assert rig.leader.store.value_budget.held_bytes < LIMITS.answers_bytes_max
+
+
+def test_a_value_that_only_a_condition_has_read_is_not_held(rig):
+    rig.put(KEYS[1], value=(value := b"x" * 20 * KIB))
+    rig.drop = lambda envelope: bool(envelope.message.entries)
+    token = rig.ask(
+        conditional(*timestamps(rig, 1), KEYS[0], b"v", Terms(values=[ValueCondition(KEYS[1], mark_of(value))]))
+    )
+    rig.run_for(50)
+    assert (token in rig.leader.answers, rig.leader.store.value_budget.held_bytes) == (False, 0)

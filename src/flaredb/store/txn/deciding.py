@@ -242,6 +242,8 @@ def _decide_with_conditions(store: StoreState, txns: RegionTxns, pending: Pendin
         return decide(pending.command, view, pending.max_ts, store.read_times.safe_point)
     except TooManyDeleted:
         return declined()
+    finally:
+        pending.read_bytes = 0  # none of these values is kept
 
 
 def _meets_restore(peer: Peer, pending: Pending) -> bool:

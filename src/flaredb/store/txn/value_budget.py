@@ -17,6 +17,7 @@ from flaredb.store.config import StoreConfig
 from flaredb.store.reads.slices import ROOM_LOOK_MS, STEP_BYTES
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.txn.latches import Pending, WaitReason
+from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.rows import is_value_key
 from flaredb.txn.view import View
 
@@ -47,13 +48,15 @@ class ValueBudget:
         self.waiters: dict[int, dict[int, Pending]] = {}
         """By client and request, in the order of their turns. A resumed command keeps its place until it is charged."""
         self._first: Pending | None = None
-        """The waiter that may read in this step whatever others have read, so that newcomers cannot starve it."""
+        """The waiter that may read, once it has its latches, whatever others have read. So newcomers starve nobody."""
         self.look_after_ms = 0
         """How long the next step may be put off while commands wait."""
 
     def start_step(self, awake: Mapping[RegionId, Peer], touched: set[RegionId]) -> None:
         """Reset the step's limit, and resume waiters whose clients have room. They follow the step's new commands."""
-        self._step_bytes, self._first, self.look_after_ms = 0, None, ROOM_LOOK_MS
+        self._step_bytes, self.look_after_ms = 0, ROOM_LOOK_MS
+        if self._first is not None and not (self._first.reason is WaitReason.TURN and _queue_of(self._first, awake)):
+            self._first = None
         if not self.waiters:
             return
         resumed = 0
@@ -61,20 +64,21 @@ class ValueBudget:
             for pending in queue.values():
                 if resumed == RESUMED_MAX or not self._has_room(pending.request.client):
                     break
-                peer = awake.get(pending.request.region_id)
-                if peer is None or peer.txns is None or pending not in peer.txns.waiting:
-                    continue  # the request has been decided, or was admitted anew
+                if (txns := _queue_of(pending, awake)) is None:
+                    continue
                 if pending.reason is WaitReason.ROOM:
-                    peer.txns.resume(pending)
-                    touched.add(peer.region.id)
+                    txns.resume(pending)
+                    touched.add(pending.request.region_id)
                     resumed, self.look_after_ms = resumed + 1, 0
-                if self._first is None and pending.reason is WaitReason.TURN and not pending.blocked_at:
+                if self._first is None and pending.reason is WaitReason.TURN:
                     self._first = pending
                     self.waiters[client] = self.waiters.pop(client)
 
     def _has_room(self, client: Client | None) -> bool:
         config = self._config
         if self._clients().unsent_bytes + self.held_bytes >= config.answers_bytes_max:
+            return False
+        if 2 * self.held_bytes >= config.answers_bytes_max:  # a region without a quorum must leave room for reads
             return False
         if client is None:
             return True
@@ -99,8 +103,8 @@ class ValueBudget:
         """FlareDB's client, which sends signed timestamps, divides a command that is refused. TiKV's clients fail."""
         config = self._config
         if type(request.command) is TxnWrite and request.command.signed_ts:
-            return min(config.answer_bytes_max, config.client_answers_bytes_max)
-        return config.answer_bytes_max
+            return config.answer_bytes_max
+        return config.answers_bytes_max
 
     def add_waiter(self, pending: Pending) -> None:
         """Queue a command whose decision has raised NoRoom."""
@@ -134,6 +138,12 @@ class ValueBudget:
             del self.waiters[client][id(request)]
             if not self.waiters[client]:
                 del self.waiters[client]
+
+
+def _queue_of(pending: Pending, awake: Mapping[RegionId, Peer]) -> RegionTxns | None:
+    """Where a command waits; None if its request has been decided, or was admitted anew."""
+    peer = awake.get(pending.request.region_id)
+    return peer.txns if peer is not None and peer.txns is not None and pending in peer.txns.waiting else None
 
 
 class MeteredView:
