@@ -78,7 +78,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "sparse_ranges": (SkippingView, "_look_up", lambda _, _view, cf, *_more: cf == "txn-latest"),
     "survey": (Survey, "_sparse_part", succeeded),
     "single_gets": (SingleGets, "note", called),
-    "conditional_writes": (conditional, "send", called),
+    "conditional_writes": (conditional, "_send", called),
     "local_latches": (LocalLatches, "join", called),
     "outcome_cache": (TxnCore, "outcome_of", succeeded),
     "one_phase_commit": (TxnDriver, "_encode", sent_with("try_one_pc")),

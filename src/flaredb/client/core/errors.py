@@ -148,6 +148,9 @@ class TransactionError(ClientError):
     _is_range_protected = False
     """That lock protects a whole range, so its holder need not be changing ``key``."""
 
+    _is_overtaken = False
+    """Its holder has got the key while this commit waited for an earlier one. Neither need have changed it."""
+
 
 class ConflictError(TransactionError):
     """Another transaction has changed ``key`` since this one read it. Run the transaction again from its start."""

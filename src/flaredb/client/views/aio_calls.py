@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from contextlib import nullcontext, suppress
 from contextvars import copy_context
 from datetime import timedelta
-from functools import partial
 from itertools import starmap, tee
 from operator import methodcaller
 from typing import Any, Literal, TypeVar, Unpack, overload
@@ -374,8 +373,8 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
                     return value
                 attempts.note_lost()
                 before = swapped.previous
-        outside = partial(copy_context().run, change)  # the program knows of no transaction, so it gets no warning
-        return await attempts.in_turn(self, lambda txn: txn.update(key, outside, ttl=ttl))
+        outside = copy_context()  # the program knows of no transaction, so its function gets no SelfConflictWarning
+        return await attempts.in_turn(self, lambda txn: txn.update(key, lambda old: outside.run(change, old), ttl=ttl))
 
     async def increment(
         self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]

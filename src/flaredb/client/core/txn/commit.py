@@ -158,6 +158,8 @@ class _Commit:
             unused = [key for key in attempt.asked if key not in buffer.adds and key not in buffer.writes]
             yield Background(release(core, attempt, unused, is_final=True))
         try:
+            if buffer.change is not None:  # it has no other stage
+                return None if (yield from try_conditional(core, txn, deadline_ms)) else Declined()
             if retries.awaited_key is not None:
                 yield from _lock_since_snapshot(core, txn, retries.awaited_key, deadline_ms)
             else:
@@ -168,8 +170,6 @@ class _Commit:
                     yield from rely_on_leases(core, txn)
                 if (yield from try_conditional(core, txn, deadline_ms)):
                     return None
-                if buffer.change is not None:
-                    return Declined()
                 if attempt.for_update_ts or buffer.adds:
                     yield from _lock(core, txn, has_read, deadline_ms)
             yield from run_phases(core, txn, not has_read or len(attempt.locks) > held, retries.deadline)

@@ -149,9 +149,10 @@ def _send(
 
     def make(_region: Region) -> ConditionalWrite:
         command.start_ts, command.min_commit_ts = attempt.start_ts, now_ts + 1
-        until_ms = min(deadline_ms, core.now_ms() + VALID_MS_MAX)
-        command.max_commit_ts = attempt.allow_until(max_commit_ts(txn, now_ts, until_ms - taken_ms))
-        command.may_wait = deadline_ms - core.now_ms() >= WAITING_LEFT_MS
+        now_ms = core.now_ms()
+        left_ms = min(deadline_ms, now_ms + VALID_MS_MAX) - taken_ms
+        command.max_commit_ts = attempt.allow_until(max_commit_ts(txn, now_ts, left_ms))
+        command.may_wait = deadline_ms - now_ms >= WAITING_LEFT_MS
         return command
 
     try:

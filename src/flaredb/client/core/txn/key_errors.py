@@ -67,6 +67,13 @@ def caused_by(lock: LockInfo, error: TransactionError) -> TransactionError:
     return error
 
 
+def overtaken_by(lock: LockInfo) -> TransactionError:
+    """The error for a prewrite that finds its key locked by one transaction after another."""
+    error = caused_by(lock, ConflictError(f"other transactions keep key {shown(lock.key)} locked: {AGAIN}"))
+    error._is_overtaken = True
+    return error
+
+
 def is_passed_by_gc(error: Exception) -> bool:
     """True if a store has refused to lock a key because the transaction began before the safe point."""
     return isinstance(error, RequestRefusedError) and PASSED_BY_GC in str(error)

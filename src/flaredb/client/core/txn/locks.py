@@ -62,7 +62,7 @@ class Status:
 class LockWait:
     """Waits between attempts of one request that locks are in the way of."""
 
-    __slots__ = ("_lock", "_resumed_ms", "_tries", "holder_ts")
+    __slots__ = ("_holders", "_lock", "_resumed_ms", "_tries", "holder_ts")
 
     def __init__(self) -> None:
         self.holder_ts = 0
@@ -71,6 +71,12 @@ class LockWait:
         self._resumed_ms = 0
         self._lock: LockInfo | None = None
         """The last lock that was in the way."""
+        self._holders: set[int] = set()
+
+    def overtaking(self, locks: Sequence[LockInfo]) -> LockInfo | None:
+        """One of these locks that was not there at the first call. A write that only retries may then never get in."""
+        self._holders = self._holders or {lock.start_ts for lock in locks}
+        return next((lock for lock in locks if lock.start_ts not in self._holders), None)
 
     def wait(self, core: TxnCore, lock: LockInfo, ttl_ms: int, deadline_ms: int) -> Plan[None]:
         """Wait before the next attempt, unless the last one took as long: a store has let it wait.

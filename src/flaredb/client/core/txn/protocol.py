@@ -41,6 +41,7 @@ from flaredb.client.core.txn.key_errors import (
     AGAIN,
     caused_by,
     error_of,
+    overtaken_by,
     protects_range,
     rolled_back,
 )
@@ -331,8 +332,11 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             if attempt.locks and isinstance(refusal, Abort) and not refusal.text.startswith(DENIED):
                 raise rolled_back(items[0][0])  # a pessimistic lock has expired and was removed
             raise error_of(refusal, items[0][0])
-        if (protocol.validates or not has_all) and mutations[0].key not in attempt.prewritten:
-            _give_way(core, attempt, locks)
+        if mutations[0].key not in attempt.prewritten:
+            if protocol.validates or not has_all:
+                _give_way(core, attempt, locks)
+            elif (newer := waits.overtaking(locks)) is not None:
+                raise overtaken_by(newer)
         yield from confirm_guesses(core, txn, job.deadline.ms)
         yield from clear_way(core, locks, waits, job.deadline.ms)
 

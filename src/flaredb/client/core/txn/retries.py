@@ -6,7 +6,7 @@
     is conditional, and has met the lock of one holder       the commit, after a wait for that lock
     is conditional, and is declined or meets another holder  the general commit; for a call on one key, its work
     has read nothing; a conflict, or GC has passed it        the commit: its writes may as well come later
-    is optimistic, and has met a lock that protects a range  the commit, which then waits for that lock
+    is optimistic; a range's lock, or a second holder's      the commit, which then waits in line for that lock
     has a conflict, a deadlock or a lock's timeout           the whole work, in run_transaction and in single calls
     has any other error, or no time left                     nothing
 
@@ -78,8 +78,7 @@ class RetryPolicy:
     _lost = _conflicts = _pauses = _turn_ms = 0
     _missing_right = ""
     _lock_wait: LockWait | None = None
-    _holders: frozenset[int] = frozenset()
-    """While a conditional write waits for locks: their transactions."""
+    """Set while a conditional write waits for locks."""
 
     _turn: Turn | None = None
     _place: Place | None = None
@@ -132,10 +131,8 @@ class RetryPolicy:
         would be slow. But it has no place in the line for a lock, so it takes the general way once another passes it.
         """
         yield from confirm_guesses(core, txn, self.deadline.ms)
-        holders = frozenset(lock.start_ts for lock in declined.locks)
-        if self._lock_wait is None:
-            self._lock_wait, self._holders = LockWait(), holders
-        if holders and holders <= self._holders:
+        self._lock_wait = self._lock_wait or LockWait()
+        if declined.locks and self._lock_wait.overtaking(declined.locks) is None:
             yield from clear_way(core, declined.locks, self._lock_wait, self.deadline.ms)
         else:
             self._lock_wait = None
@@ -161,8 +158,9 @@ class RetryPolicy:
         return not has_read or (self._must_wait(error) and not txn.is_pessimistic and now_ms < self.deadline.ms)
 
     def _must_wait(self, error: TransactionError) -> bool:
-        """True if nothing has changed: a range's lock was in the way, or the wait for it has ended in a deadlock."""
-        return error._is_range_protected or (isinstance(error, DeadlockError) and self.awaited_key is not None)
+        """True if only a lock was in the way, or the wait for it has ended in a deadlock. Nothing need have changed."""
+        is_deadlock = isinstance(error, DeadlockError) and self.awaited_key is not None
+        return error._is_range_protected or error._is_overtaken or is_deadlock
 
     def check_rerun(self, txn: TxnState, error: Exception) -> TransactionError:
         """The reason to do the whole work again, after ``pause``. Errors: what the caller gets if there is none."""
@@ -290,9 +288,9 @@ class RetryPolicy:
         attempt, buffer = txn.attempt, txn.buffer
         if self._outside is not None:
             self._outside.note_commit(core, attempt.prewritten, buffer.deleted, attempt.commit_ts)
-        if core.latches is not None:
-            core.latches.note_commit([*buffer.writes, *attempt.sums], attempt.commit_ts)
-            core.latches.leave(self._place)
+        if buffer.change is None and (latches := core.latches) is not None:
+            latches.note_commit([*buffer.writes, *attempt.sums], attempt.commit_ts)
+            latches.leave(self._place)
 
 
 def _leaves(error: Exception) -> list[Exception]:

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import field
 from enum import Enum
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
@@ -81,8 +80,7 @@ class ReadLease(Struct):
     known: KnownValue | None = None
 
 
-@dataclass(slots=True, eq=False)
-class TxnState:
+class TxnState(Struct, eq=False):
     """One transaction.
 
     An optimistic one locks nothing before its commit, which then fails if a key that it writes or locks has changed
