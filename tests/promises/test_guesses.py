@@ -1,0 +1,128 @@
+"""A guess saves a read. It never changes a result, an error or what the call waits for.
+
+Each situation is played twice: by an object whose earlier calls let it guess, and by a new one, which has to read.
+"""
+
+import asyncio
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import flaredb
+from flaredb import tuples
+from flaredb.recipes.aio import Queue
+from flaredb.txn.commands import Prewrite
+from tests.promises.kinds import HOUR, TABLE_BOUNDS, Page, pages, pages_of, queue
+from tests.promises.rig import Rig, outcome, shape
+
+LOCKED_S = 2
+
+
+def row(number):
+    return tuples.pack(("table", "pages", "row", number))
+
+
+def table_write(method, page, locked=(), meanwhile=None):
+    async def situation(rig, db, guesses):
+        await pages(rig.other)
+        table, new = (db.table("pages", Page, key="id") for _ in range(2))
+        for number in range(10, 15):
+            await table.put(Page(number, f"/{number}"))
+        if meanwhile is not None:
+            await meanwhile(rig)
+        return getattr(table if guesses else new, method)(page), locked
+
+    return situation
+
+
+def drop_index(rig):
+    return rig.other.table("pages", Page, key="id").drop_index("url")
+
+
+def add_index(rig):
+    return pages_of(rig.other, hits="hits").build_indexes()
+
+
+async def fill_disk(rig):
+    rig.cluster.stores[0].disk.fill_up_to(32 << 10)
+    await asyncio.sleep(2)
+
+
+def jobs_of(db):
+    return Queue(db, b"jobs/", deadline=HOUR)
+
+
+async def claimed(jobs):
+    return (job := await jobs.claim(0)) and job.data
+
+
+async def next_job_is_taken(rig, db, guesses):
+    jobs = jobs_of(db)
+    async with db.transaction() as txn:
+        for number in range(20):
+            await jobs.put(b"%d" % number, txn=txn)
+    while not jobs._jobs._ahead:
+        await jobs.claim(0)
+    taken = await jobs_of(rig.other).claim(0)
+    return claimed(jobs if guesses else jobs_of(db)), [b"jobs/state/" + taken.id]
+
+
+async def own_job_is_locked(rig, db, guesses):
+    jobs = await queue(db)
+    return claimed(jobs if guesses else jobs_of(db)), [key async for key in rig.other.keys(b"jobs/due/")]
+
+
+async def finished_job_has_moved(rig, db, guesses):
+    job = await (await queue(db)).claim(0)
+    former = [key async for key in rig.other.keys(b"jobs/due/")]
+    await jobs_of(rig.other).extend(job.id, job._owner, 2 * HOUR)
+    return (job if guesses else replace(job, _queue=jobs_of(db))).done(), former
+
+
+SITUATIONS = {
+    "a new row is locked": table_write("insert", Page(9, "/9"), [row(9)]),
+    "the row exists": table_write("insert", Page(1, "/9")),
+    "the row exists, and is locked": table_write("insert", Page(1, "/9"), [row(1)]),
+    "the row exists, and the disk is full": table_write("insert", Page(1, "/9"), meanwhile=fill_disk),
+    "the unique value exists, and the row is locked": table_write("put", Page(9, "/1"), [row(9)]),
+    "a put replaces a row": table_write("put", Page(1, "/9")),
+    "an index that refuses the row is gone": table_write("insert", Page(9, "x" * 9_000), meanwhile=drop_index),
+    "there is a new index": table_write("insert", Page(9, "/9"), meanwhile=add_index),
+    "another worker has the next job": next_job_is_taken,
+    "the worker's own job is locked": own_job_is_locked,
+    "a finished job has moved": finished_job_has_moved,
+}
+
+
+@pytest.mark.parametrize("bounds", [(), (*TABLE_BOUNDS, b"jobs/job/")], ids=["in one region", "across regions"])
+@pytest.mark.parametrize("name", SITUATIONS)
+def test_a_guess_changes_nothing(name, off, bounds):
+    async def test(rig, guesses):
+        call, locked = await SITUATIONS[name](rig, await rig.open(), guesses)
+        async with rig.locked(locked):
+            task = asyncio.create_task(outcome(call))
+            is_quick = bool((await asyncio.wait([task], timeout=0.09))[0])
+            await asyncio.wait([task], timeout=LOCKED_S)
+        return repr(await task), is_quick, shape(await rig.rows())
+
+    assert Rig(off, bounds).run(lambda rig: test(rig, True)) == Rig(off, bounds).run(lambda rig: test(rig, False))
+
+
+def test_every_module_that_guesses_has_situations():
+    files = Path(flaredb.__file__).parent.rglob("*.py")
+    guessing = {file.name for file in files if re.search(r"\.assume_value\(", file.read_text())}
+    assert guessing == {"aio_rows.py", "sync_rows.py", "database_jobs.py"}
+
+
+def test_a_wrong_guess_waits_for_only_one_try_in_a_region_that_is_silent():
+    async def test(rig):
+        db = await rig.open()
+        table, sent = await pages(db), db.link.sent
+        db.link.holds = lambda: isinstance(sent[-1], Prewrite) and sent[-1].mutations[0].key < row(0)
+        began_s = rig.now_s
+        assert isinstance(await outcome(table.insert(Page(1, "/9"))), flaredb.errors.KeyExistsError)
+        assert rig.now_s - began_s < 2
+
+    Rig(bounds=TABLE_BOUNDS).run(test)

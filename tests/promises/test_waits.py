@@ -1,0 +1,91 @@
+"""Single cases beside the table: how a write goes on after it has had to wait."""
+
+import asyncio
+
+import pytest
+
+from flaredb.txn.commands import CheckTxnStatus, ConditionalWrite, PessimisticLock
+from tests.promises.rig import Rig
+
+
+def test_callers_that_wait_for_one_holder_take_no_locks():
+    async def test(rig):
+        db = await rig.open()
+        async with rig.locked([b"a"]):
+            sums = asyncio.gather(*(db.increment(b"a") for _ in range(50)))
+            await asyncio.sleep(1)
+        assert sorted(await sums) == list(range(1, 51))
+        assert PessimisticLock not in map(type, db.link.sent)
+
+    Rig().run(test)
+
+
+def test_callers_return_to_one_request_after_a_series_of_holders():
+    async def test(rig):
+        db, sums = await rig.open(), []
+
+        async def count():
+            while True:
+                sums.append(await db.increment(b"a"))
+                await asyncio.sleep(0.1)
+
+        async def hold():
+            async with rig.locked([b"a"]):
+                await asyncio.sleep(0.15)
+
+        tasks = [asyncio.create_task(count()) for _ in range(40)]
+        await asyncio.gather(*(hold() for _ in range(5)))
+        await asyncio.sleep(1)
+        db.link.sent.clear()
+        await asyncio.sleep(0.2)
+        assert set(map(type, db.link.sent)) == {ConditionalWrite}
+        assert len(set(sums)) == len(sums)
+        assert not any(task.done() for task in tasks)
+        for task in tasks:
+            task.cancel()
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("reads", [False, True])
+def test_a_lost_request_and_a_lock_make_no_conflict_and_no_second_commit(reads):
+    async def test(rig):
+        db = await rig.open()
+        txn = db.transaction()
+        await txn.put(b"b", repr(reads and await txn.get(b"c")).encode())
+        await txn.add(b"a")
+        db.link.sent.clear()
+        db.link.holds = lambda: len(db.link.sent) == 1
+        async with rig.locked([b"a"]):
+            commit = asyncio.create_task(txn.commit())
+            await asyncio.sleep(2)
+        await commit
+        db.link.deliver()
+        await asyncio.sleep(0.1)
+        assert await db.get(b"a") == b"1"
+
+    Rig().run(test)
+
+
+def test_one_slow_look_at_a_holder_does_not_end_the_wait():
+    async def test(rig):
+        db = await rig.open(timeout=3)
+        sent = db.link.sent
+        db.link.holds = lambda: [each for each in sent if type(each) is CheckTxnStatus] == sent[-1:]
+        async with rig.locked([b"a"]):
+            call = asyncio.create_task(db.increment(b"a"))
+            await asyncio.sleep(1.8)
+        assert await call == 1
+
+    Rig().run(test)
+
+
+def test_an_update_whose_function_uses_up_its_time_is_still_written():
+    async def test(rig):
+        def slowly(_old):
+            rig.world.run_until(rig.world.now_us + 1_200_000)
+            return 1
+
+        assert await rig.other.view("", "json").update("a", slowly, timeout=1) == 1
+
+    Rig().run(test)
