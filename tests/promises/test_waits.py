@@ -89,3 +89,19 @@ def test_an_update_whose_function_uses_up_its_time_is_still_written():
         assert await rig.other.view("", "json").update("a", slowly, timeout=1) == 1
 
     Rig().run(test)
+
+
+def test_callers_that_miss_the_moment_between_two_holders_take_no_locks():
+    async def test(rig):
+        async def hold():
+            async with rig.locked([b"a"]):
+                await asyncio.sleep(1)
+
+        db, holders = await rig.open(), asyncio.gather(hold(), hold())
+        await asyncio.sleep(0.1)
+        rig.cluster.network.slow_down(db.link.name, "s1", 300_000)  # so they are rarely waiting in the store
+        assert sorted(await asyncio.gather(*(db.increment(b"a") for _ in range(10)))) == list(range(1, 11))
+        assert PessimisticLock not in map(type, db.link.sent)
+        await holders
+
+    Rig().run(test)

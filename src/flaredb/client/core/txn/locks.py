@@ -40,6 +40,9 @@ WAIT_MS_MAX = 100
 HOLDER_WAITS_MAX = 6
 """A validation gives way to a younger transaction at once, like a prewrite, and to an older one after so many waits."""
 
+HOLDERS_MAX = 8
+"""A write that has met more holders of the same keys asks for their locks, to get a place in the store's line."""
+
 LAST_TRY_MS_MIN = 10
 LAST_TRY_MS_MAX = 400
 """A write that has waited is sent again only if it has more time left than its look at the lock's holder took, within
@@ -71,12 +74,19 @@ class LockWait:
         self._resumed_ms = 0
         self._lock: LockInfo | None = None
         """The last lock that was in the way."""
-        self._holders: set[int] = set()
+        self._holders: dict[int, frozenset[bytes]] = {}
+        """The keys at which each transaction was in the way of a write."""
 
     def overtaking(self, locks: Sequence[LockInfo]) -> LockInfo | None:
-        """One of these locks that was not there at the first call. A write that only retries may then never get in."""
-        self._holders = self._holders or {lock.start_ts for lock in locks}
-        return next((lock for lock in locks if lock.start_ts not in self._holders), None)
+        """The lock of a new holder, if that shows that a write may never get in by retries alone.
+
+        Between two holders of the same keys a store lets a waiting write in. Keys with different holders may never be
+        free together.
+        """
+        holders = self._holders
+        newer = next((lock for lock in locks if lock.start_ts not in holders), None) if holders else None
+        holders.update((alike[0].start_ts, frozenset(lock.key for lock in alike)) for alike in by_txn(locks))
+        return newer if len(holders) > HOLDERS_MAX or len(set(holders.values())) > 1 else None
 
     def wait(self, core: TxnCore, lock: LockInfo, ttl_ms: int, deadline_ms: int) -> Plan[None]:
         """Wait before the next attempt, unless the last one took as long: a store has let it wait.

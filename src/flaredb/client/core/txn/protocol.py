@@ -239,8 +239,10 @@ def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None
     if not protocol.validates:  # each push would undo the validation
         job.min_commit_ts = (now_ts or attempt.newest_ts) + 1
     if servers_choose:
-        last_ts = max_commit_ts(job.txn, job.min_commit_ts - 1, min(WINDOW_MS, job.deadline.ms - core.now_ms()))
-        job.max_commit_ts = attempt.allow_until(min(last_ts, job.timely_ts))
+        last_ts = max_commit_ts(job.txn, job.min_commit_ts - 1, job.deadline.ms - core.now_ms())
+        job.max_commit_ts = attempt.allow_until(
+            min(job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS), last_ts, job.timely_ts)
+        )
 
 
 def _with_deletes(core: TxnCore, job: _Job, keys: Plan[object]) -> Plan[None]:

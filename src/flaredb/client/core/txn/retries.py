@@ -3,10 +3,10 @@
     the attempt                                              what is retried
     may be committed                                         nothing
     rests on a wrong guess                                   the whole work, by its caller
-    is conditional, and has met the lock of one holder       the commit, after a wait for that lock
-    is conditional, and is declined or meets another holder  the general commit; for a call on one key, its work
+    is conditional, and is declined or overtaken (locks.py)  the general commit; for a call on one key, its work
+    is conditional, and has met a lock                       the commit, after a wait for that lock
     has read nothing; a conflict, or GC has passed it        the commit: its writes may as well come later
-    is optimistic; a range's lock, or a second holder's      the commit, which then waits in line for that lock
+    is optimistic; is overtaken, or has met a range's lock   the commit, which then waits in line for that lock
     has a conflict, a deadlock or a lock's timeout           the whole work, in run_transaction and in single calls
     has any other error, or no time left                     nothing
 
@@ -127,9 +127,7 @@ class RetryPolicy:
         return Retry.WORK
 
     def _after_conditional(self, core: TxnCore, txn: TxnState, declined: Declined, has_read: bool) -> Plan[Retry]:
-        """A conditional write waits for the first holders that it meets, because many callers that all locked a hot key
-        would be slow. But it has no place in the line for a lock, so it takes the general way once another passes it.
-        """
+        """Wait for locks until others overtake it. Callers that all went on to lock a hot key would be slow."""
         yield from confirm_guesses(core, txn, self.deadline.ms)
         self._lock_wait = self._lock_wait or LockWait()
         if declined.locks and self._lock_wait.overtaking(declined.locks) is None:
