@@ -69,6 +69,7 @@ class SnapshotRig:
     refusal: Callable[[RaftEnvelope], str | None] = lambda envelope: None
     rows_check: Callable[[RaftEnvelope], ChunkCheck] = lambda envelope: lambda chunk: None
     """Most chunks here are no rows."""
+    why_abort: str | None = None
     lack_of_room: str | None = None
     address: str = ""
 
@@ -78,7 +79,9 @@ class SnapshotRig:
         pace = Pace(self.sending.bytes_per_second)
         told = self.told_one.append
         sending = replace(self.sending, dial_timeout_ms=GREETING_MS_MAX)
-        self.sender = SnapshotSender(CLUSTER, ONE, self._resolve, told, sending, pace, self.sent)
+        self.sender = SnapshotSender(
+            CLUSTER, ONE, self._resolve, told, sending, pace, self.sent, why_abort=lambda _: self.why_abort
+        )
         self.receiver = SnapshotReceiver(
             TWO,
             self.files,

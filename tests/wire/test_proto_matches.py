@@ -78,6 +78,7 @@ OWN = {
     "pdpb.StoreStats 1201 stuck_regions repeated:uint64",
     "pdpb.StoreStats 1202 region_split_size uint64",
     "pdpb.StoreStats 1203 region_split_keys uint64",
+    "pdpb.StoreStats 1204 advancing_snap_count uint32",
     "pdpb.StoreStats 1210 reserve uint64",
     "pdpb.StoreStats 1211 is_full bool",
     "pdpb.StoreStats 1212 disk_id uint64",

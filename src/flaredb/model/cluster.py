@@ -164,6 +164,9 @@ class StoreStats:
     disk_id: int = 0
     """Equal for stores on the same file system; 0 if it does not say."""
 
+    advancing_snap_count: int = 0
+    """Snapshots being received, except those that keep starting over; 0 if it does not say, as before FlareDB 0.6."""
+
     cpu: CpuLoad | None = None
     """None: it does not say, as before FlareDB 0.4."""
 

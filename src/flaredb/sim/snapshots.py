@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from flaredb.model.ids import RegionId
 from flaredb.sim.world import MS, SECOND, Action
 from flaredb.store.messages import SendSnapshot, SnapshotReceived, SnapshotSent
+from flaredb.store.snapshots.aborts import reason_to_abort
 from flaredb.store.writes.full_disks import refusal_of_snapshot
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError, decode_envelopes, encode_envelopes
@@ -33,6 +34,7 @@ RESUME_US_MAX = 10 * SECOND
 """How long a sender tries to reach a receiver again."""
 
 RESUME_PAUSE_US = 100 * MS
+CHECK_US = 500 * MS
 BREAK_CHANCE = 0.2
 """Of a connection, beside the faults of the network and of its receiver."""
 
@@ -112,6 +114,8 @@ class _Transfer:
         self.head = encode_envelopes([effect.envelope])
         self.sent = SentChunks(kept_bytes_max)
         self.progress_us = 0
+        self.arrive: Action = lambda: None
+        """Ends its present connection."""
 
 
 class SnapshotCarrier:
@@ -138,6 +142,19 @@ class SnapshotCarrier:
         size_bytes = sum(map(len, transfer.chunks))
         self._cluster.world.trace(source.name, "snapshot", f"r{effect.envelope.region_id} {size_bytes} bytes")
         self._connect(transfer, MS)
+        source.later(CHECK_US, lambda: self._check(transfer))
+
+    def _check(self, transfer: _Transfer) -> None:
+        """Abort a transfer that its core no longer needs."""
+        source, envelope = transfer.source, transfer.effect.envelope
+        if transfer.arrive not in self._under_way or source.store is None:
+            return
+        if reason := reason_to_abort(source.store, envelope):
+            del self._under_way[transfer.arrive]
+            self._cluster.world.trace(source.name, "aborts", f"r{envelope.region_id} {reason}")
+            source.submit(SnapshotSent(envelope.region_id, envelope.to_peer, False))
+        else:
+            source.later(CHECK_US, lambda: self._check(transfer))
 
     def _connect(self, transfer: _Transfer, delay_us: int) -> None:
         cluster, source, envelope = self._cluster, transfer.source, transfer.effect.envelope
@@ -157,6 +174,7 @@ class SnapshotCarrier:
             else:
                 source.submit(SnapshotSent(envelope.region_id, envelope.to_peer, bool(outcome)))
 
+        transfer.arrive = arrive
         self._under_way[arrive] = cluster.world.now_us + travel_us, source, source.incarnation
         source.later(travel_us, arrive)
 

@@ -29,7 +29,7 @@ class SnapshotSource(Protocol):
 
     @property
     def size_bytes(self) -> int:
-        """About how many bytes of keys and values there are; for progress and timeouts only."""
+        """About how many bytes of keys and values there are; the receiver makes room for them."""
         ...
 
     def chunks(self) -> Iterator[bytes]:
@@ -161,7 +161,7 @@ class SnapshotReceived:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotSent:
-    """The result of a SendSnapshot. It fails if the receiver refuses it, the connection breaks or it takes too long."""
+    """The result of a SendSnapshot. It fails if the receiver refuses it, or it stalls or is no longer needed."""
 
     region_id: RegionId
     to_peer: PeerId

@@ -59,6 +59,9 @@ class FrameKind(IntEnum):
     SNAPSHOT_TRANSFER_HEAD = 13
     """In place of SNAPSHOT_HEAD, if the chunks are packed and the transfer can be resumed."""
 
+    SNAPSHOT_PROGRESS = 32
+    """The receiver has made progress. A sender asks for these frames by sending one before its head."""
+
 
 @dataclass(frozen=True, slots=True)
 class Hello:

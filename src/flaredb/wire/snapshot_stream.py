@@ -6,6 +6,7 @@ any time.
 
 If the receiver's welcome names version 2, the head has a transfer id, and the chunks are packed. The go-ahead then has
 the totals of what the receiver holds of that transfer from earlier connections, and the sender continues from there.
+In version 3 the receiver also reports its progress, if the sender asks for that.
 """
 
 from __future__ import annotations
@@ -27,8 +28,11 @@ from flaredb.wire.snapshots import CHUNK_BYTES_MAX
 SNAPSHOT_FRAME_BYTES_MAX = CHUNK_BYTES_MAX + 1024
 """Longest kind + body on a snapshot's connection after the handshake."""
 
-SNAPSHOT_WELCOME = b"\x02"
+SNAPSHOT_WELCOME = b"\x03"
 """Body of the welcome: the newest version of this stream. Stores of 0.4 send none, and ignore it."""
+
+RESUMES_SINCE, REPORTS_SINCE = 2, 3
+PROGRESS_FRAME = encode_frame(FrameKind.SNAPSHOT_PROGRESS)
 
 TRANSFER_ID_BYTES = 16
 
@@ -82,7 +86,7 @@ class SnapshotHead:
     """The snapshot's MsgSnapshot."""
 
     size_bytes: int
-    """Approximate size of the rows, for checking the receiver's free space and for timeouts."""
+    """Approximate size of the rows, for checking the receiver's free space."""
 
     transfer_id: bytes = b""
     """Drawn at random for each snapshot, and the same on all of its connections. Empty in version 1."""

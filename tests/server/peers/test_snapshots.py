@@ -226,27 +226,6 @@ async def test_a_sender_that_stops_closes_its_sources(rig: SnapshotRig) -> None:
     assert (late.closed, len(rig.outcomes)) == (1, 6)
 
 
-async def test_too_slow_a_snapshot_is_given_up_by_its_receiver(tmp_path: Path) -> None:
-    gate = threading.Event()
-    async with snapshot_rig(tmp_path, SnapshotLimits(seconds_min=0.2), sending=SnapshotLimits()) as rig:
-        source = rig.send(Source(CHUNKS, {100: gate.wait}))
-        await eventually(lambda: rig.got.receive_failed == 1)
-        assert rig.outcomes == []
-        gate.set()
-        await eventually(lambda: rig.outcomes)
-        assert (rig.outcomes, source.closed, rig.on_disk()) == ([False], 1, [])
-
-
-async def test_too_slow_a_snapshot_is_given_up_by_its_sender(tmp_path: Path) -> None:
-    """At its pace it would take minutes."""
-    slow = SnapshotLimits(seconds_min=0.2, bytes_per_second=10)
-    async with snapshot_rig(tmp_path, sending=slow) as rig:
-        source = rig.send(Source(CHUNKS))
-        await eventually(lambda: rig.outcomes)
-        assert (rig.outcomes, source.closed, rig.received) == ([False], 1, [])
-        await eventually(lambda: rig.on_disk() == [])
-
-
 async def test_a_sender_that_hangs_does_not_hold_its_place(tmp_path: Path) -> None:
     gate = threading.Event()
     async with snapshot_rig(tmp_path, SnapshotLimits(stall_timeout_ms=200)) as rig:

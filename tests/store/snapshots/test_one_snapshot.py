@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -9,8 +10,9 @@ import pytest
 from flaredb.model.orders import SplitOrder, SplitPolicy, TransferLeader
 from flaredb.raft import MessageType, ProgressState
 from flaredb.store.messages import SendSnapshot, SnapshotReceived, SnapshotSent
+from flaredb.store.snapshots.aborts import reason_to_abort
 from tests.store.harness import Cluster, Node, cut_chunks
-from tests.store.move_rig import LEARNER, NEW, R1, cluster, fill, follower_of
+from tests.store.move_rig import LEARNER, NEW, R1, REMOVE, cluster, fill, follower_of
 
 SHORT_LOG = {"raft_log_gc_count_limit": 30, "raft_log_gc_threshold": 5}
 
@@ -44,6 +46,10 @@ class SlowMove:
         made, heir = self.made, follower_of(self.made, 1)
         made.order(1, TransferLeader((heir,)))
         made.run_until(lambda: made.leader_of(1) is made.nodes[heir.store_id])
+
+    def why_abort(self) -> str | None:
+        sender, effect, _ = self.held[0]
+        return reason_to_abort(sender.store, effect.envelope)
 
     def leader(self) -> Any:
         return self.made.await_leader(1).store.peers[R1]
@@ -133,3 +139,38 @@ def test_a_change_of_members_does_not_end_a_split_check(monkeypatch: pytest.Monk
     made.change(1, (LEARNER, NEW))
     assert R1 in leader.store.split_checks.checks
     made.run_until(lambda: made.newest(101))
+
+
+@pytest.mark.parametrize("end", ["sent", "receive"])
+def test_a_transfer_is_aborted_when_either_of_its_replicas_is_removed(end: str) -> None:
+    move = SlowMove()
+    sender = move.leader().meta
+    move.change_leader()
+    move.made.split(move.made.newest(1), b"key0003")
+    assert move.why_abort() is None
+    move.made.change(1, (REMOVE, sender if end == "sent" else NEW))
+    move.made.run_until(move.why_abort)
+    assert f"{end} it was removed" in move.why_abort()
+
+
+def test_a_transfer_is_aborted_if_its_log_fills_the_disk() -> None:
+    move = SlowMove(raft_log_gc_size_limit_bytes=1_000)
+    move.leader().storage.log_size_bytes += 1 << 20
+    assert move.why_abort() is None
+    space = move.held[0][0].store.space
+    space.disk = replace(space.disk, capacity_bytes=9, available_bytes=1, reserve_bytes=1)
+    assert "the disk needs the space" in move.why_abort()
+
+
+def test_a_learner_is_pending_until_it_has_what_was_written_during_its_transfer() -> None:
+    move = SlowMove()
+    made = move.made
+    fill(made, 20, value_bytes=11)
+    made.run_for(5_000)
+    made.drop = lambda envelope: envelope.to_store == 4 and envelope.message.msg_type is MessageType.MsgAppend
+    move.arrive()
+    made.run_for(5_000)
+    assert move.leader().node.progress[NEW.id].matched
+    assert move.leader().reports.pending == (NEW,)
+    made.drop = lambda envelope: False
+    made.run_until(lambda: not move.leader().reports.pending)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import struct
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import cast
 
 from flaredb.model.limits import MIB
@@ -51,7 +53,13 @@ class FrameStream(asyncio.BufferedProtocol):
         self,
         on_closed: Callable[[], None] = lambda: None,
         on_received: Callable[[int], None] = lambda _size_bytes: None,
+        skipped: FrameKind | None = None,
     ) -> None:
+        """Frames of the kind ``skipped`` count as received bytes, but are not returned."""
+        self._skipped = skipped
+        self.received_at_s = 0.0
+        """The loop's time at which the last bytes came."""
+
         self._on_closed = on_closed
         self._on_received = on_received
         self._transport: asyncio.Transport | None = None
@@ -79,6 +87,28 @@ class FrameStream(asyncio.BufferedProtocol):
         """Accept frames of up to this size, and use the full buffer size."""
         self._frame_bytes_max = frame_bytes_max
         self._buffer_bytes = BUFFER_BYTES
+
+    @asynccontextmanager
+    async def broken_if_silent(self, timeout_ms: int) -> AsyncIterator[None]:
+        """Raise Broken if no byte comes for this long during the block."""
+        loop = asyncio.get_running_loop()
+
+        def check() -> None:
+            nonlocal timer
+            due_s = self.received_at_s + timeout_ms / 1000
+            if due_s > loop.time():
+                timer = loop.call_at(due_s, check)
+            else:
+                limit.reschedule(due_s)
+
+        timer = loop.call_later(timeout_ms / 1000, check)
+        try:
+            async with asyncio.timeout(None) as limit:
+                yield
+        except TimeoutError:
+            raise Broken(f"it made no progress for {timeout_ms / 1000:g} s") from None
+        finally:
+            timer.cancel()
 
     async def read(self) -> list[Frame]:
         """Return the frames received, at least one. Their bodies are valid until the next call.
@@ -118,7 +148,7 @@ class FrameStream(asyncio.BufferedProtocol):
         assert self._transport is not None, "connected"
         return self._transport
 
-    async def write(self, parts: Iterable[bytes]) -> None:
+    async def write(self, parts: Iterable[bytes | memoryview]) -> None:
         """Send, then wait while too much is unsent. Errors: FrameError if the connection is closed."""
         if self._transport is None or self._transport.is_closing():
             raise self.end or Broken("the connection is closed")
@@ -129,6 +159,20 @@ class FrameStream(asyncio.BufferedProtocol):
         """Close at once; what is unsent is lost."""
         if self._transport is not None:
             self._transport.abort()
+
+    def reset(self) -> None:
+        """Like ``abort``, but the kernel drops its unsent megabytes too, so the other end notices at once."""
+        if self._transport is not None and not self._transport.is_closing():
+            with suppress(OSError, AttributeError):
+                sock = self._transport.get_extra_info("socket")
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.abort()
+
+    def allow_slow_reader(self) -> None:
+        """Keep the connection while the other end does not read: Linux counts that against TCP_USER_TIMEOUT."""
+        if self._transport is not None and not self._transport.is_closing():
+            with suppress(OSError, AttributeError):
+                self._transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 0)
 
     async def close(self, flush_ms: int) -> None:
         """Close after sending what is unsent, or after ``flush_ms``."""
@@ -155,6 +199,7 @@ class FrameStream(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self._on_received(nbytes)
+        self.received_at_s = asyncio.get_running_loop().time()
         if self.end is not None:
             return
         self._filled += nbytes
@@ -178,8 +223,13 @@ class FrameStream(asyncio.BufferedProtocol):
             end = frame_end(self._buffer, start, self._filled, self._frame_bytes_max)
             if not 0 < end <= self._filled:
                 return end
-            self._ends.append(end)
-            start = end
+            if self._buffer[start + FRAME_HEAD_BYTES - 1] == self._skipped:
+                rest = self._buffer[end : self._filled]
+                self._filled = start + len(rest)
+                self._buffer[start : self._filled] = rest
+            else:
+                self._ends.append(end)
+                start = end
 
     def _swap(self, start: int) -> None:
         """Switch to the other buffer. Copy the incomplete frame at ``start`` there, and make room for all of it."""

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from math import ceil
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
@@ -28,7 +29,9 @@ class SnapshotLimits:
     bytes_per_second: int = 100 * MIB
     """server.snap-io-max-bytes-per-sec; 0: no limit."""
 
-    dial_timeout_ms: int = 3_000
+    dial_timeout_ms: int = 10_000
+    """For four round trips (PD, TCP, TLS, hello) on a full link, where a lost packet costs a second or more."""
+
     answer_timeout_ms: int = 10_000
     """Time for the snapshot's head to arrive, and for the response to it once it is the snapshot's turn."""
 
@@ -36,8 +39,10 @@ class SnapshotLimits:
     """How long a snapshot waits at its receiver for its turn. Senders of 0.2 give up sooner, and come again."""
 
     stall_timeout_ms: int = 30_000
-    """Time for one step of either end: sending a batch, receiving a frame, the last response. So a peer that hangs does
-    not occupy one of the few places for the whole time below."""
+    """A connection that makes no progress for this long is broken. There is no limit for a whole transfer."""
+
+    check_interval_ms: int = 500
+    """How often a receiver reports its progress, and a sender checks that its snapshot is still needed."""
 
     former_leader_timeout_ms: int = 5_000
     """A transfer that stands still for this long is replaced by that of a later leader."""
@@ -52,14 +57,6 @@ class SnapshotLimits:
     resend_bytes_max: int = 32 * MIB
     """A sender keeps this much of what it has sent: what the buffers of both ends hold, and the receiver's unsynced
     part."""
-
-    seconds_min: float = 600.0
-    bytes_per_second_min: int = MIB
-    """A snapshot may take ``seconds_min``, or its size divided by this rate if that is longer."""
-
-    def seconds_max(self, size_bytes: int) -> float:
-        """The time limit for a snapshot of about this size (wire facts 4.9)."""
-        return max(self.seconds_min, size_bytes / self.bytes_per_second_min)
 
 
 class Pace:
@@ -78,6 +75,11 @@ class Pace:
         now_s = self._now_s()
         self._paid_until_s = max(self._paid_until_s, now_s - BURST_SECONDS) + size_bytes / self._bytes_per_second
         return max(self._paid_until_s - now_s, 0.0)
+
+    def slices(self, data: bytes | memoryview) -> Iterator[memoryview]:
+        """Cut data into bursts, so that a low limit makes many short pauses, which nobody takes for a stall."""
+        step = ceil(self._bytes_per_second * BURST_SECONDS) or len(data) or 1
+        return (memoryview(data)[at : at + step] for at in range(0, len(data), step))
 
     async def take(self, size_bytes: int) -> None:
         """Wait until this many bytes may pass."""

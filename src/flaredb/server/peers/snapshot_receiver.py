@@ -3,6 +3,9 @@
 Snapshots wait for their turn, in order, while others are received or installed. One that is of no use is refused as
 early as possible, with the reason. Checks, writes and syncs run in a thread, one per snapshot. After a broken
 connection or a restart, the partial file waits for its sender to resume the transfer.
+
+Megabytes lie in buffers between the two ends, so only the receiver can tell a slow transfer from a stalled one. It
+reports to the sender while bytes arrive, pass its rate limit or are checked.
 """
 
 from __future__ import annotations
@@ -14,12 +17,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event, once_per
 from flaredb.server.observe.peer_counters import SnapshotCounters
-from flaredb.server.peers.frame_stream import Broken, FrameStream, broken_after
+from flaredb.server.peers.frame_stream import Broken, Frame, FrameStream
 from flaredb.server.peers.snapshot_files import DiskSnapshotFiles
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.store.messages import Input, SnapshotReceived
@@ -28,13 +31,18 @@ from flaredb.wire.frames import FrameError
 from flaredb.wire.peer_stream import GREETING_SIZE_BYTES_MAX, FrameKind, encode_frame
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshot_file import ChunkCheck
-from flaredb.wire.snapshot_stream import SNAPSHOT_FRAME_BYTES_MAX, SnapshotHead
+from flaredb.wire.snapshot_stream import PROGRESS_FRAME, SNAPSHOT_FRAME_BYTES_MAX, SnapshotHead
 from flaredb.wire.snapshots import RowsCheck
 from flaredb.wire.states import decode_region
 
 CLOSE_FLUSH_MS = 500
 TURN_LOOK_SECONDS = 0.02
 REFUSAL_BYTES_MAX = GREETING_SIZE_BYTES_MAX - 1
+
+ATTEMPTS_MAX = 3
+"""Further snapshots for the same replica do not count as progress, so that PD ends a copy that keeps starting over."""
+
+REMEMBERED_REPLICAS_MAX = 1_024
 
 log = logging.getLogger(__name__)
 
@@ -46,6 +54,9 @@ class _Receiving:
     ended: asyncio.Event
     waits_since_s: float | None = None
     """Since when the receiver waits for the sender; None while it is busy itself."""
+
+    steps: int = 0
+    """Counts the slices that have passed the rate limit, and the chunks that were checked."""
 
 
 class SnapshotRefused(FrameError):
@@ -89,11 +100,19 @@ class SnapshotReceiver:
         """Held by the first of the snapshots that wait."""
         self._background = Background(log)
         self._receiving: dict[RegionId, _Receiving] = {}
+        self._attempts: dict[PeerId, int] = {}
+        """How many snapshots have begun for each replica, the latest last."""
 
     @property
     def count(self) -> int:
         """Number of snapshots being received."""
         return len(self._receiving)
+
+    @property
+    def advancing_count(self) -> int:
+        """Number of those that have not started over again and again. One that stalls soon ends."""
+        peer_ids = (each.head.envelope.to_peer for each in self._receiving.values())
+        return sum(self._attempts.get(peer_id, 0) <= ATTEMPTS_MAX for peer_id in peer_ids)
 
     def accept(self, from_store: StoreId, stream: FrameStream) -> None:
         """Receive one snapshot from a connection whose hello was accepted. Never waits."""
@@ -107,7 +126,7 @@ class SnapshotReceiver:
     async def _serve(self, from_store: StoreId, stream: FrameStream) -> None:
         try:
             async with asyncio.timeout(self._limits.answer_timeout_ms / 1000):
-                head = await _read_head(stream)
+                head, wants_reports = await _read_head(stream)
             region_id = head.envelope.region_id
             running = self._receiving.get(region_id)
             if running is not None and head.transfer_id and head.transfer_id == running.head.transfer_id:
@@ -121,9 +140,10 @@ class SnapshotReceiver:
                 raise SnapshotRefused(reason)
             mine = self._receiving[region_id] = _Receiving(head, stream, asyncio.Event())
             self._coming_bytes += head.size_bytes
+            if wants_reports:
+                self._background.run("reporting a snapshot's progress", self._report(mine))
             try:
-                async with asyncio.timeout(self._limits.seconds_max(head.size_bytes)):
-                    await self._receive(from_store, mine)
+                await self._receive(from_store, mine)
             finally:
                 self._coming_bytes -= head.size_bytes
                 if self._receiving.get(region_id) is mine:
@@ -137,6 +157,25 @@ class SnapshotReceiver:
             await self._refuse(from_store, stream, reason, is_early=isinstance(error, SnapshotRefused))
         finally:
             stream.abort()
+
+    async def _report(self, mine: _Receiving) -> None:
+        stream = mine.stream
+        with suppress(FrameError):
+            while True:
+                before = stream.received_at_s, mine.steps
+                await asyncio.sleep(self._limits.check_interval_ms / 1000)
+                if mine.ended.is_set():
+                    return
+                if (stream.received_at_s, mine.steps) != before:
+                    await stream.write([PROGRESS_FRAME])
+
+    async def _throttle(self, mine: _Receiving, frames: list[Frame]) -> None:
+        """Keep to the rate limit, unless the connection has ended: then its last frames must not hold its place."""
+        for _, body in frames:
+            for part in self._pace.slices(body):
+                if mine.stream.end is None:
+                    await self._pace.take(len(part))
+                    mine.steps += 1
 
     def _is_full(self) -> bool:
         return max(len(self._receiving), self._installing()) >= self._limits.receiving_max
@@ -174,7 +213,7 @@ class SnapshotReceiver:
     def _gives_way(self, running: _Receiving, head: SnapshotHead) -> bool:
         """A former leader's snapshot is as good as the new one's, unless its sender hangs or its replica is gone."""
         old, new = running.head.envelope, head.envelope
-        since_s = running.waits_since_s
+        since_s = None if running.waits_since_s is None else max(running.waits_since_s, running.stream.received_at_s)
         waited_ms = 0 if since_s is None else (asyncio.get_running_loop().time() - since_s) * 1000
         hangs = waited_ms >= self._limits.former_leader_timeout_ms
         return new.to_peer > old.to_peer or (new.message.term > old.message.term and hangs)
@@ -192,7 +231,12 @@ class SnapshotReceiver:
         head, stream, loop = mine.head, mine.stream, asyncio.get_running_loop()
         began_s = loop.time()
         index = head.envelope.message.snapshot.metadata.index if head.envelope.message.snapshot else 0
-        check = self._rows_check(head.envelope)
+        rows_check = self._rows_check(head.envelope)
+
+        def check(chunk: bytes) -> None:
+            rows_check(chunk)
+            mine.steps += 1
+
         thread = ThreadPoolExecutor(1, "flaredb-snapshot-receive")
         writer = self._files.create(head)
         totals, is_interrupted = None, False
@@ -206,18 +250,20 @@ class SnapshotReceiver:
                     region_id=head.envelope.region_id,
                     size_bytes=totals.size_bytes,
                 )
+            else:
+                self._count_attempt(head.envelope.to_peer)
             await stream.write(
                 [encode_frame(FrameKind.SNAPSHOT_GO_AHEAD, totals.encode() if head.transfer_id else b"")]
             )
             file, expected_bytes = None, head.size_bytes
             while file is None:
                 mine.waits_since_s = loop.time()
-                async with broken_after(self._limits.stall_timeout_ms):
+                async with stream.broken_if_silent(self._limits.stall_timeout_ms):
                     frames = await stream.read()
                 mine.waits_since_s = None
                 size_bytes = sum(len(body) for _, body in frames)
                 self._counters.bytes_received += size_bytes
-                await self._pace.take(size_bytes)
+                await self._throttle(mine, frames)
                 received_bytes = totals.size_bytes + size_bytes
                 if received_bytes > expected_bytes:  # the size in the head is an estimate
                     expected_bytes = received_bytes + received_bytes // 8
@@ -253,6 +299,11 @@ class SnapshotReceiver:
         with suppress(FrameError):
             await stream.write([encode_frame(FrameKind.SNAPSHOT_DONE)])
 
+    def _count_attempt(self, peer_id: PeerId) -> None:
+        self._attempts[peer_id] = self._attempts.pop(peer_id, 0) + 1
+        if len(self._attempts) > REMEMBERED_REPLICAS_MAX:
+            del self._attempts[next(iter(self._attempts))]
+
     async def _refuse(self, from_store: StoreId, stream: FrameStream, reason: str, is_early: bool) -> None:
         if is_early:
             self._counters.refused += 1
@@ -272,8 +323,12 @@ def check_rows(envelope: RaftEnvelope) -> ChunkCheck:
     return RowsCheck(decode_region(envelope.message.snapshot.data)).add
 
 
-async def _read_head(stream: FrameStream) -> SnapshotHead:
-    (kind, body), *more = await stream.read()
+async def _read_head(stream: FrameStream) -> tuple[SnapshotHead, bool]:
+    """Also returns whether the sender has asked for reports of progress."""
+    frames = await stream.read()
+    if wants_reports := frames[0][0] == FrameKind.SNAPSHOT_PROGRESS:
+        frames = frames[1:] or await stream.read()
+    (kind, body), *more = frames
     if kind not in (FrameKind.SNAPSHOT_HEAD, FrameKind.SNAPSHOT_TRANSFER_HEAD) or more:
         raise FrameError(f"a frame of kind {kind} where only the head of a snapshot may come")
-    return SnapshotHead.decode(body, kind)
+    return SnapshotHead.decode(body, kind), wants_reports

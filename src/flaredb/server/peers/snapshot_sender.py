@@ -1,8 +1,9 @@
 """Sends snapshots to other stores. Each uses its own connection, so that it does not delay Raft messages.
 
 Rows are read and compressed in a thread, at most two batches ahead of the network. If the connection breaks, the source
-stays open, and the sender connects again and continues after the chunks that the receiver has. In every case the source
-is closed in the end, and the store core gets SnapshotSent exactly once.
+stays open, and the sender connects again and continues after the chunks that the receiver has. A transfer has no time
+limit: it ends if it makes no progress, or the store core no longer needs it. In every case the source is closed in the
+end, and the core gets SnapshotSent exactly once.
 """
 
 from __future__ import annotations
@@ -11,9 +12,9 @@ import asyncio
 import logging
 import secrets
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from threading import Event
 
 from flaredb.engine.base import EngineClosed, EngineError
@@ -29,9 +30,13 @@ from flaredb.server.peers.frame_stream import Broken, FrameStream, Refused, brok
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.server.settings.addresses import read_address
 from flaredb.store.messages import Input, ReadFailed, SendSnapshot, SnapshotSent
+from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError
 from flaredb.wire.peer_stream import FrameKind, Hello
 from flaredb.wire.snapshot_stream import (
+    PROGRESS_FRAME,
+    REPORTS_SINCE,
+    RESUMES_SINCE,
     TRANSFER_ID_BYTES,
     ChunkFrame,
     SentChunks,
@@ -55,10 +60,17 @@ class _Transfer:
         transfer_id = secrets.token_bytes(TRANSFER_ID_BYTES) if can_resume else b""
         self.head = SnapshotHead(order.envelope, order.source.size_bytes, transfer_id)
         self.sent = SentChunks(resend_bytes_max if can_resume else 0)
+        self.held_chunks = 0
+        """The most chunks that the receiver had when a connection began."""
         self._source = order.source
         self._thread = thread
         self._chunks: Iterator[bytes] | None = None
         self._ahead: asyncio.Future[list[ChunkFrame]] | None = None
+
+    @property
+    def progress(self) -> int:
+        """Grows whenever either end gets further than before."""
+        return self.sent.totals.chunks + self.held_chunks
 
     async def next_batch(self) -> list[bytes]:
         """The next frames, which then count as sent. Empty at the end."""
@@ -109,7 +121,12 @@ class SnapshotSender:
         pace: Pace,
         counters: SnapshotCounters,
         tls: Tls = NO_TLS,
+        why_abort: Callable[[RaftEnvelope], str | None] = lambda _envelope: None,
     ) -> None:
+        """``why_abort`` returns why the store core no longer needs a snapshot, or None."""
+        self._why_abort = why_abort
+        self.reports_bytes = 0
+        """Bytes that receivers have sent. They grow while any of them reports progress."""
         self._tls = tls
         self._cluster_id = cluster_id
         self._store_id = store_id
@@ -146,14 +163,11 @@ class SnapshotSender:
         failure: str | None = "the store stops"
         thread = ThreadPoolExecutor(1, "flaredb-snapshot-send")
         try:
-            async with self._places:
+            async with self._while_needed(order.envelope), self._places:
                 began_s = asyncio.get_running_loop().time()
-                async with asyncio.timeout(self._limits.seconds_max(order.source.size_bytes)):
-                    await self._transfer(order, thread)
+                await self._transfer(order, thread)
             failure = None
             self._counters.send_seconds.observe(asyncio.get_running_loop().time() - began_s)
-        except TimeoutError as error:
-            failure = str(error) or "it took too long"
         except EngineClosed:
             failure = "the store stops"
         except EngineError as error:
@@ -168,6 +182,26 @@ class SnapshotSender:
             with suppress(Exception):
                 await asyncio.shield(closed)
             self._end(order, failure)
+
+    @asynccontextmanager
+    async def _while_needed(self, envelope: RaftEnvelope) -> AsyncIterator[None]:
+        """End the block with a FrameError once the snapshot is no longer needed."""
+        reason = None
+
+        async def watch() -> None:
+            nonlocal reason
+            while (reason := self._why_abort(envelope)) is None:
+                await asyncio.sleep(self._limits.check_interval_ms / 1000)
+            limit.reschedule(0)
+
+        watching = asyncio.create_task(watch())
+        try:
+            async with asyncio.timeout(None) as limit:
+                yield
+        except TimeoutError:
+            raise FrameError(f"it was aborted: {reason}") from None
+        finally:
+            watching.cancel()
 
     def _end(self, order: SendSnapshot, failure: str | None) -> None:
         envelope = order.envelope
@@ -188,10 +222,11 @@ class SnapshotSender:
         self._submit(SnapshotSent(envelope.region_id, envelope.to_peer, failure is None))
 
     async def _transfer(self, order: SendSnapshot, thread: Executor) -> None:
-        stream, can_resume = await self._dial(order.to_store)
+        stream, version = await self._dial(order.to_store)
+        can_resume = version >= RESUMES_SINCE
         transfer = _Transfer(order, thread, can_resume, self._limits.resend_bytes_max)
         try:
-            await self._send_rest(transfer, stream)
+            await self._send_rest(transfer, stream, version)
         except Broken as error:
             if not can_resume or transfer.sent.totals.size_bytes < self._limits.resume_bytes_min:
                 raise
@@ -207,22 +242,26 @@ class SnapshotSender:
         progress_s = now_s()
         while True:
             await asyncio.sleep(self._limits.resume_pause_ms / 1000)
-            sent_chunks = transfer.sent.totals.chunks
+            before = transfer.progress
             try:
-                stream, can_resume = await self._dial(to_store)
-                if not can_resume:
+                stream, version = await self._dial(to_store)
+                if version < RESUMES_SINCE:
                     stream.abort()
                     raise FrameError("it cannot be resumed: the receiver now runs an earlier release")
-                return await self._send_rest(transfer, stream)
-            except Broken:
-                if transfer.sent.totals.chunks > sent_chunks:
+                return await self._send_rest(transfer, stream, version)
+            except Broken as error:
+                if transfer.progress > before:
                     progress_s = now_s()
                 elif now_s() - progress_s >= self._limits.resume_timeout_ms / 1000:
-                    raise
+                    sent = f"{transfer.sent.totals.size_bytes} of about {transfer.head.size_bytes} bytes"
+                    raise Broken(f"it could not be resumed after {sent}: {error}") from error
 
-    async def _dial(self, to_store: StoreId) -> tuple[FrameStream, bool]:
-        """Connect. Also returns whether the receiver knows version 2 of the stream."""
-        stream = FrameStream()
+    def _count_report(self, size_bytes: int) -> None:
+        self.reports_bytes += size_bytes
+
+    async def _dial(self, to_store: StoreId) -> tuple[FrameStream, int]:
+        """Connect. Also returns the newest version of the stream that the receiver knows."""
+        stream = FrameStream(on_received=self._count_report, skipped=FrameKind.SNAPSHOT_PROGRESS)
         try:
             async with broken_after(self._limits.dial_timeout_ms):
                 try:
@@ -231,39 +270,42 @@ class SnapshotSender:
                 except Exception as error:
                     raise Broken(str(error) or type(error).__name__) from error
                 await stream.write([Hello(self._cluster_id, self._store_id, to_store).encode(FrameKind.SNAPSHOT_HELLO)])
-                return stream, bool(await stream.expect(FrameKind.WELCOME))
+                return stream, int.from_bytes((await stream.expect(FrameKind.WELCOME))[:1]) or 1
         except BaseException:
             stream.abort()
             raise
 
-    async def _send_rest(self, transfer: _Transfer, stream: FrameStream) -> None:
+    async def _send_rest(self, transfer: _Transfer, stream: FrameStream, version: int) -> None:
         """Send what the receiver lacks, and close the connection."""
+        stream.allow_slow_reader()
+        asks = PROGRESS_FRAME if version >= REPORTS_SINCE else b""
         try:
-            async with broken_after(self._limits.queue_timeout_ms + self._limits.answer_timeout_ms):
-                await stream.write([transfer.head.encode()])
+            async with stream.broken_if_silent(self._limits.queue_timeout_ms + self._limits.answer_timeout_ms):
+                await stream.write([asks + transfer.head.encode()])
                 go_ahead = await stream.expect(FrameKind.SNAPSHOT_GO_AHEAD)
             held = SnapshotTotals.decode(go_ahead) if transfer.head.transfer_id else SnapshotTotals()
-            for frame in transfer.sent.after(held):
-                await self._write(stream, [frame])
+            transfer.held_chunks = max(transfer.held_chunks, held.chunks)
+            await self._write(stream, transfer.sent.after(held))
             while frames := await transfer.next_batch():
                 await self._write(stream, frames)
-            async with broken_after(self._limits.stall_timeout_ms):
+            async with stream.broken_if_silent(self._limits.stall_timeout_ms):
                 with suppress(Broken):  # the answer tells why
                     await stream.write([encode_end(transfer.sent.totals)])
                 await stream.expect(FrameKind.SNAPSHOT_DONE)
             await stream.close(CLOSE_FLUSH_MS)
         finally:
-            stream.abort()
+            stream.reset()
 
     async def _write(self, stream: FrameStream, frames: list[bytes]) -> None:
-        size_bytes = sum(map(len, frames))
-        await self._pace.take(size_bytes)
-        async with broken_after(self._limits.stall_timeout_ms):
-            try:
-                await stream.write(frames)
-            except FrameError as error:
-                raise await _refusal_before(stream, error) from error
-        self._counters.bytes_sent += size_bytes
+        for frame in frames:
+            for part in self._pace.slices(frame):
+                await self._pace.take(len(part))
+                async with stream.broken_if_silent(self._limits.stall_timeout_ms):
+                    try:
+                        await stream.write([part])
+                    except FrameError as error:
+                        raise await _refusal_before(stream, error) from error
+                self._counters.bytes_sent += len(part)
 
 
 def _log(order: SendSnapshot, event: str, **fields: object) -> None:

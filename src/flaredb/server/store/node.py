@@ -380,8 +380,8 @@ class StoreNode:
         """Wait until no snapshot is being sent, or none makes progress."""
         sent_bytes, until_s = -1, 0.0
         while self.loop.store.outgoing_snapshots.count:
-            if sent_bytes != self.counters.snapshots.bytes_sent:
-                sent_bytes, until_s = self.counters.snapshots.bytes_sent, time.monotonic() + SNAPSHOT_STALL_SECONDS
+            if sent_bytes != (both_ways := self.counters.snapshots.bytes_sent + self._snapshots.sender.reports_bytes):
+                sent_bytes, until_s = both_ways, time.monotonic() + SNAPSHOT_STALL_SECONDS
             elif time.monotonic() >= until_s:
                 return
             await asyncio.sleep(HAND_OVER_LOOK_SECONDS)
@@ -516,6 +516,7 @@ class StoreNode:
             is_busy=self.loop.store.is_busy,
             sending_snap_count=self._snapshots.sender.count,
             receiving_snap_count=self._snapshots.receiver.count,
+            advancing_snap_count=self._snapshots.receiver.advancing_count,
             applying_snap_count=self.loop.store.applying_snapshots,
             is_stopping=self._is_stopping,
             interval_start_s=now_s - heartbeat_s,  # PD learns from it how often to expect a heartbeat

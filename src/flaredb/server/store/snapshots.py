@@ -6,10 +6,10 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from flaredb.model.ids import ClusterId, RegionId, StoreId
-from flaredb.model.limits import MIB
 from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
@@ -21,6 +21,7 @@ from flaredb.server.peers.snapshot_receiver import SnapshotReceiver, check_rows
 from flaredb.server.peers.snapshot_sender import SnapshotSender
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.store.messages import Input
+from flaredb.store.snapshots.aborts import reason_to_abort
 from flaredb.store.store import Store
 from flaredb.store.writes.full_disks import refusal_of_snapshot
 
@@ -57,7 +58,10 @@ class StoreSnapshots:
         self._store = store
         refusal = store.snapshot_refusal
         pace = Pace(self._limits.bytes_per_second)
-        self.sender = SnapshotSender(cluster_id, store_id, resolve, submit, self._limits, pace, self._counters, tls)
+        why_abort = partial(reason_to_abort, store)
+        self.sender = SnapshotSender(
+            cluster_id, store_id, resolve, submit, self._limits, pace, self._counters, tls, why_abort
+        )
         self.receiver = SnapshotReceiver(
             store_id,
             self.files,
@@ -101,11 +105,7 @@ class StoreSnapshots:
 def snapshot_limits(settings: StoreSettings) -> SnapshotLimits:
     """Read the limits from the settings."""
     server = settings.server
-    share = server.snap_io_max_bytes_per_sec_bytes // (
-        server.concurrent_send_snap_limit + server.concurrent_recv_snap_limit
-    )
     return SnapshotLimits(
-        bytes_per_second_min=min(share // 2, MIB) or MIB,  # a low rate limit must not time large snapshots out
         sending_max=server.concurrent_send_snap_limit,
         receiving_max=server.concurrent_recv_snap_limit,
         bytes_per_second=server.snap_io_max_bytes_per_sec_bytes,

@@ -7,6 +7,7 @@ from dataclasses import replace
 from flaredb.model.cluster import DownPeer, RegionHeartbeat
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Peer as PeerMeta
+from flaredb.model.region import PeerRole
 from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.replicas.peer import Peer
@@ -15,10 +16,12 @@ MISSED_ENTRIES_MIN = 16
 
 
 def pending_peers(peer: Peer) -> tuple[PeerMeta, ...]:
-    """Other replicas that need or install a snapshot, have not answered the leader yet, or make up for an absence."""
+    """Other replicas that need or install a snapshot, have not answered the leader yet, or make up for an absence; and
+    learners that still lack much of what was written while their snapshot travelled."""
     progress = peer.node.progress
     truncated_index = peer.storage.apply_state.truncated_index
     missed = peer.reports.missed_index or {}
+    overdue = peer.reports.sample_commit(peer.node.committed, peer.parts.clock.now) if peer.reports.has_pending else 0
     return tuple(
         meta
         for meta in peer.region.peers
@@ -26,6 +29,7 @@ def pending_peers(peer: Peer) -> tuple[PeerMeta, ...]:
         and meta.id in progress
         and (
             progress[meta.id].matched < max(truncated_index, missed.get(meta.id, 0))
+            or (meta.role is PeerRole.LEARNER and progress[meta.id].matched < overdue)
             or peer.reports.is_filling(meta.id, peer.parts.clock.now)
         )
     )

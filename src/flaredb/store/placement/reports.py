@@ -6,6 +6,9 @@ from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId
 from flaredb.model.region import Peer as PeerMeta
 
+LEARNER_LAG_MS = 2_000
+"""A learner that is further behind is not ready to vote: commits that need it would wait for as long."""
+
 
 @dataclass(slots=True)
 class Reports:
@@ -26,6 +29,16 @@ class Reports:
 
     filling_until_ms: dict[PeerId, int] | None = None
     """Replicas that say that they are being filled, and until when that holds (snapshots/filling.py)."""
+
+    commit_samples: tuple[int, int, int] = (0, 0, 0)
+    """Two commit indexes, and the time of the later one."""
+
+    def sample_commit(self, committed: int, now_ms: int) -> int:
+        """Note the commit index. Returns one that is at least LEARNER_LAG_MS old."""
+        _, later, at_ms = self.commit_samples
+        if now_ms - at_ms >= LEARNER_LAG_MS:
+            self.commit_samples = later, committed, now_ms
+        return self.commit_samples[0]
 
     def sent(self, pending: tuple[PeerMeta, ...], size_bytes: int, next_ms: int) -> None:
         """Note a report."""

@@ -74,7 +74,7 @@ def _is_too_long(config: StoreConfig, peer: Peer, factor: int = 1, extra: tuple[
 def note_snapshot_sent(peer: Peer, to: int) -> None:
     """Allow the log what was written while a snapshot travelled. Pre: Raft has not been told of its end yet."""
     progress = peer.node.progress.get(to)
-    if progress is not None and progress.state is ProgressState.Snapshot:
+    if progress is not None:  # in any state: the replica's acknowledgement may have overtaken the sender's report
         count, size_bytes = _log_size(peer)
         since = min(peer.storage.last - max(progress.pending_snapshot, progress.matched), count)
         peer.snapshot_backlog = max(peer.snapshot_backlog, (since, size_bytes * since // max(count, 1)))

@@ -124,7 +124,7 @@ class OutgoingSnapshots:
         self._retry_at_ms: dict[_Key, int] = {}
         self.now_ms = 0
         self.sizes: dict[RegionId, int] = {}
-        """Estimated bytes per region, set by the store. The sender derives its time limit from it."""
+        """Estimated bytes per region, set by the store. The receiver makes room for that much."""
 
     @property
     def count(self) -> int:
