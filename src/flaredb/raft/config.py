@@ -92,6 +92,8 @@ class Config:
     """Bytes of data proposed and not yet handed out as committed; beyond it proposals are dropped."""
     max_apply_unpersisted_log_limit: int = 0
     """How many entries a leader may hand out as committed beyond what it has persisted itself."""
+    min_inflight_bytes: int = NO_LIMIT
+    """If below max_inflight_bytes, a follower's window begins at this size, and follows what it acknowledges."""
 
     def min_election_ticks(self) -> int:
         """The lower end of the randomised election timeout, in ticks."""
@@ -116,6 +118,7 @@ class Config:
             (low < high, f"min_election_tick {low} is not below max_election_tick {high}"),
             (self.applied >= 0, "applied must not be negative"),
             (self.max_inflight_msgs > 0, "max_inflight_msgs must be positive"),
+            (self.min_inflight_bytes > 0, "min_inflight_bytes must be positive"),
             (self.max_inflight_bytes > 0, "max_inflight_bytes must be positive"),
             (self.max_inflight_bytes >= self.max_size_per_msg, "max_inflight_bytes is below max_size_per_msg"),
             (self.max_pending_reads > 0, "max_pending_reads must be positive"),

@@ -134,7 +134,7 @@ def keeps_to_leader(r: Raft, m: Message) -> bool:
     """
     if not r.check_quorum or m.context == CAMPAIGN_TRANSFER:
         return False
-    if r.leader_id != INVALID_ID and r.election_elapsed < r.election_timeout:
+    if r.state is StateRole.Leader or (r.leader_id != INVALID_ID and r.election_elapsed < r.election_timeout):
         return True
     return _lease_promised(r)
 

@@ -49,8 +49,10 @@ def tick_heartbeat(r: Raft) -> bool:
     """One tick as leader; True when messages or a change of role may have come of it."""
     r.heartbeat_elapsed += 1
     busy = False
-    if r.election_elapsed >= r.election_timeout:
+    if r.election_elapsed >= r.election_timeout + r.election_delay:
         r.election_elapsed = 0
+        for pr in r.prs.progress.values():
+            pr.ins.shrink()
         if r.check_quorum:
             busy = True
             _check_quorum(r)
@@ -267,7 +269,10 @@ def _send_page(r: Raft, to: int, pr: Progress, page: _Page) -> None:
 
 
 def _added_to_queued(r: Raft, to: int, pr: Progress, entries: list[Entry], size_bytes: int) -> bool:
-    """Extend an append to the same follower that is still queued."""
+    """Extend an append to the same follower that is still queued. Large pages stay apart, so that each is
+    acknowledged when it has arrived."""
+    if r.max_msg_size is not None and 2 * size_bytes > r.max_msg_size:
+        return False
     for m in r.msgs:
         if m.msg_type == _APPEND and m.to == to:
             if entries:
@@ -395,7 +400,6 @@ def _credit_log_of(r: Raft, m: Message, pr: Progress) -> None:
 def hear(r: Raft, pr: Progress, tick: int) -> None:
     """A member has answered the heartbeat that was sent at the leader's time ``tick`` (0 without promises)."""
     pr.recent_active = True
-    pr.paused = False
     if pr.lease_tick < tick <= r.lease_now():
         pr.lease_tick = tick
 
@@ -405,15 +409,25 @@ def _step_heartbeat_response(r: Raft, m: Message) -> None:
     if pr is None:
         return
     hear(r, pr, m.index)
-    # A full window may be full of lost messages: let one more out.
-    if pr.state is _REPLICATE and pr.ins.full():
-        pr.ins.free_first_one()
     # A probe ends with the answer to an append, so a probed member gets one even if it lacks nothing.
     lacks_entries = pr.matched < r.raft_log.tail_index or pr.pending_request_snapshot != INVALID_INDEX
-    if lacks_entries or pr.state is _PROBE:
+    if pr.is_paused():
+        _ask_position(r, m.from_, pr)
+    elif lacks_entries or pr.state is _PROBE:
         send_append(r, m.from_, pr)
     if m.context:
         reads.on_round_answered(r, m.from_, m.context)
+
+
+def _ask_position(r: Raft, to: int, pr: Progress) -> None:
+    """Send an append without entries. Heartbeats overtake appends, so the unanswered entries may be lost or still on
+    their way. This one travels behind them, and its answer tells which."""
+    if pr.state is ProgressState.Snapshot:
+        return
+    if pr.pending_request_snapshot != INVALID_INDEX or pr.next_idx < r.raft_log.first_index():
+        _send_snapshot(r, to, pr)
+    else:
+        _send_page(r, to, pr, (r.raft_log.term(pr.next_idx - 1), [], 0))
 
 
 def _step_snap_status(r: Raft, m: Message) -> None:

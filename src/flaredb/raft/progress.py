@@ -29,14 +29,18 @@ _SNAPSHOT: Final = ProgressState.Snapshot
 class Inflights:
     """The window of append messages that were sent and not answered, by count and by bytes.
 
+    The capacity in bytes grows by what is acknowledged, and is halved once per election timeout. So the windows of all
+    groups that share a slow link add up to what it carries in a second or two, and a fast link is kept full.
+
     Invariants: the indexes strictly increase; count() <= capacity; used_bytes is the sum of the sizes held.
     """
 
-    __slots__ = ("_indexes", "_sizes", "capacity", "capacity_bytes", "used_bytes")
+    __slots__ = ("_bytes_max", "_bytes_min", "_indexes", "_sizes", "capacity", "capacity_bytes", "used_bytes")
 
-    def __init__(self, capacity: int, capacity_bytes: int = NO_LIMIT) -> None:
+    def __init__(self, capacity: int, capacity_bytes: int = NO_LIMIT, bytes_min: int = NO_LIMIT) -> None:
         self.capacity = capacity
-        self.capacity_bytes = capacity_bytes
+        self._bytes_max = capacity_bytes
+        self.capacity_bytes = self._bytes_min = min(bytes_min, capacity_bytes)
         self.used_bytes = 0
         self._indexes: list[int] = []
         self._sizes: list[int] = []
@@ -65,23 +69,21 @@ class Inflights:
         indexes = self._indexes
         if not indexes or indexes[0] > index:
             return
+        grown_bytes = self.capacity_bytes + self.used_bytes
         if indexes[-1] <= index:
             self.reset()
-            return
-        count = 1
-        while indexes[count] <= index:
-            count += 1
-        self._free(count)
+        else:
+            count = 1
+            while indexes[count] <= index:
+                count += 1
+            self.used_bytes -= sum(self._sizes[:count])
+            del indexes[:count], self._sizes[:count]
+            grown_bytes -= self.used_bytes
+        self.capacity_bytes = grown_bytes if grown_bytes < self._bytes_max else self._bytes_max
 
-    def free_first_one(self) -> None:
-        """Let one message more be sent although nothing was answered."""
-        if self._indexes:
-            self._free(1)
-
-    def _free(self, count: int) -> None:
-        del self._indexes[:count]
-        self.used_bytes -= sum(self._sizes[:count])
-        del self._sizes[:count]
+    def shrink(self) -> None:
+        """An election timeout has passed."""
+        self.capacity_bytes = max(self.capacity_bytes // 2, self._bytes_min)
 
     def reset(self) -> None:
         """Forget all."""
@@ -93,8 +95,8 @@ class Inflights:
 class Progress:
     """A leader's view of one member.
 
-    Invariants: matched < next_idx; matched only rises within a term (except on reset); in Probe at most one append is
-    unanswered per heartbeat (paused); in Snapshot nothing is sent; pending_snapshot is 0 outside Snapshot.
+    Invariants: matched < next_idx; matched only rises within a term (except on reset); in Probe at most one append with
+    entries is unanswered (paused); in Snapshot nothing is sent; pending_snapshot is 0 outside Snapshot.
     """
 
     __slots__ = (
@@ -110,8 +112,8 @@ class Progress:
         "was_active",
     )
 
-    def __init__(self, next_idx: int, ins_size: int, ins_bytes: int = NO_LIMIT) -> None:
-        self.ins = Inflights(ins_size, ins_bytes)
+    def __init__(self, next_idx: int, ins_size: int, ins_bytes: int = NO_LIMIT, ins_bytes_min: int = NO_LIMIT) -> None:
+        self.ins = Inflights(ins_size, ins_bytes, ins_bytes_min)
         self.reset(next_idx)
 
     def reset(self, next_idx: int) -> None:
@@ -122,7 +124,7 @@ class Progress:
         """Index the next append starts with."""
         self.state = _PROBE
         self.paused = False
-        """Probe only: wait for an answer or a heartbeat."""
+        """Probe only: no entries are sent until an append is answered."""
         self.pending_snapshot = 0
         """Snapshot only: index of the snapshot on its way."""
         self.pending_request_snapshot = INVALID_INDEX
@@ -211,12 +213,8 @@ class Progress:
         return state is _SNAPSHOT or self.paused
 
     def pause(self) -> None:
-        """Wait for an answer or a heartbeat."""
+        """Send no entries until an append is answered."""
         self.paused = True
-
-    def resume(self) -> None:
-        """Send again."""
-        self.paused = False
 
     def sent_entries(self, last_index: int, size_bytes: int) -> None:
         """Entries up to last_index were sent."""

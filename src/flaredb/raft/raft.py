@@ -138,7 +138,7 @@ class Raft:
         self._init_limits(config)
         self._init_clock(config)
         self.raft_log = RaftLog(storage)
-        self.prs = ProgressTracker(config.max_inflight_msgs, config.max_inflight_bytes)
+        self.prs = ProgressTracker(config.max_inflight_msgs, config.max_inflight_bytes, config.min_inflight_bytes)
         state = storage.initial_state()
         self.prs.apply_conf(confchange.restored(state.conf_state), max(self.raft_log.tail_index, 1))
         self._load_state(state.hard_state)
@@ -176,7 +176,7 @@ class Raft:
         self.max_election_timeout = config.max_election_ticks()
         self.randomized_election_timeout = 0
         self.election_delay = 0
-        """Ticks that this node waits beyond its election timeout before it stands."""
+        """Ticks that this node waits beyond its election timeout before it stands, or as leader checks its quorum."""
         self.election_elapsed = 0
         """Ticks since the leader was heard, a vote was given, or (leader) the quorum was checked."""
         self.heartbeat_elapsed = 0

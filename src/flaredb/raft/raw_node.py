@@ -170,7 +170,7 @@ class RawNode(SteadyNode):
         self.raft.step(Message(MessageType.MsgHup))
 
     def delay_election(self, ticks: int) -> None:
-        """From now on, stand for election only so many ticks after the timeout. Votes and transfers are as before."""
+        """From now on, stand for election, or step down, only so many ticks after the timeout. Votes are as before."""
         self.raft.election_delay = ticks
 
     def ping(self) -> None:

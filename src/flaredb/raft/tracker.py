@@ -69,14 +69,17 @@ class ProgressTracker:
     the same in every run.
     """
 
-    __slots__ = ("conf", "max_inflight", "max_inflight_bytes", "progress", "votes")
+    __slots__ = ("conf", "max_inflight", "max_inflight_bytes", "min_inflight_bytes", "progress", "votes")
 
-    def __init__(self, max_inflight: int, max_inflight_bytes: int = NO_LIMIT) -> None:
+    def __init__(
+        self, max_inflight: int, max_inflight_bytes: int = NO_LIMIT, min_inflight_bytes: int = NO_LIMIT
+    ) -> None:
         self.progress: dict[int, Progress] = {}
         self.conf = Configuration()
         self.votes: dict[int, bool] = {}
         self.max_inflight = max_inflight
         self.max_inflight_bytes = max_inflight_bytes
+        self.min_inflight_bytes = min_inflight_bytes
 
     def get(self, node_id: int) -> Progress | None:
         """A member's progress."""
@@ -141,7 +144,7 @@ class ProgressTracker:
         for node_id in sorted(conf.members()):
             pr = old.get(node_id)
             if pr is None:
-                pr = Progress(next_idx, self.max_inflight, self.max_inflight_bytes)
+                pr = Progress(next_idx, self.max_inflight, self.max_inflight_bytes, self.min_inflight_bytes)
                 pr.recent_active = True
             fresh[node_id] = pr
         self.progress = fresh

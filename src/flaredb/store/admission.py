@@ -276,5 +276,7 @@ def expire(store: StoreState, peer: Peer) -> None:
     if peer.split is not None and peer.split.asked_ms <= limit_ms:
         give_up_split(store, peer, ServerIsBusy("PD granted no ids for a split in time", BUSY_BACKOFF_MS))
     timeout_ms = proposal_timeout_ms(store, peer)
+    if peer.is_leader and store.links.has_progressed(peer.region.id, store.now_ms - timeout_ms):
+        return
     for request in peer.proposals.take_late(store.now_ms - timeout_ms):
         store.answer(request, undetermined(request, peer.region.id, timeout_ms))

@@ -67,10 +67,14 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     """How long a read may wait for its ReadIndex round and for the apply."""
 
     write_timeout_ms: int = 10_000
-    """How long a proposed write may take. After that the client is told that its result is unknown."""
+    """How long a proposed write may take, not counting the time in which its region's entries are being sent. After
+    that the client is told that its result is unknown."""
 
     inflight_bytes_max: int = 32 * MIB
     """Entries on their way to one follower of one region, or unanswered by it."""
+
+    inflight_bytes_min: int = 512 * KIB
+    """The same for a follower that has acknowledged little lately (raft/progress.py)."""
 
     log_caches_bytes_max: int = 128 * MIB
     """Log entries of all regions kept in memory."""

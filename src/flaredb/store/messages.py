@@ -94,7 +94,7 @@ class SyncDone:
 
 @dataclass(frozen=True, slots=True)
 class StoreUnreached:
-    """Messages to this store were lost: connection refused, broken, or its queue was full."""
+    """Messages to this store were lost: the connection was refused, or has broken."""
 
     store_id: StoreId
 
@@ -104,6 +104,15 @@ class StoreReached:
     """A connection to this store was opened."""
 
     store_id: StoreId
+
+
+@dataclass(frozen=True, slots=True)
+class LinksMeasured:
+    """How the connections to other stores do. It comes several times a second while any region is ``sending``."""
+
+    round_trips_ms: dict[StoreId, int]
+    sending: tuple[RegionId, ...]
+    """Regions whose entries wait for a connection that is delivering bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,6 +292,7 @@ Input = (
     | SyncDone
     | StoreUnreached
     | StoreReached
+    | LinksMeasured
     | RegionsListed
     | RoutesLearned
     | SplitRequested

@@ -20,6 +20,7 @@ from flaredb.model.region import Region
 from flaredb.raft import LeaseClock
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.timekeeping import Timekeeping
+from flaredb.store.health.links import Links
 from flaredb.store.health.readiness import Readiness
 from flaredb.store.health.space import StoreSpace
 from flaredb.store.health.speed import StoreSpeed
@@ -123,6 +124,7 @@ class StoreState:
         election_ticks = config.raftstore.election_timeout_ticks_min
         self.speed = StoreSpeed(config.raftstore.raft_base_tick_interval_ms, election_ticks, now_ms)
         self.space = StoreSpace(engine, config.heeds_space)
+        self.links = Links(self.speed.election_ms, config.write_timeout_ms)
         self.stuck = StuckReplicas(election_ticks)
         self.features = Features()
         """What all stores of the cluster can do, according to PD."""

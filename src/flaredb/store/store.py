@@ -48,6 +48,7 @@ from flaredb.store.messages import (
     HeartbeatsWanted,
     Input,
     LeadersHandedOver,
+    LinksMeasured,
     LogCompactionWanted,
     OrderReceived,
     RaftReceived,
@@ -347,6 +348,8 @@ class Store(StoreState):
     def _take_rare(self, item: Input) -> None:
         if isinstance(item, RegionsListed):
             self._on_regions_listed(item.regions)
+        elif isinstance(item, LinksMeasured):
+            self.links.learn(item, self.now_ms)
         elif isinstance(item, RoutesLearned):
             self.routes.learn(item.routes)
         elif isinstance(item, SplitRequested):
@@ -468,7 +471,7 @@ class Store(StoreState):
         self._slow_disks.tick(self, self.syncs.oldest_running, self.syncs.sequence)
         # The others may hibernate without a replica that steps aside, so it is not stuck if it hears no leader.
         needed = (peer for peer in self.awake.values() if peer.is_leader or not steps_aside(self, peer.region))
-        for effect in self.stuck.tick(needed):
+        for effect in self.stuck.tick(needed, self.links, self.now_ms):
             self.emit(effect)
         self._ticks_to_beat -= 1
         if self._ticks_to_beat <= 0:

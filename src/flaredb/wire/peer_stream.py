@@ -1,8 +1,10 @@
 """The byte stream between two stores: length-prefixed frames, and the handshake. Encoding only, no I/O.
 
 A frame is a 4-byte big-endian length, one byte of kind, and a body; the length counts kind and body. The dialling store
-sends Hello; the accepting store answers Welcome or Refusal. After Welcome only the dialling store sends: batches of
-envelopes (wire/frames.py). A connection that begins with SnapshotHello carries one snapshot instead
+sends Hello; the accepting store answers Welcome or Refusal. After Welcome the dialling store sends batches of
+envelopes (wire/frames.py), whole or in pieces, and the accepting store only confirms that bytes arrive.
+
+A connection that begins with SnapshotHello carries one snapshot instead
 (wire/snapshot_stream.py). To Identify the accepting store answers with its Identity, and closes the connection.
 """
 
@@ -14,7 +16,8 @@ from enum import IntEnum
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
 from flaredb.model.ids import ClusterId, StoreId
-from flaredb.wire.frames import FrameError
+from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.frames import FrameError, encode_envelopes_after
 
 PROTOCOL_VERSION = 2
 MAGIC = b"FlareDBpeer\n"
@@ -29,6 +32,13 @@ GREETING_SIZE_BYTES_MAX = 1024
 ADDRESS_BYTES_MAX = 512
 """Longest host:port in a hello."""
 
+EXTENDED_WELCOME = b"\x01"
+"""Body of the welcome of a store that knows DATA_HELLO and the kinds after it. Before 0.6 it is empty, and ignored."""
+
+PIECES_BYTES_MAX = 4 * FRAME_SIZE_BYTES_MAX
+"""Most bytes of incomplete batches on one connection. A sender's whole queue is smaller."""
+
+_PIECE = struct.Struct(">QII")
 _LENGTH = struct.Struct(">I")
 _FRAME_HEAD = struct.Struct(">IB")
 _HELLO = struct.Struct(">HQQQQQ")
@@ -59,6 +69,17 @@ class FrameKind(IntEnum):
     SNAPSHOT_TRANSFER_HEAD = 13
     """In place of SNAPSHOT_HEAD, if the chunks are packed and the transfer can be resumed."""
 
+    DATA_HELLO = 14
+    """As HELLO, but for a second connection, which carries the appends."""
+
+    PIECE = 15
+    """A part of the body of an ENVELOPES frame. Pieces of different regions may alternate."""
+
+    PING = 16
+    PONG = 17
+    RECEIPT = 18
+    """Says that bytes arrive, since a ping may wait long behind them. Sent only after the first ping."""
+
     SNAPSHOT_PROGRESS = 32
     """The receiver has made progress. A sender asks for these frames by sending one before its head."""
 
@@ -76,7 +97,7 @@ class Hello:
     """Address on which the dialling store accepts connections of other stores; "": not given."""
 
     def encode(self, kind: FrameKind = FrameKind.HELLO) -> bytes:
-        """The hello frame, header included. ``kind``: HELLO or SNAPSHOT_HELLO."""
+        """The hello frame, header included. ``kind``: HELLO, DATA_HELLO or SNAPSHOT_HELLO."""
         process = self.process
         fields = _HELLO.pack(
             self.protocol_version, self.cluster_id, self.from_store, self.to_store, process.generation, process.token
@@ -151,13 +172,45 @@ def encode_frame_head(kind: FrameKind, body_bytes: int) -> bytes:
     return _FRAME_HEAD.pack(body_bytes + 1, kind)
 
 
-ENVELOPES_HEAD = _FRAME_HEAD.pack(0, FrameKind.ENVELOPES)
-"""Header of an envelopes frame without its length; ``set_frame_length`` fills that in once the body is there."""
+_ENVELOPES_HEAD = _FRAME_HEAD.pack(0, FrameKind.ENVELOPES)
 
 
-def set_frame_length(frame: bytearray) -> None:
-    """Write the length of a frame that was built behind ``ENVELOPES_HEAD``."""
+def encode_envelopes_frame(envelopes: list[RaftEnvelope]) -> bytearray:
+    """One whole frame with a batch of envelopes."""
+    frame = encode_envelopes_after(_ENVELOPES_HEAD, envelopes)
     _LENGTH.pack_into(frame, 0, len(frame) - _LENGTH.size)
+    return frame
+
+
+def encode_piece_head(region_id: int, offset: int, piece_bytes: int, batch_bytes: int) -> bytes:
+    """What precedes ``piece_bytes`` of a batch, from ``offset`` on."""
+    return encode_frame_head(FrameKind.PIECE, _PIECE.size + piece_bytes) + _PIECE.pack(region_id, offset, batch_bytes)
+
+
+class PieceJoiner:
+    """Joins the pieces that arrive on one connection."""
+
+    def __init__(self) -> None:
+        self._batches: dict[int, bytearray] = {}
+        self._size_bytes = 0
+
+    def add(self, body: memoryview) -> bytearray | None:
+        """Take the body of a PIECE frame. Returns the batch if it is complete now. Errors: FrameError."""
+        if len(body) <= _PIECE.size:
+            raise FrameError("an empty piece")
+        region_id, offset, batch_bytes = _PIECE.unpack_from(body)
+        batch = self._batches.pop(region_id, None) or bytearray()
+        self._size_bytes -= len(batch)
+        if offset != len(batch):
+            raise FrameError(f"a piece of region {region_id} begins at byte {offset}, but {len(batch)} have arrived")
+        batch += body[_PIECE.size :]
+        if len(batch) == batch_bytes:
+            return batch
+        if len(batch) > batch_bytes or self._size_bytes + len(batch) > PIECES_BYTES_MAX:
+            raise FrameError(f"the pieces of region {region_id} are too long")
+        self._batches[region_id] = batch
+        self._size_bytes += len(batch)
+        return None
 
 
 class FrameReader:

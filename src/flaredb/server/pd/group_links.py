@@ -99,7 +99,7 @@ class GroupLinks:
         )
         self._closers.append(self._links.stop)
         store = self._member.store
-        self._links.watch(store.liveness.echo_ms, store.speed.election_ms)
+        self._links.watch(store.liveness.echo_ms, store.speed.election_ms, self._submit)
         return peer_address
 
     async def stop(self) -> None:

@@ -1,4 +1,4 @@
-"""Sends Raft messages: one connection to each store.
+"""Sends Raft messages: a control connection and a data connection to each store (docs/adr/0094).
 
 ``PeerLinks.send`` never waits. A message that cannot be sent now is dropped and reported, because Raft repeats lost
 messages. Connections are made in the background. The receiving end is ``server``.
@@ -9,30 +9,40 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
-from flaredb.model.ids import ClusterId, StoreId
+from flaredb.model.ids import ClusterId, RegionId, StoreId
 from flaredb.security.dialling import connect
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.observe.peer_counters import PeerCounters
-from flaredb.server.peers.frame_stream import FrameStream, Refused
+from flaredb.server.peers.connection import PeerConnection
+from flaredb.server.peers.frame_stream import Refused
+from flaredb.server.peers.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX, SendQueue, payload_bytes
 from flaredb.server.peers.server import PeerServer
-from flaredb.server.peers.silence import LOOKS_PER_ELECTION, SilenceWatch
-from flaredb.server.settings.addresses import read_address
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.frames import encode_envelopes_after
-from flaredb.wire.peer_stream import (
-    ENVELOPES_HEAD,
-    FRAME_SIZE_BYTES_MAX,
-    FrameKind,
-    Hello,
-    set_frame_length,
+from flaredb.server.peers.silence import (
+    LOOKS_PER_ELECTION,
+    PATIENCE_LOOKS,
+    PATIENCE_ROUND_TRIPS,
+    SHORT_PATIENCE_LOOKS,
+    SilenceWatch,
 )
+from flaredb.server.settings.addresses import read_address
+from flaredb.store.messages import LinksMeasured
+from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peer_stream import FrameKind, Hello, encode_envelopes_frame
 
 __all__ = ["PeerCounters", "PeerLinkLimits", "PeerLinks", "PeerServer"]
 
 Resolve = Callable[[StoreId], Awaitable[str]]
+
+DATA_FAILURES_MAX = 2
+"""After so many data connections in a row have failed, appends take the control connection. Then either they arrive, or
+heartbeats stop too, and another leader is elected."""
+
+PROVING_ROUND_TRIPS = 4
+"""A data connection works if it has completed so many round trips."""
 
 log = logging.getLogger(__name__)
 
@@ -41,10 +51,9 @@ log = logging.getLogger(__name__)
 class PeerLinkLimits:
     """Limits and delays of outgoing connections."""
 
-    write_buffer_bytes_max: int = 32 * 1024 * 1024
+    write_buffer_bytes_max: int = QUEUE_BYTES_MAX
     """Messages are dropped while this much is unsent. One frame may exceed it."""
 
-    frame_size_bytes_max: int = FRAME_SIZE_BYTES_MAX
     pending_envelopes_max: int = 64
     pending_bytes_max: int = 1024 * 1024
     """Messages kept while the first connection is made, so that the first votes are not lost."""
@@ -52,7 +61,7 @@ class PeerLinkLimits:
     redial_delay_ms_min: int = 50
     redial_delay_ms_max: int = 500
     dial_timeout_ms: int = 3_000
-    """Time for resolving the address, connecting and the welcome together."""
+    """Time for each of resolving the address, connecting, and the welcome."""
 
     unreached_interval_ms: int = 100
     stop_flush_ms: int = 500
@@ -93,14 +102,28 @@ class PeerLinks:
         self.what = what
         self._links: dict[StoreId, _Link] = {}
         self._stopped = False
+        self._measured = LinksMeasured({}, ())
         self._watch_timer: asyncio.TimerHandle | None = None
 
-    def watch(self, echo_of: Callable[[StoreId], int | None], election_ms: int) -> None:
-        """From now on, replace connections that deliver nothing for two election timeouts (silence.py)."""
-        delay_s = election_ms / LOOKS_PER_ELECTION / 1000
-        self._watch_timer = asyncio.get_running_loop().call_later(delay_s, self.watch, echo_of, election_ms)
+    def watch(
+        self, echo_of: Callable[[StoreId], int | None], election_ms: int, report: Callable[[LinksMeasured], None]
+    ) -> None:
+        """From now on, replace connections that deliver nothing (silence.py), and report how the others do."""
+        look_ms = election_ms / LOOKS_PER_ELECTION
+        loop = asyncio.get_running_loop()
+        self._watch_timer = loop.call_later(look_ms / 1000, self.watch, echo_of, election_ms, report)
+        sending: list[RegionId] = []
         for store_id, link in self._links.items():
-            link.close_if_silent(echo_of(store_id))
+            sending += link.look(echo_of(store_id), look_ms)
+        measured = LinksMeasured({key: int(each) for key, each in self.round_trips_ms().items()}, tuple(sending))
+        if sending or measured != self._measured:
+            self._measured = measured
+            report(measured)
+
+    def round_trips_ms(self) -> dict[StoreId, float]:
+        """The shortest recent round trip to each connected store that responds to pings."""
+        connections = {store_id: link.control.connection for store_id, link in self._links.items()}
+        return {key: min(each.round_trips_ms) for key, each in connections.items() if each and each.is_extended}
 
     def send(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
         """Send in order, without waiting. If messages have to be dropped, ``on_unreached`` is called."""
@@ -119,7 +142,7 @@ class PeerLinks:
 
     def connected(self) -> list[StoreId]:
         """Ids of the connected stores, ascending."""
-        return sorted(store_id for store_id, link in self._links.items() if link.is_connected)
+        return sorted(store_id for store_id, link in self._links.items() if link.control.connection)
 
     async def stop(self) -> None:
         """Flush for up to ``stop_flush_ms``, then close every connection. Later messages are dropped."""
@@ -129,82 +152,94 @@ class PeerLinks:
         await asyncio.gather(*(link.stop() for link in self._links.values()))
 
 
+class _Channel:
+    """One of the two connections of a link: open, being made, or idle until the next message."""
+
+    def __init__(self, hello_kind: FrameKind) -> None:
+        self.hello_kind = hello_kind
+        self.connection: PeerConnection | None = None
+        self.dialling: asyncio.Task[None] | None = None
+        self.silence = SilenceWatch()
+        self.last_failure = ""
+        self.failures = 0
+        """Failed attempts and broken connections since one has worked. Sets the delay before the next attempt."""
+
+        self.is_wanted = False
+        """There were messages to send since the last attempt began, so another attempt is worth it."""
+
+
 class _Link:
-    """The connection to one store: open, being made, or idle until the next message."""
+    """The connections to one store. Each is replaced without disturbing the other.
+
+    Invariant: all pieces of a message take the same connection, because the queue is empty whenever that changes.
+    """
 
     def __init__(self, links: PeerLinks, to_store: StoreId) -> None:
         self._links = links
         self._limits = links.limits
         self._counters = links.counters
         self._to_store = to_store
-        self._stream: FrameStream | None = None
-        self._dialling: asyncio.Task[None] | None = None
+        self.control = _Channel(FrameKind.HELLO)
+        self._data = _Channel(FrameKind.DATA_HELLO)
+        self._appends = self.control
+        """Where appends go: ``_data`` if the other store has that, and it does not keep failing."""
+
+        self._queue = SendQueue(self._limits.write_buffer_bytes_max)
         self._pending: list[RaftEnvelope] = []
         self._pending_bytes = 0
-        self._failures = 0
-        """Failed attempts and broken connections since the last welcome. Sets the delay before the next attempt."""
+        self._address = ""
+        """Where the control connection was last accepted."""
 
-        self._was_wanted = False
-        """There were messages to send since the last attempt began, so another attempt is worth it."""
-
-        self._was_connected = False
-        self._last_failure = ""
         self._unreached_at_s = float("-inf")
-        self._silence = SilenceWatch()
+        self._looks = 0
+        self._had_backlog = False
+        """Appends were waiting when their connection last confirmed bytes."""
 
-    @property
-    def is_connected(self) -> bool:
-        return self._stream is not None
+    # ------------------------------------------------ sending
 
     def send(self, envelopes: list[RaftEnvelope]) -> None:
-        if self._stream is not None:
-            self._write(self._stream.transport, envelopes)
+        control, appends = self.control.connection, self._appends.connection
+        if control is None and appends is None:
+            self._keep_first(envelopes)
             return
-        self._was_wanted = True
-        self._keep_first(envelopes)
-        if self._dialling is None:
-            self._dialling = asyncio.get_running_loop().create_task(self._dial_until_connected())
+        urgent, direct, dropped = self._queue.route(envelopes, appends is not None and appends.is_writable)
+        self._counters.messages_sent += len(envelopes) - len(urgent) - dropped
+        self._counters.messages_dropped += dropped
+        if urgent:
+            self._send_control(urgent)
+        if direct and appends is not None:
+            self._write(appends, encode_envelopes_frame(direct))
+        elif self._queue.size_bytes:
+            self._flush()
+        if self._data.connection is None and self._offers_data():
+            self._dial(self._data)
 
-    def close_if_silent(self, echo: int | None) -> None:
-        if self._stream is not None and self._silence.gives_up(echo):
-            stream, self._stream = self._stream, None
-            stream.abort()
-            self._failed("it confirms no heartbeats")
-
-    async def stop(self) -> None:
-        if self._dialling is not None:
-            self._dialling.cancel()
-            await asyncio.wait([self._dialling])
-        if self._stream is not None:
-            stream, self._stream = self._stream, None
-            await stream.close(self._limits.stop_flush_ms)
-
-    def _write(self, transport: asyncio.Transport, envelopes: list[RaftEnvelope]) -> None:
-        if transport.get_write_buffer_size() >= self._limits.write_buffer_bytes_max:
+    def _send_control(self, envelopes: list[RaftEnvelope]) -> None:
+        control = self.control.connection
+        if control is None:
+            self._keep_first(envelopes)
+        elif control.transport.get_write_buffer_size() >= self._limits.write_buffer_bytes_max:
             self._drop(len(envelopes))
-            return
-        frame = encode_envelopes_after(ENVELOPES_HEAD, envelopes)
-        if len(frame) > self._limits.frame_size_bytes_max:
-            self._write_halves(transport, envelopes, len(frame))
-            return
-        set_frame_length(frame)
-        transport.write(frame)
-        self._counters.messages_sent += len(envelopes)
-        self._counters.bytes_sent += len(frame)
+        else:
+            self._counters.messages_sent += len(envelopes)
+            self._write(control, encode_envelopes_frame(envelopes))
 
-    def _write_halves(self, transport: asyncio.Transport, envelopes: list[RaftEnvelope], size_bytes: int) -> None:
-        if len(envelopes) == 1:
-            region_id = envelopes[0].region_id
-            log.error("a Raft message of %d bytes for region %d is too large to send", size_bytes, region_id)
-            self._drop(1)
-            return
-        middle = len(envelopes) // 2
-        self._write(transport, envelopes[:middle])
-        self._write(transport, envelopes[middle:])
+    def _write(self, connection: PeerConnection, frames: bytes | bytearray) -> None:
+        connection.write(frames)
+        self._counters.bytes_sent += len(frames)
+
+    def _flush(self) -> None:
+        """Write from the queue while the connection takes it. The more it takes, the larger the pieces get."""
+        connection, written_bytes = self._appends.connection, 0
+        while connection is not None and connection.is_writable and self._queue.size_bytes:
+            frames = self._queue.take(max(PIECE_BYTES, written_bytes // 4), in_pieces=connection.is_extended)
+            written_bytes += len(frames)
+            self._write(connection, frames)
 
     def _keep_first(self, envelopes: list[RaftEnvelope]) -> None:
+        self._dial(self.control)
         for kept, envelope in enumerate(envelopes):
-            size_bytes = _payload_bytes(envelope)
+            size_bytes = payload_bytes(envelope)
             is_full = len(self._pending) >= self._limits.pending_envelopes_max
             if is_full or self._pending_bytes + size_bytes > self._limits.pending_bytes_max:
                 self._drop(len(envelopes) - kept)
@@ -217,88 +252,155 @@ class _Link:
         return pending
 
     def _drop(self, message_count: int) -> None:
+        """Count lost messages. Leaders are told only if appends are affected, because they then send those again."""
         self._counters.messages_dropped += message_count
-        self._report_unreached()
-
-    def _report_unreached(self) -> None:
         now_s = asyncio.get_running_loop().time()
-        if now_s - self._unreached_at_s >= self._limits.unreached_interval_ms / 1000:
+        is_due = now_s - self._unreached_at_s >= self._limits.unreached_interval_ms / 1000
+        if is_due and self._appends.connection is None:
             self._unreached_at_s = now_s
             self._links.on_unreached(self._to_store)
 
-    async def _dial_until_connected(self) -> None:
+    async def stop(self) -> None:
+        appends, channels = self._appends.connection, (self.control, self._data)
+        while appends is not None and self._queue.size_bytes:
+            self._write(appends, self._queue.take(in_pieces=appends.is_extended))
+        ends: list[Awaitable[object]] = []
+        for channel in channels:
+            if channel.dialling is not None:
+                channel.dialling.cancel()
+                ends.append(asyncio.wait([channel.dialling]))
+            if channel.connection is not None:
+                ends.append(channel.connection.close(self._limits.stop_flush_ms))
+                channel.connection = None
+        await asyncio.gather(*ends)
+
+    # ------------------------------------------------ watching
+
+    def look(self, echo: int | None, look_ms: float) -> tuple[RegionId, ...]:
+        """Close what is silent. Returns the regions that wait for a connection that delivers.
+
+        ``echo`` changes whenever the other store confirms a heartbeat; None if it shares no region with this one.
+        """
+        self._looks += 1
+        control, data = self.control.connection, self._data.connection
+        measured = control or data
+        round_trip_ms = min(list(measured.round_trips_ms)[-2:]) if measured else 0  # one may have met a pause
+        more_looks = PATIENCE_ROUND_TRIPS * min(round_trip_ms / look_ms, LOOKS_PER_ELECTION)
+        self._look_at(self.control, echo, PATIENCE_LOOKS + int(more_looks))
+        responds = self.control.connection is not None and not self.control.silence.silent_looks
+        looks = SHORT_PATIENCE_LOOKS if responds and not self._had_backlog else PATIENCE_LOOKS
+        self._look_at(self._data, echo, looks + int(more_looks))
+        data = self._data.connection
+        if data is not None and len(data.round_trips_ms) >= PROVING_ROUND_TRIPS:
+            self._data.failures, self._data.last_failure = 0, ""
+            if not self._queue.size_bytes:
+                self._appends = self._data
+        waiting = self._queue.region_ids()
+        self._queue.readmit()
+        if self._appends.connection is None or self._appends.silence.silent_looks:
+            return ()
+        self._had_backlog = bool(waiting)
+        return waiting
+
+    def _look_at(self, channel: _Channel, echo: int | None, patience_looks: int) -> None:
+        connection = channel.connection
+        if connection is None:
+            return
+        if connection.is_extended:
+            if self._looks % 2 and not connection.awaits_pong and (echo is not None or self._queue.size_bytes):
+                connection.ping()
+            echo = connection.receipts if connection.awaits_pong else None
+        if channel.silence.gives_up(echo, patience_looks):
+            channel.connection = None
+            connection.abort()
+            self._failed(channel, "it confirms no heartbeats" if channel is self.control else "it confirms no bytes")
+
+    # ------------------------------------------------ connecting
+
+    def _dial(self, channel: _Channel) -> None:
+        channel.is_wanted = True
+        if channel.dialling is None:
+            channel.dialling = asyncio.get_running_loop().create_task(self._dial_until_connected(channel))
+
+    async def _dial_until_connected(self, channel: _Channel) -> None:
         try:
-            while self._was_wanted:
-                if self._failures:
-                    await asyncio.sleep(self._redial_delay_s())
-                self._was_wanted = False
-                if await self._dial_once():
-                    return
+            while channel.is_wanted and channel.connection is None:
+                if channel.failures:
+                    doubled_ms = self._limits.redial_delay_ms_min << min(channel.failures - 1, 16)
+                    await asyncio.sleep(min(doubled_ms, self._limits.redial_delay_ms_max) / 1000)
+                channel.is_wanted = False
+                if channel is self.control or self._offers_data():
+                    await self._dial_once(channel)
         finally:
-            self._dialling = None
+            channel.dialling = None
 
-    def _redial_delay_s(self) -> float:
-        doubled = self._limits.redial_delay_ms_min << min(self._failures - 1, 16)
-        return min(doubled, self._limits.redial_delay_ms_max) / 1000
+    def _offers_data(self) -> bool:
+        return self.control.connection is not None and self.control.connection.is_extended
 
-    async def _dial_once(self) -> bool:
+    async def _dial_once(self, channel: _Channel) -> None:
+        links, timeout_s = self._links, self._limits.dial_timeout_ms / 1000
         address = "unknown address"
-        stream = FrameStream(lambda: self._lost(stream))
+        connection = PeerConnection(self._flush, partial(self._lost, channel))
         try:
-            async with asyncio.timeout(self._limits.dial_timeout_ms / 1000):
-                address = await self._links.resolve(self._to_store)
-                await self._connect(stream, address)
+            async with asyncio.timeout(timeout_s):
+                address = await links.resolve(self._to_store) if channel is self.control else self._address
+            where = read_address(address, f"peer address of store {self._to_store}")
+            async with asyncio.timeout(timeout_s):
+                await connect(lambda: connection, where, links.tls)
+            async with asyncio.timeout(timeout_s):
+                await connection.greet(links.hello_to(self._to_store).encode(channel.hello_kind))
         except Exception as error:
             # No such name, refused, wrong cluster, PD unavailable: all of them are retried.
-            stream.abort()
-            self._failed(f"{address}: {_describe(error)}")
+            connection.abort()
+            self._failed(channel, f"{address}: {_describe(error)}")
             if isinstance(error, Refused):
-                self._links.on_refused(str(error))
-            return False
+                links.on_refused(str(error))
+            return
         except BaseException:
-            stream.abort()
+            connection.abort()
             raise
-        self._connected(stream, address)
-        return True
+        channel.connection = connection
+        if channel is self.control:
+            self._reached(address)
+        elif channel.failures:
+            self._counters.connects += 1
+            self._counters.reconnects += 1
+        self._flush()
 
-    async def _connect(self, stream: FrameStream, address: str) -> None:
-        where = read_address(address, f"peer address of store {self._to_store}")
-        await connect(lambda: stream, where, self._links.tls)
-        await stream.write([self._links.hello_to(self._to_store).encode()])
-        await stream.expect(FrameKind.WELCOME)
-        if stream.end is not None:
-            raise stream.end
-
-    def _connected(self, stream: FrameStream, address: str) -> None:
-        self._stream = stream
+    def _reached(self, address: str) -> None:
         self._counters.connects += 1
-        self._counters.reconnects += self._was_connected
-        self._was_connected = True
-        self._failures = 0
-        self._last_failure = ""
+        self._counters.reconnects += bool(self._address)
+        self._address = address
+        self.control.failures = self._data.failures = 0
+        self.control.last_failure = ""
         log.info("connected to %s %d at %s", self._links.what, self._to_store, address)
-        pending = self._take_pending()
-        if pending:
-            self._write(stream.transport, pending)
+        appends = self._data if self._offers_data() else self.control
+        if appends is not self._appends:
+            self._appends = appends
+            self._clear_queue()
+        self.send(self._take_pending())
         self._links.on_reached(self._to_store)
 
-    def _lost(self, stream: FrameStream) -> None:
-        if self._stream is stream:
-            self._stream = None
-            self._failed(str(stream.end))
+    def _lost(self, channel: _Channel, connection: PeerConnection) -> None:
+        if channel.connection is connection:
+            channel.connection = None
+            self._failed(channel, str(connection.end))
 
-    def _failed(self, reason: str) -> None:
-        self._failures += 1
-        if reason != self._last_failure:
-            self._last_failure = reason
-            log.warning("%s %d is not reachable: %s", self._links.what, self._to_store, reason)
-        self._drop(len(self._take_pending()))
+    def _failed(self, channel: _Channel, reason: str) -> None:
+        channel.failures += 1
+        if reason != channel.last_failure and (channel is self.control or self._offers_data()):
+            channel.last_failure = reason
+            what = "is not reachable" if channel is self.control else "is not reachable on the data connection"
+            log.warning("%s %d %s: %s", self._links.what, self._to_store, what, reason)
+        if self._appends.connection is None:
+            self._clear_queue()
+        self._drop(len(self._take_pending()) if channel is self.control else 0)
+        if channel is self._data and channel.failures >= DATA_FAILURES_MAX:
+            self._appends = self.control
 
-
-def _payload_bytes(envelope: RaftEnvelope) -> int:
-    message = envelope.message
-    snapshot_bytes = len(message.snapshot.data) if message.snapshot is not None else 0
-    return len(message.context) + snapshot_bytes + sum(len(entry.data) for entry in message.entries)
+    def _clear_queue(self) -> None:
+        self._counters.messages_dropped += len(self._queue)
+        self._queue = SendQueue(self._limits.write_buffer_bytes_max)
 
 
 def _describe(error: BaseException) -> str:

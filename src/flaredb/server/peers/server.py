@@ -18,7 +18,17 @@ from flaredb.server.peers.frame_stream import FrameStream
 from flaredb.server.peers.known_processes import KnownProcesses
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError, decode_envelopes
-from flaredb.wire.peer_stream import FRAME_SIZE_BYTES_MAX, MAGIC, FrameKind, FrameReader, Hello, Identity, encode_frame
+from flaredb.wire.peer_stream import (
+    EXTENDED_WELCOME,
+    FRAME_SIZE_BYTES_MAX,
+    MAGIC,
+    FrameKind,
+    FrameReader,
+    Hello,
+    Identity,
+    PieceJoiner,
+    encode_frame,
+)
 from flaredb.wire.snapshot_stream import SNAPSHOT_WELCOME
 
 HELLO_TIMEOUT_MS = 5_000
@@ -26,6 +36,7 @@ CONNECTIONS_MAX = 1_024
 """Connections of other stores. More than any cluster needs."""
 
 STOP_TIMEOUT_MS = 1_000
+RECEIPT_SECONDS = 0.2
 
 OnEnvelopes = Callable[[StoreId, list[RaftEnvelope]], None]
 OnSnapshot = Callable[[StoreId, FrameStream], None]
@@ -37,8 +48,8 @@ log = logging.getLogger(__name__)
 class PeerServer:
     """Listens for other stores and passes on their Raft messages in order.
 
-    Each store has one connection for Raft messages. A new one replaces the old one, which is a leftover of a restart or
-    a broken network. In addition, a store may open one connection per snapshot.
+    Each store has a control connection and a data connection. A new one replaces the old one of its kind, which is a
+    leftover of a restart or a broken network. In addition, a store may open one connection per snapshot.
     """
 
     def __init__(
@@ -79,7 +90,8 @@ class PeerServer:
         self._connection_limits = connections
         self._listener: Listener | None = None
         self._connections: set[_Inbound] = set()
-        self._streams: dict[StoreId, _Inbound] = {}
+        self._streams: dict[StoreId, dict[int, _Inbound]] = {}
+        """By store, and by the kind of their hello."""
         self._processes = KnownProcesses()
         self._judge = judge
         self._emptied = asyncio.Event()
@@ -116,22 +128,25 @@ class PeerServer:
         refusal = hello.refusal(self.cluster_id, self.store_id) or self._judge(hello)
         if refusal is not None:
             return refusal
-        stream = self._streams.get(hello.from_store)
-        return self._processes.refusal(hello, stream.silent_seconds() if stream is not None else None)
+        streams = self._streams.get(hello.from_store, {}).values()
+        return self._processes.refusal(hello, min((stream.silent_seconds() for stream in streams), default=None))
 
-    def settle(self, connection: _Inbound, from_store: StoreId) -> None:
-        """Make this the connection of ``from_store``, and close its previous one."""
-        previous = self._streams.get(from_store)
-        self._streams[from_store] = connection
-        if previous is not None:
-            previous.abort()
+    def settle(self, connection: _Inbound, from_store: StoreId, kind: int) -> None:
+        """Add a connection of ``from_store``. Close its previous one of that kind, and any of another process."""
+        streams = self._streams.setdefault(from_store, {})
+        for its_kind, previous in list(streams.items()):
+            if its_kind == kind or previous.token != connection.token:
+                streams.pop(its_kind).abort()
+        streams[kind] = connection
 
     def forget(self, connection: _Inbound) -> None:
         """Called when the connection is closed."""
         self._connections.discard(connection)
         store_id = connection.from_store
-        if store_id is not None and self._streams.get(store_id) is connection:
-            del self._streams[store_id]
+        if store_id is not None:
+            others = {kind: each for kind, each in self._streams.pop(store_id, {}).items() if each is not connection}
+            if others:
+                self._streams[store_id] = others
         if not self._connections:
             self._emptied.set()
 
@@ -143,7 +158,10 @@ class _Inbound(asyncio.Protocol):
         self._rights = rights
         self.from_store: StoreId | None = None
         self._server = server
+        self.token = 0
         self._reader = FrameReader()
+        self._pieces = PieceJoiner()
+        self._receipt_due_s = float("inf")
         self._transport: asyncio.Transport | None = None
         self._hello_timer: asyncio.TimerHandle | None = None
         self._remote = "?"
@@ -180,6 +198,15 @@ class _Inbound(asyncio.Protocol):
             self._take(self._reader.feed(data))
         except FrameError as error:
             self._close_with_line(str(error))
+        if self._heard_s >= self._receipt_due_s:
+            self._confirm(FrameKind.RECEIPT)
+
+    def _confirm(self, kind: FrameKind) -> None:
+        self._receipt_due_s = self._heard_s + RECEIPT_SECONDS
+        self._write(encode_frame(kind))
+
+    def pause_writing(self) -> None:
+        self.abort()  # it sends pings, and does not read the responses
 
     def abort(self) -> None:
         """Close now."""
@@ -195,6 +222,11 @@ class _Inbound(asyncio.Protocol):
                 self._greet(kind, bytes(body))
             elif kind == FrameKind.ENVELOPES:
                 envelopes += decode_envelopes(body)
+            elif kind == FrameKind.PIECE:
+                if (batch := self._pieces.add(body)) is not None:
+                    envelopes += decode_envelopes(batch)
+            elif kind == FrameKind.PING:
+                self._confirm(FrameKind.PONG)
             else:
                 raise FrameError(f"a frame of kind {kind} where only Raft messages may follow")
         if envelopes and self.from_store is not None:
@@ -210,7 +242,9 @@ class _Inbound(asyncio.Protocol):
         if not self._rights & self._server.needed:
             raise FrameError("its certificate does not have the right to send messages")
         takes_snapshots = self._server.on_snapshot is not None
-        if kind != FrameKind.HELLO and not (kind == FrameKind.SNAPSHOT_HELLO and takes_snapshots):
+        if kind not in (FrameKind.HELLO, FrameKind.DATA_HELLO) and not (
+            kind == FrameKind.SNAPSHOT_HELLO and takes_snapshots
+        ):
             raise FrameError(f"a frame of kind {kind} where a hello must come first")
         hello = Hello.decode(body)
         refusal = self._server.refusal(hello)
@@ -221,12 +255,12 @@ class _Inbound(asyncio.Protocol):
         if kind == FrameKind.SNAPSHOT_HELLO:
             self._hand_over(hello.from_store)
             return
-        self.from_store = hello.from_store
+        self.from_store, self.token = hello.from_store, hello.process.token
         self._reader.size_bytes_max = FRAME_SIZE_BYTES_MAX
-        self._server.settle(self, hello.from_store)
+        self._server.settle(self, hello.from_store, kind)
         if hello.peer_address:
             self._server.on_address(hello.from_store, hello.peer_address)
-        self._write(encode_frame(FrameKind.WELCOME))
+        self._write(encode_frame(FrameKind.WELCOME, EXTENDED_WELCOME))
 
     def _hand_over(self, from_store: StoreId) -> None:
         """Pass the connection to ``on_snapshot``. It still counts as open, and ``stop`` closes it."""
@@ -255,7 +289,7 @@ class _Inbound(asyncio.Protocol):
             self._transport.close()
 
     def _write(self, frame: bytes) -> None:
-        if self._transport is not None:
+        if self._transport is not None and not self._transport.is_closing():
             self._transport.write(frame)
 
     def _stop_timer(self) -> None:

@@ -1,40 +1,47 @@
 """Finds connections to other stores that are open but deliver nothing.
 
-TCP needs long to notice, and never does if a proxy acknowledges the bytes. But each heartbeat of a store confirms the
-last one that it received. If the confirmations stand still, a new connection may help.
+TCP needs long to notice, and never does if a proxy acknowledges the bytes. So the other store confirms that bytes
+arrive, also in the middle of a frame. If the confirmations stand still, a new connection may help.
 """
 
 from __future__ import annotations
 
-PATIENCE_LOOKS = 4
-PATIENCE_LOOKS_MAX = 128
-LOOKS_PER_ELECTION = 2
+LOOKS_PER_ELECTION = 4
+PATIENCE_LOOKS = 8
+SHORT_PATIENCE_LOOKS = 3
+"""For a data connection with no transfer to lose, while the store responds on the other one, and so has not paused."""
+
+PATIENCE_ROUND_TRIPS = 8
+"""On top of the looks: TCP may have to send a packet several times, and waits longer each time."""
+
+FACTOR_MAX = 32
 
 
 class SilenceWatch:
-    """Watches the connections to one store. It counts looks instead of time, so a pause of this process is no silence.
+    """Watches one connection and its successors. It counts looks instead of time, so a pause of this process is no
+    silence.
 
-    Patience doubles with each connection that is given up: on a slow network a large frame may need longer, and would
-    never arrive otherwise.
+    Patience doubles with each connection that is given up: a store before 0.6 confirms only heartbeats, so a large
+    frame on a slow network would never arrive otherwise.
     """
 
     def __init__(self) -> None:
+        self.silent_looks = 0
         self._echo: int | None = None
-        self._silent = 0
         self._confirmed = 0
-        self._patience = PATIENCE_LOOKS
+        self._factor = 1
 
-    def gives_up(self, echo: int | None) -> bool:
+    def gives_up(self, echo: int | None, patience_looks: int = PATIENCE_LOOKS) -> bool:
         """Take a look. ``echo`` changes with each confirmation; None: none is expected."""
         if echo is None or echo != self._echo:
-            self._echo, self._silent = echo, 0
+            self._echo, self.silent_looks = echo, 0
             self._confirmed += 1
-            if self._confirmed >= 2 * self._patience:
-                self._patience = PATIENCE_LOOKS
+            if self._confirmed >= 2 * self._factor * patience_looks:
+                self._factor = 1
             return False
-        self._silent += 1
-        if self._silent < self._patience:
+        self.silent_looks += 1
+        if self.silent_looks < self._factor * patience_looks:
             return False
-        self._silent = self._confirmed = 0
-        self._patience = min(2 * self._patience, PATIENCE_LOOKS_MAX)
+        self.silent_looks = self._confirmed = 0
+        self._factor = min(2 * self._factor, FACTOR_MAX)
         return True

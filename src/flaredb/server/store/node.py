@@ -229,7 +229,7 @@ class StoreNode:
             tls=self._security.outgoing,
         )
         self._closers.append(self.links.stop)
-        self.links.watch(store.liveness.echo_ms, store.speed.election_ms)
+        self.links.watch(store.liveness.echo_ms, store.speed.election_ms, self.loop.submit)
         try:
             await self.pd_link.start(is_pd_there)
         except PdStoreDuplicate:

@@ -38,7 +38,7 @@ _RESPONSE = MessageType.MsgHeartbeatResponse
 
 
 class SlowDisks:
-    """Acts once per tick, before the replicas tick. While all disks are fast it does not look at any replica."""
+    """Acts once per tick, before the replicas tick. While disks and links are fast it looks at no replica."""
 
     def __init__(self) -> None:
         self._delays_elections = False
@@ -61,7 +61,7 @@ class SlowDisks:
             for region_id in sorted(store.syncs.waiting_regions):
                 _respond_during_sync(store, store.awake[region_id], self._searched)
             self._searched = last
-        is_delaying = speed.own.is_slow or speed.is_any_lagging
+        is_delaying = speed.own.is_slow or speed.is_any_lagging or store.links.longest_delay_ms > 0
         if is_delaying or self._delays_elections:
             self._delays_elections = is_delaying
             for peer in store.awake.values():
@@ -130,7 +130,8 @@ def proposal_timeout_ms(store: StoreState, peer: Peer) -> int:
     timeout_ms = store.config.write_timeout_ms
     if peer.is_leader or not peer.proposals:
         return timeout_ms
-    return min(timeout_ms, HANGING * store.speed.election_ms + SYNCS_PER_ELECTION * majority_lag_ms(store, peer.region))
+    slow_ms = SYNCS_PER_ELECTION * majority_lag_ms(store, peer.region) + store.links.longest_delay_ms
+    return min(timeout_ms, HANGING * store.speed.election_ms + slow_ms)
 
 
 def _voters(region: Region) -> list[PeerMeta]:
@@ -163,8 +164,9 @@ def _successors(store: StoreState, region: Region) -> list[PeerMeta]:
 
 
 def _election_delay_ticks(store: StoreState, peer: Peer) -> int:
+    tick_ms, leader_id = store.config.raftstore.raft_base_tick_interval_ms, peer.node.leader_id
     if peer.is_leader:
-        return 0
+        return store.links.longest_delay_ms // tick_ms
     speed, delay_ms = store.speed, 0
     if steps_aside(store, peer.region):
         delay_ms = STAND_LAST * speed.election_ms
@@ -172,7 +174,8 @@ def _election_delay_ticks(store: StoreState, peer: Peer) -> int:
         delay_ms = SYNCS_PER_ELECTION * max(speed.own.lag_ms, majority_lag_ms(store, peer.region))
     elif speed.own.is_slow:
         delay_ms = speed.election_ms
-    return delay_ms // store.config.raftstore.raft_base_tick_interval_ms
+    link_ms = store.links.delay_ms(peer.contacts.store_of.get(leader_id)) if leader_id else store.links.longest_delay_ms
+    return (delay_ms + link_ms) // tick_ms
 
 
 def _respond_during_sync(store: StoreState, peer: Peer, searched: int) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from flaredb.model.ids import RegionId
 from flaredb.model.region import PeerRole
+from flaredb.store.health.links import Links
 from flaredb.store.messages import NOT_STUCK, STUCK, CheckRegion, Effect, Note
 from flaredb.store.replicas.peer import Peer
 
@@ -32,19 +33,23 @@ class StuckReplicas:
         """Ascending."""
         self._election_ticks = election_ticks
         self._ticks = 0
+        self._looked_ms = 0
         self._waiting: dict[RegionId, tuple[int, int]] = {}
         """(applied index, for how many looks it has not changed)"""
 
-    def tick(self, awake: Iterable[Peer]) -> list[Effect]:
+    def tick(self, awake: Iterable[Peer], links: Links, now_ms: int) -> list[Effect]:
         """Count a tick. Returns questions to PD, and log lines about what has changed."""
         self._ticks += 1
         if self._ticks % self._election_ticks:
             return []
         effects: list[Effect] = []
         before, self._waiting = self._waiting, {}
+        since_ms, self._looked_ms = self._looked_ms, now_ms
         for peer in filter(_is_waiting, awake):
             index, looks = before.get(peer.region.id, (0, 0))
             looks = looks + 1 if index == peer.applied_index else 1
+            if links.has_progressed(peer.region.id, since_ms):
+                looks = min(looks, 2)  # it has waited, but is not stuck
             self._waiting[peer.region.id] = (peer.applied_index, looks)
             is_due = looks % ASK_AFTER == 0 or (looks == LEARNER_ASKS_AFTER and peer.meta.role is PeerRole.LEARNER)
             if is_due and not peer.is_leader and len(effects) < QUESTIONS_MAX:

@@ -12,7 +12,9 @@ from flaredb.model.commands import Request
 class Round:
     """One ReadIndex round under way."""
 
-    name: bytes
+    names: list[bytes]
+    """One for each time that it was sent. An answer to any of them confirms it."""
+
     started_ms: int
     requests: list[Request]
 

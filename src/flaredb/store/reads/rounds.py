@@ -7,7 +7,8 @@ invalid, and one after it makes the answer late but not wrong.
 
 By round: at most one round of a region is under way; reads that arrive meanwhile wait for the next one, because a
 round only covers what arrived before it began. A round that stays unanswered is repeated under a new name, so that a
-late answer to the first can never pass for the second (etcd issue 20418).
+late answer to the first can never pass for the second (etcd issue 20418). No read joins it then, so the late answer
+still counts, however long the link is.
 """
 
 from __future__ import annotations
@@ -40,27 +41,30 @@ def start_round(peer: Peer, now_ms: int) -> bool:
             return False
     elif not node.leader_id:
         return False
-    reads.round = Round(peer.parts.round_names.next(), now_ms, reads.waiting)
+    reads.round = Round([peer.parts.round_names.next()], now_ms, reads.waiting)
     reads.waiting = []
-    peer.node.read_index(reads.round.name)
+    peer.node.read_index(reads.round.names[0])
     return True
 
 
 def repeat_lost_round(peer: Peer, now_ms: int, patience_ms: int) -> bool:
-    """Give up a round that got no answer for ``patience_ms``. Its reads wait for the next one. True if given up."""
+    """Repeat a round that got no answer for ``patience_ms``, or end it if no read is left. True if it did either."""
     current = peer.reads.round
-    if current is not None and now_ms - current.started_ms >= patience_ms:
-        peer.reads.waiting = current.requests + peer.reads.waiting
+    if current is None or now_ms - current.started_ms < patience_ms * len(current.names):
+        return False
+    if current.requests:
+        current.names.append(peer.parts.round_names.next())
+        peer.node.read_index(current.names[-1])
+    else:
         peer.reads.round = None
-        return True
-    return False
+    return True
 
 
 def on_read_states(peer: Peer, read_states: list[ReadState]) -> None:
     """Confirm the reads of a round that a quorum has answered. They run once its index is applied."""
     reads = peer.reads
     for state in read_states:
-        if reads.round is not None and reads.round.name == state.request_ctx:
+        if reads.round is not None and state.request_ctx in reads.round.names:
             reads.counts.by_round += len(reads.round.requests)
             # Reads by lease that came after the round began may have been confirmed before it, at a later index.
             index = max(state.index, reads.confirmed[-1][0]) if reads.confirmed else state.index

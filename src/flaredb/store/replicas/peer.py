@@ -392,6 +392,7 @@ def _raft_config(config: StoreConfig, peer_id: PeerId, applied: int, first_start
         max_size_per_msg=config.raftstore.raft_max_size_per_msg_bytes,
         max_inflight_msgs=config.raftstore.raft_max_inflight_msgs,
         max_inflight_bytes=max(config.inflight_bytes_max, config.raftstore.raft_max_size_per_msg_bytes),
+        min_inflight_bytes=config.inflight_bytes_min,
         max_committed_size_per_ready=config.apply_size_bytes_max,
         max_apply_unpersisted_log_limit=config.apply_unsynced_max,
         check_quorum=True,

@@ -1,0 +1,143 @@
+"""One outgoing TCP connection for Raft messages: its greeting, its pings, and whether it takes more bytes."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from typing import cast
+
+from flaredb.server.observe.peer_counters import tune_socket
+from flaredb.server.peers.frame_stream import Broken, Refused
+from flaredb.server.peers.send_queue import PIECE_BYTES
+from flaredb.wire.frames import FrameError
+from flaredb.wire.peer_stream import FrameKind, FrameReader, encode_frame
+
+ROUND_TRIPS_KEPT = 8
+
+_PING = encode_frame(FrameKind.PING)
+
+
+class PeerConnection(asyncio.Protocol):
+    """Little is left unsent in the socket, because what is written there can no longer be overtaken."""
+
+    transport: asyncio.Transport
+
+    def __init__(self, on_writable: Callable[[], None], on_lost: Callable[[PeerConnection], None]) -> None:
+        self._on_writable = on_writable
+        self._on_lost = on_lost
+        self._loop = asyncio.get_running_loop()
+        self._reader = FrameReader()
+        self._changed = asyncio.Event()
+        self._is_open = False
+        self._is_welcomed = False
+        self._pings_s: deque[float] = deque()
+        """When the pings were sent that have no response yet."""
+        self.is_writable = False
+        self.is_extended = False
+        """The other store knows data connections, pieces and pings."""
+        self.receipts = 0
+        """How often the other store has said that bytes arrive."""
+        self.round_trips_ms: deque[float] = deque(maxlen=ROUND_TRIPS_KEPT)
+        self.end: FrameError | None = None
+        """Why the connection has ended."""
+
+    async def greet(self, hello: bytes) -> None:
+        """Send the hello, and wait for the welcome. Errors: FrameError; Refused with the reason."""
+        began_s = self._loop.time()
+        self.write(hello)
+        await self._until(lambda: self._is_welcomed or self.end is not None)
+        if self.end is not None:
+            raise self.end
+        self.round_trips_ms.append((self._loop.time() - began_s) * 1000)
+        self.ping()
+
+    def write(self, frames: bytes | bytearray) -> None:
+        """Send without waiting, unless the connection is closing."""
+        if self.transport.is_closing():
+            self.is_writable = False
+        else:
+            self.transport.write(frames)
+
+    @property
+    def awaits_pong(self) -> bool:
+        """True while a ping has no response."""
+        return bool(self._pings_s)
+
+    def ping(self) -> None:
+        """Ask for a response, if the other store knows pings."""
+        if self.is_extended:
+            self._pings_s.append(self._loop.time())
+            self.write(_PING)
+
+    def abort(self) -> None:
+        """Close at once; what is unsent is lost."""
+        if self._is_open:
+            self.transport.abort()
+
+    async def close(self, flush_ms: int) -> None:
+        """Close once everything has arrived, or after ``flush_ms``."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(flush_ms / 1000):
+                # A receipt that reached a closed socket would reset the connection, and discard what is unsent.
+                self.ping()
+                await self._until(lambda: not self._pings_s or not self._is_open)
+                self.transport.close()
+                await self._until(lambda: not self._is_open)
+        self.abort()
+        await self._until(lambda: not self._is_open)
+
+    async def _until(self, condition: Callable[[], bool]) -> None:
+        while not condition():
+            self._changed.clear()
+            await self._changed.wait()
+
+    def _take(self, kind: int, body: memoryview) -> None:
+        if kind == FrameKind.REFUSAL:
+            raise Refused(f"refused: {bytes(body).decode(errors='replace')}")
+        if kind == FrameKind.WELCOME and not self._is_welcomed:
+            self._is_welcomed, self.is_extended = True, bool(body)
+        elif kind == FrameKind.PONG and self._pings_s:
+            self.receipts += 1
+            self.round_trips_ms.append((self._loop.time() - self._pings_s.popleft()) * 1000)
+        elif kind == FrameKind.RECEIPT and self.is_extended:
+            self.receipts += 1
+        else:
+            raise FrameError(f"an unexpected frame of kind {kind}")
+
+    # ------------------------------------------------ asyncio.Protocol
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        # No isinstance: uvloop's transports do not inherit asyncio's.
+        self.transport = cast(asyncio.Transport, transport)
+        self._is_open = self.is_writable = True
+        self.transport.set_write_buffer_limits(high=PIECE_BYTES)
+        tune_socket(transport)
+        with suppress(OSError, AttributeError):
+            transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * PIECE_BYTES)
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            for kind, body in self._reader.feed(data):
+                self._take(kind, body)
+        except FrameError as error:
+            self.end = self.end or error
+            self.abort()
+        self._changed.set()
+
+    def pause_writing(self) -> None:
+        self.is_writable = False
+
+    def resume_writing(self) -> None:
+        self.is_writable = True
+        self._loop.call_soon(self._on_writable)  # not from within the transport's own write
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_open = self.is_writable = False
+        self.end = self.end or Broken(
+            f"the connection broke: {exc}" if exc else "the other store closed the connection"
+        )
+        self._changed.set()
+        self._on_lost(self)

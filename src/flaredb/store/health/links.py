@@ -1,0 +1,41 @@
+"""What a store knows of its links to other stores, so that it does not take slow for dead (docs/adr/0094)."""
+
+from __future__ import annotations
+
+from flaredb.model.ids import RegionId, StoreId
+from flaredb.store.messages import LinksMeasured
+
+SILENT_ROUND_TRIPS = 4
+"""How long a lost packet may hold up the heartbeats behind it: TCP needs up to two round trips to repair the loss, and
+the full queue that has caused it makes each of them twice as long."""
+
+
+class Links:
+    """The server's latest measurements. None of them affects safety: they only make waits longer."""
+
+    __slots__ = ("_delays_ms", "_election_ms", "_progress_ms", "_write_timeout_ms", "longest_delay_ms")
+
+    def __init__(self, election_ms: int, write_timeout_ms: int) -> None:
+        self._election_ms = election_ms
+        self._write_timeout_ms = write_timeout_ms
+        self._delays_ms: dict[StoreId | None, int] = {}
+        self._progress_ms: dict[RegionId, int] = {}
+        self.longest_delay_ms = 0
+
+    def learn(self, measured: LinksMeasured, now_ms: int) -> None:
+        """Take new measurements. Half of the election timeout is there for such delays anyway."""
+        self._delays_ms = {
+            store_id: max(SILENT_ROUND_TRIPS * min(round_trip_ms, self._election_ms) - self._election_ms // 2, 0)
+            for store_id, round_trip_ms in measured.round_trips_ms.items()
+        }
+        self.longest_delay_ms = max(self._delays_ms.values(), default=0)
+        recent = {key: at_ms for key, at_ms in self._progress_ms.items() if now_ms - at_ms < self._write_timeout_ms}
+        self._progress_ms = recent | dict.fromkeys(measured.sending, now_ms)
+
+    def delay_ms(self, store_id: StoreId | None) -> int:
+        """How much longer than the election timeout a store may be silent; 0 if there is no connection to it."""
+        return self._delays_ms.get(store_id, 0)
+
+    def has_progressed(self, region_id: RegionId, since_ms: int) -> bool:
+        """True if entries of the region have waited for a link since then, and that link was delivering bytes."""
+        return self._progress_ms.get(region_id, since_ms) > since_ms
