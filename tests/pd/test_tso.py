@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from flaredb.model.timestamps import first_timestamp
 from flaredb.pd.cluster.config import PdConfig
-from flaredb.pd.cluster.messages import PdError, RaiseTimestamps, Sync, SyncDone, TakeTimestamps, Timestamps
+from flaredb.pd.cluster.messages import Answer, PdError, RaiseTimestamps, Sync, SyncDone, TakeTimestamps, Timestamps
 from flaredb.pd.cluster.state import EXPIRING_KEY, TSO_BOUND_KEY, PdState
 from flaredb.pd.cluster.tso import TIMESTAMPS_PER_MS
 from tests.pd.helpers import WALL_MS, Driver
@@ -95,10 +95,12 @@ def test_time_in_which_nobody_asked_counts_when_the_clock_is_set_back() -> None:
     assert driver.timestamps().physical_ms == WALL_MS + 40_000
 
 
-def test_a_clock_that_was_ahead_while_nobody_asked_leaves_no_offset() -> None:
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_clock_that_was_ahead_while_nobody_asked_leaves_no_offset(restarts: bool) -> None:
     driver = Driver()
     driver.timestamps()
     for jump_ms in (DAY_MS, -DAY_MS):
+        driver = driver.restart() if restarts else driver
         driver.wall_ms += jump_ms
         driver.settle()
         driver.pass_time(1_000)
@@ -150,18 +152,58 @@ def test_a_backup_with_a_large_offset_fits_a_cluster_in_which_nothing_expires(ha
     assert (driver.timestamps().physical_ms << 18 > timestamp) != has_expiring
 
 
-def test_only_a_new_bound_costs_a_sync() -> None:
-    driver = Driver(PdConfig(tso_save_interval_ms=100))
+@pytest.mark.parametrize("is_directory", [False, True])
+def test_the_bound_is_renewed_twice_in_an_interval_and_no_call_waits(is_directory: bool) -> None:
+    driver = Driver(PdConfig(tso_save_interval_ms=100, is_started_by_clients=is_directory))
     driver.ask(TakeTimestamps(1))
     syncs = 0
     for _ in range(1_000):
         driver.wall_ms += 1
-        [effect] = driver.step(TakeTimestamps(1))
-        if isinstance(effect, Sync):
+        answer, *others = driver.step(TakeTimestamps(1))
+        assert isinstance(answer, Answer)
+        for sync in others:
             syncs += 1
-            driver.engine.sync()
-            driver.step(SyncDone(effect.sequence))
-    assert syncs == 10
+            driver.step(SyncDone(sync.sequence))
+    assert syncs == 20
+
+
+def test_an_idle_directory_writes_nothing() -> None:
+    driver = Driver(PdConfig(is_started_by_clients=True))
+    driver.timestamps()
+    for _ in range(20):
+        driver.pass_time(100)
+        assert driver.step() == []
+        assert driver.core.tso.due_ms is None
+
+
+@pytest.mark.parametrize("call", [TakeTimestamps(1), RaiseTimestamps(WALL_MS + 600 << 18)])
+def test_a_bound_counts_only_once_it_is_durable(call: TakeTimestamps | RaiseTimestamps) -> None:
+    driver = Driver()
+    driver.timestamps()
+    driver.pass_time(250)
+    [sync] = driver.step()
+    driver.pass_time(250)
+    assert driver.step(call) == []
+    assert isinstance(driver.step(SyncDone(sync.sequence))[0], Answer)
+
+
+@settings(max_examples=100, deadline=None)
+@given(st.lists(st.tuples(st.sampled_from([0, 100, 300, 700, -3_000]), st.booleans(), st.booleans()), max_size=30))
+def test_no_timestamp_leaves_above_the_bound_on_disk(steps: list[tuple[int, bool, bool]]) -> None:
+    driver, durable_ms = Driver(), 0
+    syncs: list[tuple[SyncDone, int]] = []
+    for passed_ms, asks, is_synced in steps:
+        driver.now_ms += abs(passed_ms)
+        driver.wall_ms += passed_ms
+        inputs = [TakeTimestamps(1)] * asks
+        if is_synced and syncs:
+            done, durable_ms = syncs.pop(0)
+            inputs.append(done)
+        for effect in driver.step(*inputs):
+            if isinstance(effect, Sync):
+                syncs.append((SyncDone(effect.sequence), PdState(driver.engine).read(TSO_BOUND_KEY, int)))
+            else:
+                assert effect.result.physical_ms < durable_ms
 
 
 def test_counts_that_fit_no_millisecond_are_refused() -> None:

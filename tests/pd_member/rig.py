@@ -77,6 +77,8 @@ class Group:
         self.config = config or PdConfig()
         self.times = times
         self.drop: Callable[[str, str], bool] = lambda _source, _target: False
+        self.delay_ms: Callable[[str, str], int] = lambda _source, _target: 0
+        self._in_flight: list[tuple[int, Node, Sequence[Input]]] = []
         self.stall_ms: Callable[[], int] = lambda: 0
         """How long the next member whose turn it is has to wait for a CPU."""
         self.answers: dict[Any, Any] = {}
@@ -98,6 +100,10 @@ class Group:
 
     def round(self, advance_ms: int = 5) -> None:
         self.now_ms += advance_ms
+        for due_ms, target, arrived in self._in_flight:
+            if due_ms <= self.now_ms and target.member is not None:
+                target.inbox += arrived
+        self._in_flight = [each for each in self._in_flight if each[0] > self.now_ms]
         for node, member in self.live():
             if node.stalled_until_ms <= self.now_ms:
                 node.stalled_until_ms = self.now_ms + self.stall_ms()
@@ -172,4 +178,7 @@ class Group:
     def _deliver(self, source: Node, store_id: int, inputs: Sequence[Input]) -> None:
         target = self.find(store_id)
         if target is not None and not self.drop(source.name, target.name):
-            target.inbox += inputs
+            if delay_ms := self.delay_ms(source.name, target.name):
+                self._in_flight.append((self.now_ms + delay_ms, target, inputs))
+            else:
+                target.inbox += inputs

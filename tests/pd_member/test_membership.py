@@ -46,6 +46,13 @@ def test_one_member_grows_to_three_and_survives_the_first() -> None:
     assert sorted(record.name for record in leader.members()) == ["pd1", "pd2", "pd3"]
 
 
+def test_a_distant_member_gets_its_vote_although_the_log_never_rests() -> None:
+    group = Group(1)
+    group.timestamp()
+    group.delay_ms = lambda _source, _target: 150
+    join(group, "pd2")
+
+
 def test_of_two_members_that_join_at_once_one_has_to_ask_again() -> None:
     """It was told so, but as a refusal, and ended."""
     group = Group()

@@ -37,13 +37,13 @@ def bound_not_read() -> AbstractContextManager[Any]:
 
 def answers_before_the_sync() -> AbstractContextManager[Any]:
     """A new bound is written, and nobody waits until it is durable."""
-    whole = PdState.write_staged
+    whole = TimestampOracle.finish_step
 
-    def write_staged(self: PdState) -> bool:
-        whole(self)
-        return False
+    def finish_step(self: TimestampOracle) -> bool:
+        self.must_wait = False
+        return whole(self)
 
-    return patch.object(PdState, "write_staged", write_staged)
+    return patch.object(TimestampOracle, "finish_step", finish_step)
 
 
 def clock_followed_back() -> AbstractContextManager[Any]:

@@ -9,7 +9,8 @@ A step runs in this order:
 5. Staged writes go to the engine. If an answer depends on their durability, one Sync covers the whole step.
 
 Effects leave in the order in which they were made. While a sync is under way, later effects queue behind it, so a
-client never reads state that a power cut could still undo.
+client never reads state that a power cut could still undo. Timestamps are the exception both ways: those below the
+durable bound depend on no other write and leave at once, and nothing queues behind an early renewal of that bound.
 """
 
 from __future__ import annotations
@@ -48,8 +49,8 @@ if TYPE_CHECKING:
 class PdCore:
     """One placement driver.
 
-    Invariants: answers leave in the order in which they were made; _unsynced holds the effects that wait for each sync
-    under way, oldest first; _synced <= _sync_sequence.
+    Invariants: answers other than timestamps leave in the order in which they were made; _unsynced holds the effects
+    that wait for each sync under way, oldest first; _synced <= _sync_sequence.
 
     Errors of the constructor: StateCorrupted; ConfigError for an invalid configuration.
     An engine failure becomes a Fatal effect; after it the core gives no more answers.
@@ -85,6 +86,10 @@ class PdCore:
         """Calls for timestamps in the first seconds of a leader, while the time is not known or below the bound."""
         self._sync_sequence = 0
         self._synced = 0
+        self._bound_sequence = 0
+        """The sync that covers the oracle's newest save."""
+        self._timestamps: list[Effect] = []
+        """This step's answers to calls for timestamps."""
         self._unsynced: deque[tuple[int, list[Effect]]] = deque()
         self._effects: list[Effect] = []
         self._now_ms = 0
@@ -203,7 +208,8 @@ class PdCore:
 
     def next_deadline_ms(self) -> int | None:
         """Latest time at which ``step`` must be called again even without inputs; None if it need not be."""
-        return self._due_ms
+        due_ms, renewal_ms = self._due_ms, self._handlers.tso.due_ms
+        return due_ms if renewal_ms is None or (due_ms is not None and due_ms < renewal_ms) else renewal_ms
 
     # ------------------------------------------------------------ the step
 
@@ -215,7 +221,7 @@ class PdCore:
         Units: ``now_ms`` is monotonic time; ``wall_ms`` is unix time, which may go back.
         """
         self._now_ms = now_ms
-        self._effects = []
+        self._effects, self._timestamps = [], []
         self._handlers.start_step(now_ms, wall_ms)
         released: list[Effect] = []
         may_change = self._due_ms is not None and self._due_ms <= now_ms
@@ -252,27 +258,38 @@ class PdCore:
 
     def _release(self, sequence: int) -> list[Effect]:
         self._synced = max(self._synced, sequence)
+        if self._synced >= self._bound_sequence:
+            self.tso.on_saved()
         released: list[Effect] = []
         while self._unsynced and self._unsynced[0][0] <= self._synced:
             released += self._unsynced.popleft()[1]
         return released
 
     def _write(self, must_confirm: bool) -> list[Effect]:
-        """Write what the step staged. Returns the effects that can leave now; the others wait for the newest sync."""
-        effects = self._effects
+        """Write what the step staged. Returns the effects that can leave now; the others wait for a sync."""
+        effects, tso = self._effects, self._handlers.tso
+        saves_bound = tso.finish_step()
         try:
-            must_sync = self._state.write_staged() or (must_confirm and bool(effects))
+            must_sync = self._state.write_staged() or (must_confirm and bool(effects or self._timestamps))
         except EngineError as error:
             return [Fatal(str(error), error.exit_status)]
-        if must_sync:
+        leaving: list[Effect] = []
+        if must_confirm or tso.must_wait:
+            effects += self._timestamps
+        else:
+            leaving = self._timestamps
+        if must_sync or saves_bound:
             self._sync_sequence += 1
+            leaving.append(Sync(self._sync_sequence))
+            if saves_bound:
+                self._bound_sequence = self._sync_sequence
+        if must_sync or tso.must_wait:
             self._unsynced.append((self._sync_sequence, effects))
-            return [Sync(self._sync_sequence)]
-        if self._sync_sequence > self._synced:
-            if effects:
-                self._unsynced.append((self._sync_sequence, effects))
-            return []
-        return effects
+        elif self._unsynced:
+            self._unsynced[-1][1].extend(effects)
+        else:
+            leaving += effects
+        return leaving
 
     def _call(self, called: Called) -> None:
         result = self._handlers.handle(called.call)
@@ -282,6 +299,8 @@ class PdCore:
             result = result.best
         if isinstance(result, Job):
             result.hold(called.token)
+        elif type(called.call) is TakeTimestamps:
+            self._timestamps.append(Answer(called.token, result))
         else:
             self._effects.append(Answer(called.token, result))
 

@@ -143,7 +143,7 @@ class Handlers:
         """Operators, checkers and schedulers."""
 
         self._schedule_calls = ScheduleCalls(self.scheduling, self._save_max_replicas)
-        self.tso = TimestampOracle(state, config.tso_save_interval_ms)
+        self.tso = TimestampOracle(state, config.tso_save_interval_ms, not config.is_started_by_clients)
         self.gc = GcSafePoints(state, self.tso)
         last_ms = self.tso.offset.unix_ms(self.tso.physical_ms) or self.bootstrapped_at_ms or 0
         self.time = Timekeeper(clock, self.stores, self.gc, last_ms, config.is_started_by_clients)

@@ -46,6 +46,9 @@ LOOK_MS = 500
 PROMOTE_MS = 20
 """The least time between two attempts to promote a learner. Until it votes, PD survives fewer failures."""
 
+IN_FLIGHT_ENTRIES_MAX = 8
+"""A learner that lacks no more has caught up. PD writes all the time, so a distant one never has the newest entry."""
+
 MEMBERS_MAX = 9
 """Upper limit: more members make each write slower, and hardly make PD safer."""
 
@@ -217,7 +220,8 @@ class Membership:
 
     def _has_caught_up(self, peer: Peer, meta: PeerMeta) -> bool:
         progress = peer.node.progress.get(meta.id)
-        return progress is not None and progress.is_alive() and progress.matched >= peer.node.committed
+        needed = max(peer.node.committed - IN_FLIGHT_ENTRIES_MAX, 1)
+        return progress is not None and progress.is_alive() and progress.matched >= needed
 
     def _find(self, member_id: int) -> MemberRecord | None:
         return next((record for record in read_members(self._engine) if record.id == member_id), None)

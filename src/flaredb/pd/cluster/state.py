@@ -135,8 +135,12 @@ class PdState:
 
     def put(self, key: bytes, record: object) -> None:
         """Save the record of this row."""
-        self._batch.put(CF_META, key, dump_record(record))
+        self.stage(key, record)
         self._must_sync = True
+
+    def stage(self, key: bytes, record: object) -> None:
+        """Save the record of this row without holding back any answer."""
+        self._batch.put(CF_META, key, dump_record(record))
 
     def delete_layout(self) -> None:
         """Delete the initial layout: the cluster has its regions."""

@@ -1,7 +1,8 @@
 """The timestamp oracle. Timestamps only grow, even over restarts and if the clock is set back.
 
 A timestamp is a millisecond and a counter of 18 bits within it. Before a millisecond is used, a later one is saved as
-the upper bound, and the next leader issues nothing below it (wire facts 3.9).
+the upper bound, and the next leader issues nothing below it (wire facts 3.9). The bound is renewed long before it is
+reached, so that no call waits for the write.
 
 Values and locks expire by timestamps, so their time must neither leap nor stand still (ADR 49). A new leader therefore
 waits until its time has reached the bound. If the cluster time goes back, the oracle's time goes on, at an offset that
@@ -22,19 +23,34 @@ SPARE_TIMESTAMPS = 127
 RAISE_MS_MAX = 24 * 3_600_000
 OLD_SAVE_INTERVAL_MS = 3_000
 """The default of leaders before 0.4.0, which save nothing but the bound."""
+SAVE_MS_MAX = 400
+"""A save that takes longer does not put the bound further ahead, since the next leader has to wait for it."""
+LAPSE_MS_MAX = 5_000
+"""Only a call renews a bound that was passed longer ago: the clock may have jumped, and may yet be corrected."""
+UNCONFIRMED_RETRY_MS = 100
 
 
 class TimestampOracle:
-    """Issues all timestamps of the cluster. Call ``advance`` first in each step.
+    """Issues all timestamps of the cluster. Call ``advance`` first in each step, and ``finish_step`` last.
 
-    Invariants: every issued timestamp has a millisecond < _bound_ms; the bound on disk is at least _bound_ms once the
-    step's writes are synced; (_physical_ms, _next_logical) is above every issued timestamp.
+    Invariants: every issued timestamp has a millisecond < _bound_ms; that is also < _durable_ms, the bound on disk,
+    unless ``must_wait``; (_physical_ms, _next_logical) is above every issued timestamp.
     """
 
-    def __init__(self, state: PdState, save_interval_ms: int) -> None:
+    def __init__(self, state: PdState, save_interval_ms: int, renews_when_idle: bool) -> None:
         self._state = state
         self._save_interval_ms = save_interval_ms
         self._bound_ms = self._first_ms = self._physical_ms = state.read(TSO_BOUND_KEY, int) or 0
+        self._durable_ms = self._bound_ms
+        self._renews_when_idle = renews_when_idle
+        self.must_wait = False
+        """True if no answer may leave before the newest save is durable."""
+        self.due_ms: int | None = None
+        """The monotonic time at which a step is needed to renew the bound."""
+        self._is_staged = False
+        self._saving_since_ms: int | None = None
+        self._save_times_ms: tuple[int, ...] = ()
+        """How long the last two saves took. The shorter counts, so that one slow sync changes nothing."""
         self._next_logical = 0
         record = state.read(TSO_TIME_KEY, TsoRecord)
         if record is None or record.bound_ms != self._bound_ms:
@@ -55,7 +71,7 @@ class TimestampOracle:
 
     @property
     def wait_ms(self) -> int:
-        """How long it is until the first timestamp can be issued: at most the save interval of the last leader."""
+        """How long it is until the first timestamp can be issued: the rest of the last leader's bound."""
         return max(0, self._first_ms - self._time_ms)
 
     def advance(self, now_ms: int, wall_ms: int, is_confirmed: bool) -> None:
@@ -81,7 +97,29 @@ class TimestampOracle:
             self._seen, self._knows_time = (self._time_ms, now_ms), True
             before, self._confirmed = self._confirmed, self.offset
             if before != self.offset and (before.is_large or self.offset.is_large):
+                self.must_wait = True
                 self._save()
+
+    def finish_step(self) -> bool:
+        """Renew the bound if that is due. True if this step has staged a save: sync it, and call ``on_saved``."""
+        self.due_ms = None
+        is_kept_up = self._renews_when_idle and self._time_ms < self._bound_ms + LAPSE_MS_MAX
+        if self._saving_since_ms is None:
+            is_trusted = self._seen == (self._time_ms, self._now_ms)  # confirmed, or already in a timestamp
+            reached_ms = self._time_ms if is_kept_up and is_trusted else self._issued[0]
+            renewal_ms = self._reached_ms + (self._save_interval_ms + 1) // 2
+            if reached_ms >= renewal_ms:
+                self._renew(reached_ms)
+            elif is_kept_up:
+                self.due_ms = self._now_ms + (renewal_ms - self._time_ms if is_trusted else UNCONFIRMED_RETRY_MS)
+        is_staged, self._is_staged = self._is_staged, False
+        return is_staged
+
+    def on_saved(self) -> None:
+        """The saves of all earlier steps are durable."""
+        if self._saving_since_ms is not None and not self._is_staged:
+            self._save_times_ms = (*self._save_times_ms[-1:], min(self._now_ms - self._saving_since_ms, SAVE_MS_MAX))
+            self._durable_ms, self._saving_since_ms, self.must_wait = self._bound_ms, None, False
 
     def raise_above(self, timestamp: int, allowed_ms: int = 0) -> None:
         """Issue only later timestamps from now on.
@@ -122,10 +160,18 @@ class TimestampOracle:
         self._first_ms = 0
         if physical_ms > self._physical_ms:
             self._physical_ms, self._next_logical = physical_ms, 0
-        if physical_ms >= self._bound_ms:
-            self._reached_ms, self._bound_ms = physical_ms, physical_ms + self._save_interval_ms
-            self._save()
+        if physical_ms >= self._durable_ms:
+            self.must_wait = True
+            if physical_ms >= self._bound_ms:
+                self._renew(physical_ms)
+
+    def _renew(self, reached_ms: int) -> None:
+        # The bound has to last through its own save and the next one.
+        ahead_ms = self._save_interval_ms + 2 * min(self._save_times_ms, default=0)
+        self._reached_ms, self._bound_ms = reached_ms, max(self._bound_ms, reached_ms + ahead_ms)
+        self._save()
 
     def _save(self) -> None:
-        self._state.put(TSO_BOUND_KEY, self._bound_ms)
-        self._state.put(TSO_TIME_KEY, TsoRecord(self._bound_ms, self._reached_ms, *self._confirmed))
+        self._is_staged, self._saving_since_ms = True, self._now_ms
+        self._state.stage(TSO_BOUND_KEY, self._bound_ms)
+        self._state.stage(TSO_TIME_KEY, TsoRecord(self._bound_ms, self._reached_ms, *self._confirmed))

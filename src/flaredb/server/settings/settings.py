@@ -323,8 +323,9 @@ class PdSettings(Section, frozen=True, kw_only=True):
     fewer. Not in PD."""
 
     tso_save_interval_ms: Positive = 500
-    """How far ahead of the clock PD stores the upper bound for timestamps. After a change of leader, timestamps wait
-    until the clock has reached it. PD: 3s."""
+    """How far ahead of the clock PD stores the upper bound for timestamps, plus twice the time that such a write
+    takes. It is renewed after half of this interval. After a change of leader, timestamps wait until the
+    clock has reached it. PD: 3s."""
 
     replication: ReplicationConfig = ReplicationConfig()
     schedule: ScheduleConfig = ScheduleConfig()

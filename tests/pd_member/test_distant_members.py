@@ -1,0 +1,57 @@
+"""Timestamps of a PD whose members are far apart."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from flaredb.pd.cluster.messages import AllocIds, TakeTimestamps, Timestamps
+from flaredb.pd_member.messages import TransferLeadership
+from tests.pd_member.rig import Group
+
+
+def distant_group(round_trip_ms: int) -> Group:
+    group = Group()
+    group.ask(AllocIds(1))
+    group.delay_ms = lambda _source, _target: round_trip_ms // 2
+    group.timestamp()
+    for _ in range(400):
+        group.round()
+    return group
+
+
+@pytest.mark.parametrize("round_trip_ms", [0, 130, 220, 300])
+@pytest.mark.parametrize("pause_ms", [20, 7_000])
+def test_no_timestamp_waits_for_another_member(round_trip_ms: int, pause_ms: int) -> None:
+    group, rng = distant_group(round_trip_ms), Random(1)
+    leader = group.await_leader()
+    for _ in range(7_000 // pause_ms):
+        for _ in range(pause_ms // 5):
+            if rng.random() < 0.01:
+                group.send(leader, AllocIds(group.config.id_window))  # needs a write
+            group.round()
+        token = group.send(leader, TakeTimestamps(1))
+        group.round()
+        assert isinstance(group.answers.get(token), Timestamps)
+
+
+def test_other_calls_do_not_wait_for_the_bound() -> None:
+    group = distant_group(300)
+    for _ in range(200):
+        token = group.send(group.await_leader(), AllocIds(1))
+        group.round()
+        assert token in group.answers
+
+
+@pytest.mark.parametrize("is_planned", [False, True])
+def test_the_bound_has_passed_when_the_next_leader_serves(is_planned: bool) -> None:
+    group = distant_group(300)
+    old, before = group.await_leader(), group.timestamp()
+    if is_planned:
+        group.ask(TransferLeadership(0))
+    else:
+        old.crash()
+    group.run_until(lambda: group.leader() not in (None, old))
+    assert group.await_leader().member.core.tso.wait_ms == 0
+    assert group.timestamp() > before
