@@ -27,6 +27,7 @@ MEASUREMENTS = {
     "snapshot_stream": "sending a snapshot, against a plain copy",
     "neighbour": "one client's gets and puts while others do their worst",
     "sick": "time without service while a store or PD is killed, frozen or has a sick disk",
+    "network": "round trips and transfer times over slow links, beside etcd and plain TCP",
     "slow_disk": "how long writes take while some disks are slower than the others",
     "backup": "a backup under load, against a scan",
     "continuous_backup": "what a continuous backup costs writers, and how it catches up",

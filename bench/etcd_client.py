@@ -50,8 +50,13 @@ def _fields(data: bytes) -> list[tuple[int, bytes]]:
 class EtcdByBytes:
     """Put and linearizable get on one etcd member. Errors: grpc.RpcError."""
 
-    def __init__(self, address: str) -> None:
-        self._channel = grpc.aio.insecure_channel(address, _OPTIONS)
+    def __init__(self, address: str, pem: tuple[bytes, bytes, bytes] | None = None) -> None:
+        """``pem``: for TLS, as Tls.pem returns it."""
+        if pem is None:
+            self._channel = grpc.aio.insecure_channel(address, _OPTIONS)
+        else:
+            ca, cert, key = pem
+            self._channel = grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(ca, key, cert), _OPTIONS)
         self._put = self._channel.unary_unary("/etcdserverpb.KV/Put")
         self._range = self._channel.unary_unary("/etcdserverpb.KV/Range")
         self._txn = self._channel.unary_unary("/etcdserverpb.KV/Txn")
@@ -70,6 +75,11 @@ class EtcdByBytes:
             if number == 2:
                 return next((data for field, data in _fields(row) if field == 5), b"")
         return None
+
+    async def scan(self, start: bytes, end: bytes) -> list[bytes]:
+        """The values of a range, in one response."""
+        fields = _fields(await self._range(_field(1, start) + _field(2, end)))
+        return [dict(_fields(row)).get(5, b"") for number, row in fields if number == 2]
 
     async def swap_all(self, changes: list[tuple[bytes, bytes | None, bytes]]) -> bool:
         """Write all (key, expected, wanted) if every value is the expected one; None: the key does not exist."""
