@@ -14,7 +14,15 @@ from typing import Any
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.cluster import DownPeer, RegionHeartbeat, StoreStats
 from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.model.orders import ChangeKind, ChangePeers, RegionOrder, SplitOrder, SplitPolicy, TransferLeader
+from flaredb.model.orders import (
+    ChangeKind,
+    ChangePeers,
+    MergeInto,
+    RegionOrder,
+    SplitOrder,
+    SplitPolicy,
+    TransferLeader,
+)
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import (
@@ -245,6 +253,8 @@ class FakeCluster:
                 self._change(made, changes)
             case SplitOrder(policy, keys):
                 self._split(made, policy, keys)
+            case MergeInto(target) if self.regions[target.id].region == target:
+                self._merge(self.regions.pop(made.region.id).region, self.regions[target.id])
         made.must_report = True
 
     def _change(self, made: FakeRegion, changes: Any) -> None:
@@ -314,6 +324,12 @@ class FakeCluster:
         made.region = replace(region, start_key=keys[-1], epoch=epoch)
         made.size_mib = max(1, made.size_mib // (len(keys) + 1))
         self.step(Called("split", ReportBatchSplit((*results, made.region))))
+
+    def _merge(self, source: Region, target: FakeRegion) -> None:
+        left, right = sorted((source, target.region), key=lambda each: each.start_key)
+        epoch = RegionEpoch(max(left.epoch.version, right.epoch.version) + 1, target.region.epoch.conf_ver)
+        target.region = replace(target.region, start_key=left.start_key, end_key=right.end_key, epoch=epoch)
+        target.must_report = True
 
     def _elect(self, made: FakeRegion) -> None:
         if self.stores[made.leader.store_id].alive:

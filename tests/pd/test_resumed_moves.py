@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from flaredb.model.cluster import StoreHealth, StoreState
@@ -9,10 +10,13 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import ChangeKind, ChangePeers, SplitPolicy
 from flaredb.pd.cluster.messages import AskBatchSplit
 from flaredb.pd.cluster.schedule_messages import (
+    AddLearnerOp,
     AddOperator,
+    AddPeerOp,
     CancelOperator,
     GetOperator,
     OperatorStatus,
+    RemovePeerOp,
     RemoveScheduler,
     RemoveStore,
     SetScheduleConfig,
@@ -246,3 +250,66 @@ def test_a_region_with_a_silent_store_is_not_called_healthy_before_its_leader_te
 def test_a_move_as_0_5_saves_it_is_read() -> None:
     saved = bytes.fromhex("0197ae62616c616e63652d726567696f6e91a6524547494f4e0181041491070400")
     assert load_record(saved, MoveRecord) == MoveRecord("balance-region", ["REGION"], 1, {4: 20}, [7], 4, 0)
+
+
+def test_a_move_as_0_6_saves_it_is_read_also_by_0_5() -> None:
+    saved = bytes.fromhex("0199a16d91a541444d494e038104149107040009910b")
+    assert load_record(saved, MoveRecord) == MoveRecord("m", ["ADMIN"], 3, {4: 20}, [7], 4, 0, 9, (11,))
+    earlier = msgspec.defstruct("Earlier", MoveRecord.__struct_fields__[:7], array_like=True)
+    assert load_record(saved, earlier).added == {4: 20}
+
+
+@pytest.mark.parametrize("settings", [{"halt_scheduling": True}, {"replica_schedule_limit": 0}], ids=str)
+def test_a_move_is_finished_while_pd_begins_nothing(settings: dict[str, object]) -> None:
+    for orders in range(1, 5):
+        cluster, _ = moving(1, **settings)
+        cluster.run_until(lambda: len(cluster.order_log) >= orders)  # noqa: B023
+        cluster.restart_pd()
+        await_end(cluster, {2, 3, 4})
+
+
+@pytest.mark.parametrize("end", ["cancel", "cancel, restart", "remove-peer", "delete"])
+@pytest.mark.parametrize("order", [AddPeerOp, AddLearnerOp])
+def test_a_copy_that_is_called_off_loses_its_learner_at_once(order: type, end: str) -> None:
+    cluster, made = three_and_a_spare(halt_scheduling=True, store_limit=0.001)
+    region_id = made.region.id
+    cluster.ask(AddOperator(order(region_id, 4)))
+    cluster.run(1_000)
+    calls = {"remove-peer": AddOperator(RemovePeerOp(region_id, 4)), "delete": RemoveStore(4)}
+    cluster.ask(calls.get(end, CancelOperator(region_id)))
+    if "restart" in end:
+        cluster.restart_pd()
+    cluster.run_until(lambda: len(made.region.peers) == 3, 5_000)
+    await_end(cluster, {1, 2, 3})
+
+
+def test_a_move_is_cancelled_in_all_pieces_of_its_region() -> None:
+    cluster, made = moving()
+    cluster._split(made, SplitPolicy.USEKEY, (b"g", b"p"))
+    cluster.run(3_000)
+    cluster.ask(CancelOperator(made.region.id))
+    await_end(cluster, {1, 2, 3})
+
+
+@pytest.mark.parametrize("replaces", [False, True])
+def test_an_order_promotes_a_learner_that_was_added_manually(replaces: bool) -> None:
+    cluster, made = three_and_a_spare(max_store_down_time_ms=10_000)
+    region_id = made.region.id
+    cluster.ask(AddOperator(AddLearnerOp(region_id, 4)))
+    cluster.kill(3)
+    cluster.run(2 * COPY_MS)
+    assert f"add-peer {region_id} 4 promotes" in cluster.ask(Why(region_id=region_id))
+    cluster.ask(AddOperator(TransferPeerOp(region_id, 3, 4) if replaces else AddPeerOp(region_id, 4)))
+    await_end(cluster, {1, 2, 4})
+
+
+def test_a_copy_that_advances_neither_times_out_nor_counts_as_stalled() -> None:
+    cluster, made = moving()
+    end_ms = cluster.now_ms + (COPY_TIMEOUTS_MAX + 1) * slow_ms(SIZE_MIB)
+    made.catches_up_at = dict.fromkeys(made.catches_up_at, end_ms + 20_000)
+    cluster.stores[4].fields.update(receiving_snap_count=1, advancing_snap_count=1)
+    while cluster.now_ms < end_ms:
+        cluster.now_ms += 9_000
+        cluster.run(1_000)
+    assert not cluster.ask(GetOperator(made.region.id)).stalled_s
+    await_end(cluster, {1, 2, 4})

@@ -60,7 +60,7 @@ def test_a_changed_label_is_noticed():
 def test_a_round_over_regions_that_cannot_be_improved_takes_short_steps(monkeypatch):
     rig, checked, check = zoned("ab"), [], patrol.check_region
     rig.store(STORES, labels={"zone": "c", "host": "lost"}, is_full=True, capacity_bytes=1 << 30)
-    monkeypatch.setattr(patrol, "check_region", lambda view, one: checked.append(one.region.id) or check(view, one))
+    monkeypatch.setattr(patrol, "check_region", lambda view, one, _: checked.append(one.region.id) or check(view, one))
     while len(checked) < len(rig.regions):
         rig.at(max(rig.view.now_ms, rig.scheduling.patrol.next_due_ms))
         before = rig.view.examined
@@ -71,7 +71,7 @@ def test_a_round_over_regions_that_cannot_be_improved_takes_short_steps(monkeypa
 
 def test_scattering_takes_short_steps_and_leaves_room_for_the_other_parts(monkeypatch):
     rig, checked, check = zoned("abc", regions=30), set(), patrol.check_region
-    monkeypatch.setattr(patrol, "check_region", lambda view, one: checked.add(one.region.id) or check(view, one))
+    monkeypatch.setattr(patrol, "check_region", lambda view, one, _: checked.add(one.region.id) or check(view, one))
     monkeypatch.setattr(rig.scheduling.startup_wait, "is_over", lambda: True)
     for region_id in range(1, 31):
         rig.scheduling.scatterer.submit(region_id, "group", obey_limits=False)

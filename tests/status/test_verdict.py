@@ -467,3 +467,10 @@ def test_a_member_of_pd_that_has_no_vote_yet_does_not_count() -> None:
     members = (PdMemberFacts("pd1"), PdMemberFacts("pd2"), PdMemberFacts("pd3", is_learner=True))
     sentence = judge(cluster(pd_members=members)).pd_sentence
     assert sentence == "PD survives no failure: it needs 2 of 2 voting members, until pd3 can vote."
+
+
+def test_a_learner_without_an_operator_is_noted_with_the_orders_that_end_it() -> None:
+    stores, regions = tuple(map(store, (1, 2, 3, 4))), (region(1, 1, 2, 3, learners=(4,)),)
+    (note,) = judge(cluster(stores, regions)).notes
+    assert all(f"flaredb ctl operator add {order} 1 4" in note for order in ("add-peer", "remove-peer"))
+    assert not judge(cluster(stores, regions, moves=(MOVE,))).notes

@@ -47,7 +47,7 @@ FIVE = (1, 2, 3, 4, 5)
         (with_store(WELL, 4, is_slow=True), 0, "region 2 needs zones b and c.", "slow"),
         (with_store(WELL, 2, reach=Reach.GONE), 0, "every region needs zones a and c.", ""),
         (replace(WELL, regions=(region(1, 1, 2, 3, voters_before=(1, 2, 4)),)), 0, "needs zone a.", ""),
-        (replace(WELL, regions=(region(1, 1, 2, 4, learners=(3,)),)), 0, "needs zone a.", ""),
+        (replace(WELL, regions=(region(1, 1, 2, 4, learners=(3,)),)), 0, "needs zone a.", "a learner"),
         (replace(WELL, leader_zones=("a",)), 1, "any 1 zone", "outside the leader-zones (a) lead region 2"),
         (replace(WELL, leader_zones=("x",)), 1, "any 1 zone", "No store is in the leader-zones (x)"),
         (zoned("---", (1, 2, 3), pd="---"), None, "", ""),

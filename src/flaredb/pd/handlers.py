@@ -541,7 +541,7 @@ class Handlers:
             SplitIds(RegionId(self.ids.take()), tuple(PeerId(self.ids.take()) for _ in region.peers))
             for _ in range(request.count)
         )
-        self.settings.moves.copy_to_pieces(region, pieces)
+        self.settings.copy_to_pieces(region, pieces)
         return pieces
 
     def _report_batch_split(self, request: ReportBatchSplit) -> None:

@@ -67,6 +67,23 @@ def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
         yield f"{what[0].upper()}{what[1:]}: {advice}."
     if silent := unheard_stores(facts.stores) - {store.id for store in facts.stores if store.reach == Reach.GONE}:
         yield f"Other stores hear nothing from {named('store', silent)}: {CHECK_SILENT}."
+    yield from _idle_learners(facts)
+
+
+def _idle_learners(facts: ClusterFacts) -> Iterator[str]:
+    """Such a learner may be wanted, so it does not make the cluster degraded."""
+    moving = {move.region_id for move in facts.moves}
+    idle = sorted(
+        (region.id, region.learners[0]) for region in facts.regions if region.learners and region.id not in moving
+    )
+    if idle:
+        region_id, store_id = idle[0]
+        which = some_regions([each for each, _ in idle])
+        yield (
+            f"No operator works on a learner (a replica without a vote) of {which}: "
+            f"promote the one on store {store_id} with flaredb ctl operator add add-peer {region_id} {store_id}, or "
+            f"remove it with flaredb ctl operator add remove-peer {region_id} {store_id}."
+        )
 
 
 def last_resort(lost: Collection[int]) -> str:

@@ -186,11 +186,23 @@ class MoveRecord(msgspec.Struct, array_like=True, frozen=True):
     copied_from: int = 0
     """The region whose split is to make this one, until it has."""
 
+    merge_into: int = 0
+    """The region into which a manual order merges this one afterwards. 0.5 ignores this field and the next."""
+
+    split_from: tuple[int, ...] = ()
+    """The regions whose splits have made this one during the move."""
+
+    @property
+    def is_manual(self) -> bool:
+        """True if it was requested, and is not PD's own decision."""
+        return "ADMIN" in self.kinds
+
     def is_under_way(self, region: Region) -> bool:
-        """True if the region has one of the new replicas, and something is left to do."""
+        """True if something is left to do. A move of PD's own counts only once the region has a new replica."""
         new = [peer for peer in region.peers if peer.id == self.added.get(peer.store_id)]
         voters = sum(peer.role == PeerRole.VOTER for peer in new)
-        return bool(new) and (voters < len(self.added) or any(peer.id in self.removed for peer in region.peers))
+        is_left = voters < len(self.added) or any(peer.id in self.removed for peer in region.peers)
+        return bool(self.merge_into) or (is_left and (bool(new) or self.is_manual or not self.added))
 
 
 class _Store(msgspec.Struct, array_like=True, frozen=True):

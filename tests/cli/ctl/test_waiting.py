@@ -1,21 +1,18 @@
-"""Waiting for a drain and for operators: when it is over, when it fails, and what is told meanwhile."""
+"""Waiting for a drain: when it is over, when it fails, and what is told meanwhile."""
 
 from __future__ import annotations
 
 import asyncio
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from flaredb.cli.ctl.waiting import Clock, CtlFailed, DrainProgress, _Lines, order_and_wait, wait_for_tombstone
+from flaredb.cli.ctl.waiting import Clock, CtlFailed, DrainProgress, _Lines, wait_for_tombstone
 from flaredb.model.cluster import StoreState
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
-from flaredb.pd.cluster.schedule_messages import GetOperator, OperatorStatus, Why
-from flaredb.status.pd_answers import Replica
+from flaredb.pd.cluster.schedule_messages import Why
 from flaredb.status.pd_http import Pd, PdUnreachable
 from tests.cli.ctl.ctl_rig import CtlRig
-from tests.server.scheduling_fake import operator
 
 
 class FakeClock:
@@ -129,49 +126,3 @@ def test_lines_come_at_once_then_not_too_often(capsys: pytest.CaptureFixture[str
         "store 2: 6 of 9 regions left; no room",
         "store 2: no region left; waiting for PD to mark it as Tombstone",
     ]
-
-
-BODY = {"name": "transfer-peer", "region_id": 2, "from_store_id": 1, "to_store_id": 4}
-NONE = PdError(PdErrorKind.REGION_NOT_FOUND, "region 2 has no operator")
-
-
-async def ended(ctl: CtlRig, *seen: Any, timeout_s: float = 60.0) -> str:
-    """``seen``: what a look at the operator shows, look after look, the first before the order."""
-    ctl.fake.answers[GetOperator] = list(seen)
-    pd = Pd(f"127.0.0.1:{ctl.pd.port}")
-    return await asyncio.to_thread(order_and_wait, pd, BODY, timeout_s, FakeClock().clock)
-
-
-async def test_an_operator_is_waited_for(ctl: CtlRig) -> None:
-    running, done = operator(2), operator(2, status=OperatorStatus.SUCCESS)
-    assert await ended(ctl, NONE, running, running, done) == "region 2: transfer-peer is done"
-    old = operator(2, created_at_ms=1, status=OperatorStatus.CANCEL)
-    assert await ended(ctl, old, running, done) == "region 2: transfer-peer is done"
-    assert await ended(ctl, old, old) == "region 2: there was nothing to do"
-    assert await ended(ctl, NONE, NONE) == "region 2: there was nothing to do"
-
-
-async def test_an_operator_that_does_not_succeed(ctl: CtlRig) -> None:
-    failed = operator(2, status=OperatorStatus.TIMEOUT, reason="step 1 took too long")
-    with pytest.raises(CtlFailed, match="region 2: transfer-peer ended as timeout: step 1 took too long"):
-        await ended(ctl, NONE, operator(2), failed)
-    with pytest.raises(CtlFailed, match="still in progress after 1m00s; check it with operator check 2"):
-        await ended(ctl, NONE, operator(2))
-
-
-@pytest.mark.parametrize("last", [NONE, operator(2, desc="admin-move-peer", status=OperatorStatus.SUCCESS)])
-async def test_the_region_shows_the_result_of_a_move_that_has_lost_its_operator(
-    ctl: CtlRig, monkeypatch: pytest.MonkeyPatch, last: Any
-) -> None:
-    peers = [Replica(store_id, store_id, "Voter") for store_id in (2, 4, 1)]
-    monkeypatch.setattr(Pd, "region", lambda *_: SimpleNamespace(peers=peers))
-    with pytest.raises(CtlFailed, match="no longer knows" if last is NONE else "given up or changed"):
-        await ended(ctl, NONE, operator(2), last)
-    peers.pop()
-    assert await ended(ctl, NONE, operator(2), last) == "region 2: transfer-peer is done"
-
-
-async def test_the_command_waits_for_an_operator(ctl: CtlRig) -> None:
-    ctl.fake.answers[GetOperator] = [NONE, operator(2), operator(2, status=OperatorStatus.SUCCESS)]
-    ran = await ctl.done("operator", "add", "transfer-leader", "2", "4", "--wait")
-    assert ran.out == "region 2: transfer-leader is done\n"

@@ -29,6 +29,7 @@ class Served:
 
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = cluster
+        self.loop = AloneLoop(cluster.core)
         self.port = 0
         self.answered: list[str] = []
         """Methods and paths of the requests."""
@@ -62,13 +63,12 @@ class Served:
         return ran
 
 
-@pytest.fixture
-async def served() -> AsyncIterator[Served]:
-    """Four stores, six regions of 8 MiB with three replicas."""
-    rig = Served(cluster_with(4, [8] * 6))
-    cluster = rig.cluster
+@contextlib.asynccontextmanager
+async def serving(cluster: FakeCluster) -> AsyncIterator[Served]:
+    """The cluster's time stands still."""
+    rig = Served(cluster)
     api = PdApi(
-        AloneLoop(cluster.core),  # type: ignore[arg-type]
+        rig.loop,  # type: ignore[arg-type]
         OrderStreams(),
         client_url="http://pd",
         version="6.5.0",
@@ -82,14 +82,23 @@ async def served() -> AsyncIterator[Served]:
     await site.start()
     assert site._server is not None
     rig.port = site._server.sockets[0].getsockname()[1]  # type: ignore[attr-defined]
-    ticker = asyncio.create_task(rig.live())
     try:
         yield rig
     finally:
-        ticker.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await ticker
         await runner.cleanup()
+
+
+@pytest.fixture
+async def served() -> AsyncIterator[Served]:
+    """Four stores, six regions of 8 MiB with three replicas."""
+    async with serving(cluster_with(4, [8] * 6)) as rig:
+        ticker = asyncio.create_task(rig.live())
+        try:
+            yield rig
+        finally:
+            ticker.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await ticker
 
 
 async def quiet(served: Served) -> None:

@@ -59,7 +59,7 @@ def history(session: Session, since_s: int) -> None:
 @click.argument("region_id", metavar="REGION", type=ID)
 @pass_session
 def remove_operator(session: Session, region_id: int) -> None:
-    """Stop the operator of a region; what it has done so far stays."""
+    """Stop the operator of a region; its finished steps stay, and a copy is aborted."""
     session.say(session.pd.delete(f"/operators/{region_id}"))
 
 
@@ -80,7 +80,12 @@ def _order(name: str, text: str, **ids: str) -> None:
     add.command(name, help=text)(command)
 
 
-_order("add-peer", "Give a region another replica, on a store.", region_id="REGION", store_id="STORE")
+_order(
+    "add-peer",
+    "Give a region another voter on a store, or promote its learner there.",
+    region_id="REGION",
+    store_id="STORE",
+)
 _order("add-learner", "Give a region a replica that does not vote, on a store.", region_id="REGION", store_id="STORE")
 _order("remove-peer", "Take away the replica of a region that is on a store.", region_id="REGION", store_id="STORE")
 _order("transfer-leader", "Make the replica on a store lead the region.", region_id="REGION", to_store_id="STORE")

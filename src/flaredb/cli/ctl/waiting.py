@@ -11,12 +11,14 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from flaredb.cli.ctl.operator_view import duration_text
+from flaredb.cli.ctl.order_results import covers, is_filling, unfinished
 from flaredb.cli.terminal import echo, open_console
 from flaredb.local.waiting import pause
 from flaredb.model.errors import FlareDBError
-from flaredb.status.operator_line import status_of
+from flaredb.status.operator_line import OperatorLine, outcome_of, parse_operator, status_of
+from flaredb.status.pd_answers import Region
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
-from flaredb.status.words import count
+from flaredb.status.words import count, some_regions
 
 DEFAULT_TIMEOUT_S = 3_600.0
 POLL_S = 0.5
@@ -24,6 +26,7 @@ _T = TypeVar("_T")
 OUTAGE_S = 30.0
 """How long PD may be unreachable while a command waits, for example during a restart."""
 
+PIECES_MAX = 10_000
 RATE_WINDOW_S = 30.0
 STALL_S = 20.0
 """After this long without progress, ask PD for the reason."""
@@ -51,49 +54,103 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
     """
     clock = clock or Clock()
     region_id = body.get("region_id") or body["source_region_id"]
-    path = f"/operators/{region_id}"
-    before = _if_known(lambda: pd.get(path))
+    before = _if_known(lambda: pd.region(region_id))
+    earlier = {line for line, _, _ in _ended(pd, _newest(pd, region_id))}
     pd.post("/operators", body)
+    if before is None:
+        raise CtlFailed(f"region {region_id} was not known before the order; see operator check {region_id}")
+    order = _Order(pd, body, before, earlier)
     end_s = clock.now_s() + timeout_s
-    first, done = None, f"region {region_id}: {body['name']} is done"
-    while True:
-        text = _asked_again(lambda: _if_known(lambda: pd.get(path)), clock)
-        if text is None and first is not None:
-            if not _is_placed(pd, body, clock):
-                raise CtlFailed(
-                    f"region {region_id}: PD no longer knows of {body['name']}, as after a restart; check the result "
-                    f"with region {region_id}"
-                )
-            return done
-        if text is None or text == before:
-            return f"region {region_id}: there was nothing to do"
-        status, line, reason = status_of(text)
-        operator = line.partition("startAt:")[0]
-        first = first or operator
-        if status == "SUCCESS":
-            # A later operator has finished the move, or has cleaned up after it. Balance begins only after its end.
-            is_successor = operator != first and not operator.startswith("balance-")
-            if is_successor and body["name"] == "transfer-peer" and not _is_placed(pd, body, clock):
-                raise CtlFailed(f"region {region_id}: transfer-peer was given up or changed; see operator history")
-            return done
-        if status != "RUNNING":
-            why = f": {reason}" if reason else ""
-            raise CtlFailed(f"region {region_id}: {body['name']} ended as {status.lower() or text}{why}")
+    while not (result := _asked_again(order.look, clock)):
         if clock.now_s() >= end_s:
             raise CtlFailed(
                 f"region {region_id}: {body['name']} is still in progress after {duration_text(timeout_s)}; check it "
-                f"with operator check {region_id}"
+                f"with operator check {order.awaited_id or region_id}"
             )
         clock.pause(POLL_S / 5)
+    return f"region {region_id}: {result}"
 
 
-def _is_placed(pd: Pd, body: dict[str, Any], clock: Clock) -> bool:
-    """True if the order is for a new voter, and the region's voters are as it asks."""
-    if body["name"] not in ("transfer-peer", "add-peer"):
-        return False
-    region = _asked_again(lambda: _if_known(lambda: pd.region(body["region_id"])), clock)
-    voters = {peer.store_id for peer in region.peers if peer.role == "Voter"} if region else set()
-    return body.get("to_store_id", body.get("store_id")) in voters and body.get("from_store_id") not in voters
+@dataclass(slots=True)
+class _Order:
+    """An order that PD has accepted. ``earlier``: the operators that had ended before."""
+
+    pd: Pd
+    body: dict[str, Any]
+    before: Region
+    earlier: set[OperatorLine]
+    awaited_id: int = 0
+    """The region, or the piece of it, that was last seen unfinished."""
+
+    def look(self) -> str:
+        """The order's success in words; "" while it goes on. Errors: CtlFailed."""
+        name, region_id = self.body["name"], self.before.id
+        is_first, self.awaited_id = not self.awaited_id, self.awaited_id or region_id
+        newest = _newest(self.pd, self.awaited_id)
+        if _goes_on(newest):
+            return ""
+        pieces = self._pieces()
+        if not covers(pieces, self.before):
+            return ""
+        ids = {region_id, *(piece.id for piece in pieces)}
+        ended = [
+            each for each in _ended(self.pd, newest) if each[0] not in self.earlier and int(each[0].region_id) in ids
+        ]
+        left = unfinished(self.body, self.before, pieces, [line for line, status, _ in ended if status == "SUCCESS"])
+        if not left:
+            return f"{name} is done"
+        failures = [f"{status.lower()}{why and ': '}{why}" for _, status, why in ended if status != "SUCCESS"]
+        for piece in left:
+            fills = is_filling(self.body, piece) and not failures
+            if fills or not piece.leader_store_id or _goes_on(_newest(self.pd, piece.id)):
+                self.awaited_id = piece.id
+                return ""
+        if list(map(_placement, pieces)) != list(map(_placement, self._pieces())):
+            return ""  # an operator has ended between the questions
+        if name == "scatter-region" and is_first and not ended:
+            return "there was nothing to do"
+        if failures:
+            raise CtlFailed(f"region {region_id}: {name} ended as {failures[-1]}")
+        if ended:
+            which = some_regions([piece.id for piece in left])
+            raise CtlFailed(f"region {region_id}: {name} was given up or changed for {which}; see operator history")
+        raise CtlFailed(
+            f"region {region_id}: PD no longer knows of {name}, as after a restart; check the result with region "
+            f"{left[0].id}"
+        )
+
+    def _pieces(self) -> list[Region]:
+        return self.pd.regions_between(self.before.start_key, self.before.end_key, PIECES_MAX)
+
+
+def _placement(region: Region) -> object:
+    return region.id, region.version, region.conf_ver, region.leader_store_id
+
+
+def _newest(pd: Pd, region_id: int) -> str:
+    return _if_known(lambda: pd.get(f"/operators/{region_id}")) or ""
+
+
+def _goes_on(newest: str) -> bool:
+    """True if a manual operator runs, or the one that has to precede a resumed move."""
+    status, text, _ = status_of(newest)
+    line = parse_operator(text)
+    return status == "RUNNING" and (line is None or _is_manual(line) or line.name == "leave-joint-state")
+
+
+def _is_manual(line: OperatorLine) -> bool:
+    return "admin" in line.kind or line.name.startswith(("admin-", "scatter-"))
+
+
+def _ended(pd: Pd, newest: str) -> list[tuple[OperatorLine, str, str]]:
+    """The manual operators that have ended, with status and reason. Stock PD tells these only of a region's newest."""
+    status, text, reason = status_of(newest)
+    history = [(each, *outcome_of(each)) for each in _if_known(lambda: pd.ended_operators(0)) or ()]
+    return [
+        (line, outcome, why)
+        for each, outcome, why in (*history, (text, status, reason))
+        if outcome not in ("", "RUNNING") and (line := parse_operator(each)) and _is_manual(line)
+    ]
 
 
 @dataclass(slots=True)

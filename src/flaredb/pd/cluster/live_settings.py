@@ -5,15 +5,17 @@ From then on only operators change them, while PD runs. So they do not depend on
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace
 
+from flaredb.model.cluster import SplitIds
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import PeerId, StoreId
 from flaredb.model.labels import HOST_LABEL
+from flaredb.model.region import PeerRole, Region
 from flaredb.model.units import format_duration
 from flaredb.pd.cluster.kept_bounds import KeptBounds
 from flaredb.pd.cluster.moves import Moves
@@ -135,13 +137,22 @@ class LiveSettings:
         self._save()
 
     def is_kept_learner(self, peer_id: PeerId) -> bool:
-        """True if an operator added this peer as a learner, so it is never promoted."""
+        """True if an operator added this peer as a learner, so only another order promotes it."""
         return peer_id in self._kept_learners
 
     def keep_learner(self, peer_id: PeerId) -> None:
-        """Never promote this peer."""
+        """Neither promote nor remove this learner without an order."""
         self._kept_learners[peer_id] = None
         self._save()
+
+    def copy_to_pieces(self, region: Region, pieces: Sequence[SplitIds]) -> None:
+        """Pass a region's move and its kept learners on to the regions that a split is about to make."""
+        self.moves.copy_to_pieces(region, pieces)
+        places = [at for at, peer in enumerate(region.peers) if self.is_kept_learner(peer.id)]
+        kept = [piece.peer_ids[at] for piece in pieces for at in places if region.peers[at].role == PeerRole.LEARNER]
+        if kept and len(self._kept_learners) + len(kept) <= KEPT_LEARNERS_MAX:
+            self._kept_learners.update(dict.fromkeys(kept))
+            self._save()
 
     def make_room_for_learner(self, existing: Iterable[PeerId]) -> bool:
         """False if KEPT_LEARNERS_MAX are kept, even after those that are not among ``existing`` are forgotten."""

@@ -30,6 +30,10 @@ class Moves:
         """The region's move, if it has one."""
         return self._by_region.get(region_id)
 
+    def pieces_of(self, region_id: RegionId) -> list[RegionId]:
+        """The regions that were split off this one, and go on with its move."""
+        return sorted(each for each, move in self._by_region.items() if region_id in move.split_from)
+
     def save(self, region_id: RegionId, move: MoveRecord, *, durably: bool = False) -> None:
         """Take the move in place of the region's earlier one."""
         if move != self.of(region_id):
@@ -48,11 +52,12 @@ class Moves:
         if move is None:
             return
         self._forget_copies(region.id)
+        copy = replace(move, copied_from=region.id, merge_into=0, split_from=(*move.split_from, region.id))
         for piece in pieces:
             ids: dict[int, int] = {peer.id: new for peer, new in zip(region.peers, piece.peer_ids, strict=True)}
             added = {store_id: ids.get(peer_id, 0) for store_id, peer_id in move.added.items()}
             removed = [ids[peer_id] for peer_id in move.removed if peer_id in ids]
-            self.save(piece.region_id, replace(move, added=added, removed=removed, copied_from=region.id), durably=True)
+            self.save(piece.region_id, replace(copy, added=added, removed=removed), durably=True)
 
     def note_exists(self, region_id: RegionId) -> None:
         """Note that a region is known, so that its move no longer depends on that of its parent."""

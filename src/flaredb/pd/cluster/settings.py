@@ -151,7 +151,7 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     moment within this time, such as 7d, can be restored. 0s: off. Raw data is only in the periodic backups."""
 
     halt_scheduling: bool = False
-    """Stop automatic scheduling; operators that are added manually still run."""
+    """Stop automatic scheduling; manual operators still run, and moves that have begun are finished or undone."""
 
     def validate(self) -> None:
         """Raise ConfigError if ``backup_place`` is none that all members of PD understand alike."""

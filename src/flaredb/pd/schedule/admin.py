@@ -24,6 +24,7 @@ from flaredb.pd.cluster.schedule_messages import (
     TransferPeerOp,
 )
 from flaredb.pd.schedule.builder import BuildError
+from flaredb.pd.schedule.checkers.learner import REMOVE_DESC
 from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
@@ -31,6 +32,7 @@ from flaredb.pd.schedule.scatter import Scatterer
 from flaredb.pd.schedule.splitter import KEYS_PER_ORDER_MAX, split_operator
 from flaredb.pd.schedule.steps import AddLearner
 from flaredb.pd.schedule.view import View, roles
+from flaredb.wire.pd_states import MoveRecord
 
 
 def start(view: View, scatterer: Scatterer, spec: OperatorSpec) -> Operator:
@@ -46,9 +48,14 @@ def start(view: View, scatterer: Scatterer, spec: OperatorSpec) -> Operator:
     if _stays_learner(view, record, spec) and not view.settings.make_room_for_learner(_peer_ids(view)):
         if isinstance(spec, AddLearnerOp):  # a move leaves their number as it is
             raise _refused(spec.region_id, f"{KEPT_LEARNERS_MAX} learners were added manually, which is the maximum")
+    if isinstance(spec, RemovePeerOp) and spec.store_id in _being_filled(view, record):
+        view.controller.cancel(spec.region_id, "its new replica was removed by request")
     reason = view.controller.add(operator, obey_limits=False)
     if reason:
         raise _refused(spec.region_id, reason)
+    waiting = view.settings.moves.of(spec.region_id)
+    if waiting is not None and waiting.is_manual and Kind.REGION in operator.kind and operator.move() is None:
+        view.settings.moves.forget(spec.region_id, durably=True)  # it could undo this order
     if isinstance(spec, SplitRegionOp):
         view.settings.kept_bounds.keep(view.split_points(spec.keys))
     elif operator.merges_into is not None:
@@ -59,6 +66,32 @@ def start(view: View, scatterer: Scatterer, spec: OperatorSpec) -> Operator:
             if isinstance(step, AddLearner):
                 view.settings.keep_learner(step.at.peer_id)
     return operator
+
+
+def cancel(view: View, region_id: RegionId, reason: str) -> None:
+    """End the region's operator and move, also in the pieces of its splits. Removing the learners that are being filled
+    becomes the move of each, which stops their transfers."""
+    moves = view.settings.moves
+    for each in (*moves.pieces_of(region_id), region_id):
+        record = view.regions.by_id(each)
+        learners = list(_being_filled(view, record).values()) if record else []
+        view.controller.cancel(each, reason)
+        moves.forget(each, durably=True)
+        if learners:
+            moves.save(each, MoveRecord(REMOVE_DESC, ["REPLICA"], int(Priority.REPAIR), {}, learners), durably=True)
+
+
+def _being_filled(view: View, record: RegionRecord) -> dict[StoreId, int]:
+    """The learners that the region's operator or move has added and that still lag, by store."""
+    operator, move = view.controller.running(record.region.id), view.settings.moves.of(record.region.id)
+    added = [each for each in move.added.values() if not view.settings.is_kept_learner(PeerId(each))] if move else []
+    if operator is not None and operator.move() is None:
+        added += [step.at.peer_id for step in operator.steps if isinstance(step, AddLearner)]
+    return {
+        peer.store_id: peer.id
+        for peer in record.region.peers
+        if peer.id in added and peer.role == PeerRole.LEARNER and (record.is_pending(peer.id) or not record.is_reported)
+    }
 
 
 def known_region(view: View, region_id: RegionId) -> RegionRecord:
@@ -73,10 +106,10 @@ def _operator(view: View, scatterer: Scatterer, record: RegionRecord, spec: Oper
     wanted = roles(record)
     match spec:
         case AddPeerOp(_, store_id):
-            _check_new(view, record, store_id)
+            _check_new(view, record, store_id, PeerRole.VOTER)
             return _planned(view, record, "admin-add-peer", {**wanted, store_id: PeerRole.VOTER})
         case AddLearnerOp(_, store_id):
-            _check_new(view, record, store_id)
+            _check_new(view, record, store_id, PeerRole.LEARNER)
             return _planned(view, record, "admin-add-learner", {**wanted, store_id: PeerRole.LEARNER})
         case RemovePeerOp(_, store_id):
             _check_held(record, store_id)
@@ -84,7 +117,7 @@ def _operator(view: View, scatterer: Scatterer, record: RegionRecord, spec: Oper
             return _planned(view, record, "admin-remove-peer", wanted)
         case TransferPeerOp(_, from_id, to_id):
             _check_held(record, from_id)
-            _check_new(view, record, to_id)
+            _check_new(view, record, to_id, wanted[from_id])
             wanted[to_id] = wanted.pop(from_id)
             return _planned(view, record, "admin-move-peer", wanted)
         case TransferLeaderOp(_, store_id):
@@ -119,13 +152,15 @@ def _split(view: View, record: RegionRecord, policy: SplitPolicy, keys: tuple[by
     return split_operator(record, policy, ordered)
 
 
-def _check_new(view: View, record: RegionRecord, store_id: StoreId) -> None:
+def _check_new(view: View, record: RegionRecord, store_id: StoreId, role: PeerRole) -> None:
+    """Check that the store can get a replica of this role. Its learner, if it has one, can be promoted."""
     store = view.store(store_id)
     if store is None:
         raise BuildError(f"store {store_id} is not known")
     if store.meta.state != StoreState.UP:
         raise BuildError(f"store {store_id} is {store.meta.state.name.capitalize()}")
-    if record.region.peer_on(store_id) is not None:
+    peer = record.region.peer_on(store_id)
+    if peer is not None and (peer.role, role) != (PeerRole.LEARNER, PeerRole.VOTER):
         raise BuildError(f"store {store_id} holds a replica already")
 
 

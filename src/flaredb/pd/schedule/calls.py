@@ -159,13 +159,18 @@ class ScheduleCalls:
 
     def _cancel_operator(self, request: CancelOperator) -> OperatorView:
         reason = "it was cancelled by request"
-        operator = self._scheduling.controller.cancel(request.region_id, reason)
-        if operator is None and (move := self._interrupted_move(request.region_id)):
-            self._view.settings.moves.forget(request.region_id, durably=True)
-            return replace(move, status=OperatorStatus.CANCEL, reason=reason)
-        if operator is None:
-            raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {request.region_id}: no operator is running")
-        return operator.view(self._view.now_ms)
+        region_id = request.region_id
+        operator = self._scheduling.controller.running(region_id)
+        regions = (region_id, *self._view.settings.moves.pieces_of(region_id))
+        move = next(filter(None, map(self._interrupted_move, regions)), None)
+        if operator is not None:
+            admin.cancel(self._view, region_id, reason)
+            return operator.view(self._view.now_ms)
+        if move is None:
+            raise PdError(PdErrorKind.REGION_NOT_FOUND, f"region {region_id}: no operator is running")
+        admin.cancel(self._view, region_id, reason)
+        self._scheduling.patrol.wake()
+        return replace(move, status=OperatorStatus.CANCEL, reason=reason)
 
     # ------------------------------------------------------------ schedulers
 

@@ -16,6 +16,9 @@ from collections.abc import Callable, Iterator
 from itertools import takewhile
 from typing import Any
 
+from msgspec.structs import replace
+
+from flaredb.model.cluster import StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder
 from flaredb.pd.cluster.messages import Note
@@ -186,7 +189,7 @@ class OperatorController:
             self._end(other, OperatorStatus.REPLACE, f"operator {operator.desc} takes its place")
         self._serial += 1
         operator.serial = self._serial
-        operator.step_since_ms = self._now_ms
+        operator.step_since_ms = operator.progress_ms = self._now_ms
         operator.created_at_ms = operator.started_at_ms = self._wall_ms
         self._running[operator.region_id] = operator
         if operator.merges_into is not None:
@@ -198,6 +201,9 @@ class OperatorController:
         if not self._resumes(operator):
             self._take_tokens(operator)
         if (move := operator.move()) is not None:
+            earlier = self._saved_moves.of(operator.region_id)
+            if earlier is not None and operator.carries_out(earlier):
+                move = replace(move, split_from=earlier.split_from)
             self._saved_moves.save(operator.region_id, move, durably=Kind.ADMIN in operator.kind)
         self._wake_at(operator, self._now_ms)
         self._count(operator, "create")
@@ -222,7 +228,7 @@ class OperatorController:
     def _resumes(self, operator: Operator) -> bool:
         """True if it goes on with a move, for which the store limits were charged already."""
         move = self._saved_moves.of(operator.region_id)
-        return move is not None and move.desc == operator.desc
+        return move is not None and operator.carries_out(move)
 
     def _limit_in_the_way(self, operator: Operator) -> str:
         tokens = cost(operator.size_mib)
@@ -288,8 +294,8 @@ class OperatorController:
         if operator.advance(record, self._now_ms):
             self._end(operator, OperatorStatus.SUCCESS, "")
             return
-        if isinstance(operator.step, AddLearner) and self._is_copying(operator.step.at.store_id):
-            operator.copying_at_ms = self._now_ms
+        if isinstance(operator.step, AddLearner):
+            self._note_copying(operator, operator.step.at.store_id, record)
         problem = operator.problem(record) or self._danger(operator, record, laggards=True)
         if problem:
             self._end(operator, OperatorStatus.CANCEL, problem)
@@ -301,11 +307,20 @@ class OperatorController:
         else:
             self._send(operator, record)
 
-    def _is_copying(self, store_id: StoreId) -> bool:
-        """True if the store receives or installs a snapshot: this region's, or one that it has to wait for."""
+    def _note_copying(self, operator: Operator, store_id: StoreId, record: RegionRecord) -> None:
+        """Note what the stores say of snapshots: this region's, or those that it has to wait for."""
+        target = self._live_stats(store_id)
+        if target is None:
+            return
+        source = self._live_stats(record.leader.store_id) if record.leader else None
+        if target.advancing_snap_count:
+            operator.progress_ms = self._now_ms
+        if target.receiving_snap_count or target.applying_snap_count or (source and source.sending_snap_count):
+            operator.copying_at_ms = self._now_ms
+
+    def _live_stats(self, store_id: StoreId) -> StoreStats | None:
         store = self._stores.find(store_id)
-        stats = store.stats if store is not None and self._is_live(store_id) else None
-        return stats is not None and bool(stats.receiving_snap_count or stats.applying_snap_count)
+        return store.stats if store is not None and self._is_live(store_id) else None
 
     def _danger(self, operator: Operator, record: RegionRecord, *, laggards: bool) -> str:
         """Why the remaining steps would endanger the quorum, or "". Stores may have failed since the plan was made."""
@@ -346,7 +361,8 @@ class OperatorController:
         operator.ended_at_ms = max(self._wall_ms, 1)
         self._ended.append(operator)
         self.ended_regions.append(operator.region_id)
-        if status in (OperatorStatus.SUCCESS, OperatorStatus.TIMEOUT) and self._resumes(operator):
+        is_final = status in (OperatorStatus.SUCCESS, OperatorStatus.TIMEOUT) or isinstance(operator.step, MergeRegion)
+        if is_final and self._resumes(operator):
             self._saved_moves.forget(operator.region_id)
         self._review_move(operator.region_id)
         self._count(operator, _EVENTS.get(status, status.name.lower()))

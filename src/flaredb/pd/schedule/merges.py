@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from flaredb.model.cluster import StoreState
-from flaredb.model.ids import StoreId
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.version import Version, parse_version
-from flaredb.pd.schedule.builder import BuildError, Plan, build
+from flaredb.pd.schedule.builder import BuildError, Plan, Wanted, build
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import NO_KIND, build_context, operator_of
 from flaredb.pd.schedule.steps import MergeRegion, adjoin
@@ -25,12 +25,24 @@ def merge_operator(
     if refusal:
         raise BuildError(refusal)
     assert target.leader is not None, "it is healthy"
-    wanted = roles(target)
-    steps = (MergeRegion(target.region.id, view.regions),)
-    brief = f"merge into region {target.region.id}"
+    return planned_merge(view, source, target.region.id, roles(target), target.leader.store_id, priority, kind)
+
+
+def planned_merge(
+    view: View,
+    source: RegionRecord,
+    target_id: RegionId,
+    wanted: Wanted,
+    leader: StoreId | None,
+    priority: Priority,
+    kind: Kind,
+) -> Operator:
+    """Plan a merge that is already decided. ``wanted``: the target's replicas. Errors: BuildError."""
+    steps = (MergeRegion(target_id, view.regions),)
+    brief = f"merge into region {target_id}"
     if roles(source) == wanted:
         return operator_of(source, DESC, Plan(steps, Kind.MERGE, brief), priority, kind)
-    moves = build(source, wanted, build_context(view), target.leader.store_id)
+    moves = build(source, wanted, build_context(view), leader)
     return operator_of(source, DESC, Plan((*moves.steps, *steps), Kind.MERGE | moves.kind, brief), priority, kind)
 
 

@@ -85,6 +85,9 @@ class Operator:
     copying_at_ms: int | None = None
     """Core time at which the stores last said that they copy a region for the current step."""
 
+    progress_ms: int = 0
+    """Core time at which the current step began, or its store last said that a snapshot advances."""
+
     created_at_ms: int = 0
     """Unix milliseconds, as are the next two."""
 
@@ -116,34 +119,45 @@ class Operator:
         return self.status == OperatorStatus.RUNNING
 
     def deadline_ms(self) -> int:
-        """Core time at which the current step times out. A copy that goes on gets longer, but not without end: it may
-        be one that fails again and again."""
+        """Core time at which the current step times out.
+
+        The time counts from the last progress. After a snapshot, the log that was written meanwhile may take as long
+        again. A copy that waits for others or starts over gets longer too, but not without end.
+        """
         timeout_ms = self.step.timeout_ms(self.size_mib)
-        deadline_ms = self.step_since_ms + timeout_ms
+        deadline_ms = self._expected_ms() + timeout_ms
         if self.copying_at_ms is not None:
             deadline_ms = max(deadline_ms, self.copying_at_ms + reading_ms(self.size_mib))
-        return min(deadline_ms, self.step_since_ms + COPY_TIMEOUTS_MAX * timeout_ms)
+        return min(deadline_ms, self._expected_ms() + COPY_TIMEOUTS_MAX * timeout_ms)
+
+    def _expected_ms(self) -> int:
+        return self.progress_ms + (self.progress_ms - self.step_since_ms)
+
+    def carries_out(self, move: MoveRecord) -> bool:
+        """True if the saved move is this operator's."""
+        return move.desc == self.desc or move.merge_into == self.merges_into
 
     def move(self) -> MoveRecord | None:
-        """What the plan is to achieve, if it gives the region new voters."""
+        """What the plan is to achieve, if it gives the region new voters or is a manual merge."""
         added: dict[int, int] = {}
         for step in self.steps:
             promotes = step.promotes if isinstance(step, EnterJoint) else ()
             for at in (step.at,) if isinstance(step, PromoteLearner) else promotes:
                 added[at.store_id] = at.peer_id
-        if not added:
+        merge_into = (self.merges_into or 0) if Kind.ADMIN in self.kind else 0
+        if not added and not merge_into:
             return None
         removed: list[int] = [step.at.peer_id for step in self.steps if isinstance(step, RemovePeer)]
         leaders = [step.at.store_id for step in self.steps if isinstance(step, TransferLeader)]
         kinds = [str(kind.name) for kind in self.kind & ~(Kind.LEADER | Kind.MERGE)]
-        desc = self.desc if self.merges_into is None else "move-for-merge"  # the merge itself is not resumed
-        return MoveRecord(desc, kinds, int(self.priority), added, removed, leaders[-1] if leaders else 0)
+        desc = self.desc if self.merges_into is None else "move-for-merge"  # its name if it goes on without the merge
+        return MoveRecord(desc, kinds, int(self.priority), added, removed, leaders[-1] if leaders else 0, 0, merge_into)
 
     def stalled_s(self, now_ms: int) -> int:
-        """For how long the current step has run, if that is far longer than copying the region takes; otherwise 0."""
+        """For how long the current step has shown no progress, if that is unusually long; otherwise 0."""
         if not self.is_running:
             return 0
-        took_ms = now_ms - self.step_since_ms
+        took_ms = now_ms - self.progress_ms
         is_stalled = 2 * took_ms >= min(reading_ms(self.size_mib), self.step.timeout_ms(self.size_mib))
         return took_ms // 1000 if is_stalled else 0
 
@@ -151,7 +165,7 @@ class Operator:
         """Skip the steps that the report shows finished; True if none is left."""
         while self.current < len(self.steps) and self.step.is_finished(record):
             self.current += 1
-            self.step_since_ms, self.copying_at_ms = now_ms, None
+            self.step_since_ms, self.progress_ms, self.copying_at_ms = now_ms, now_ms, None
         return self.current == len(self.steps)
 
     def problem(self, record: RegionRecord) -> str:

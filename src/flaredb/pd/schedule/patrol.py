@@ -9,8 +9,8 @@ from itertools import islice
 
 from flaredb.model.ids import RegionId
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.checkers import check_region
-from flaredb.pd.schedule.operator import Kind
+from flaredb.pd.schedule.checkers import CHECKERS, FINISHERS, check_region
+from flaredb.pd.schedule.checkers.learner import REMOVE_DESC, unfinished_move
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
 BATCH = 128
@@ -41,7 +41,8 @@ class Patrol:
 
     def suspect(self, record: RegionRecord, *, has_merged: bool = False) -> None:
         """Check this region before the others, if its last report shows something wrong, or it may merge once more."""
-        if not has_merged and record.is_healthy() and len(record.region.peers) == self._view.replication.max_replicas:
+        has_work = has_merged or self._view.settings.moves.of(record.region.id) is not None
+        if not has_work and record.is_healthy() and len(record.region.peers) == self._view.replication.max_replicas:
             return
         if len(self._suspects) < SUSPECTS_MAX:
             self._suspects[record.region.id] = None
@@ -80,9 +81,13 @@ class Patrol:
 
     def _check(self, record: RegionRecord) -> None:
         view = self._view
-        if view.is_busy(record.region.id) or view.controller.count(Kind.REPLICA) >= view.config.replica_schedule_limit:
+        if view.is_busy(record.region.id):
             return
+        if unfinished_move(view, record) is None:
+            view.settings.moves.forget(record.region.id)
         view.examined += len(record.region.peers) // 2  # these looks are brief
-        finding = check_region(view, record)
+        finding = check_region(view, record, CHECKERS if view.may_repair() else FINISHERS)
         if finding is not None and finding.operator is not None:
-            self._found_in_round |= not view.controller.add(finding.operator)
+            self._found_in_round |= not view.controller.add(
+                finding.operator, obey_limits=finding.operator.desc != REMOVE_DESC
+            )

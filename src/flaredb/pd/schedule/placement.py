@@ -37,8 +37,11 @@ def store_to_add(view: View, record: RegionRecord, replaced: StoreId | None = No
         reason = lasting_refusal(view, record, store, None)
         if not reason:
             fit.append((view.locations().score(store.meta.id, others), store))
-        elif record.region.peer_on(store.meta.id) is None:
+        elif (peer := record.region.peer_on(store.meta.id)) is None:
             reasons.append(f"store {store.meta.id}: {reason}")
+        elif peer.role == PeerRole.LEARNER and view.settings.is_kept_learner(peer.id):
+            order = f"operator add add-peer {record.region.id} {store.meta.id}"
+            reasons.append(f"store {store.meta.id}: it has a learner that was added manually, which {order} promotes")
     best = max((score for score, _ in fit), default=0)
     influences = view.controller.influences() if len(fit) > 1 else {}
     ready: list[tuple[float, StoreId]] = []

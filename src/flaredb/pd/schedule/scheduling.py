@@ -89,7 +89,9 @@ class Scheduling:
         due += [self.splitter.next_due_ms, view.now_ms if self.controller.ended_regions else None]
         if not self.startup_wait.is_over():
             due.append(view.now_ms + STARTUP_WAIT_INTERVAL_MS)
-        elif not view.config.halt_scheduling:
+        elif view.config.halt_scheduling:
+            due.append(self.patrol.next_due_ms)
+        else:
             due += [self.patrol.next_due_ms, self.leader_placer.next_due_ms, self.schedulers.next_due_ms]
         return min(moment for moment in due if moment is not None)
 
@@ -166,7 +168,7 @@ class Scheduling:
         self.splitter.run()
 
     def _run_patrol(self) -> None:
-        if self.patrol.next_due_ms <= self.view.now_ms and self._may_schedule():
+        if self.patrol.next_due_ms <= self.view.now_ms and self.startup_wait.is_over():
             self.patrol.run()
 
     def _place_leaders(self) -> None:

@@ -22,7 +22,7 @@ from flaredb.pd.schedule.disks import Disks
 from flaredb.pd.schedule.hot_regions import HotRegions
 from flaredb.pd.schedule.labels import Locations
 from flaredb.pd.schedule.loads import Loads
-from flaredb.pd.schedule.operator import Influence
+from flaredb.pd.schedule.operator import Influence, Kind
 from flaredb.pd.schedule.recent_splits import RecentSplits
 from flaredb.pd.schedule.store_limits import StoreLimits
 
@@ -140,6 +140,12 @@ class View:
     def is_placed_by_load(self, record: RegionRecord) -> bool:
         """True if the region has relieved a saturated store, and still has load. Balance must not undo that."""
         return self.loads.is_placed(record.region, self.now_ms)
+
+    def may_repair(self) -> bool:
+        """True if the settings let checkers begin new work."""
+        return (
+            not self.config.halt_scheduling and self.controller.count(Kind.REPLICA) < self.config.replica_schedule_limit
+        )
 
     def is_busy(self, region_id: RegionId) -> bool:
         """True if an operator runs for the region, or merges another one into it."""

@@ -10,7 +10,7 @@ from flaredb.model.region import has_majority
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus
 from flaredb.pd.cluster.stores import StoreRecord
-from flaredb.pd.schedule.checkers import check_region
+from flaredb.pd.schedule.checkers import FINISHERS, check_region
 from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_TARGET, REGION_TARGET, refusal
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
@@ -59,6 +59,9 @@ class Explainer:
             return f"{self._well(name, record)}{self._last(record)}{self._load(record)}"
         if finding.operator is None:
             return f"Nothing happens to {name.lower()}: {finding.reason}.{self._last(record)}"
+        if self._startup_wait.is_over() and check_region(self._view.dry(), record, FINISHERS) is not None:
+            if not self._view.controller.refusal(finding.operator):
+                return f"{name}: {finding.reason}. It is about to be repaired ({finding.operator.desc})."
         return f"{name}: {finding.reason}. {self._held_back(finding.operator)}"
 
     def store(self, store: StoreRecord) -> str:

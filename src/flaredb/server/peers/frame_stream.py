@@ -92,6 +92,7 @@ class FrameStream(asyncio.BufferedProtocol):
     async def broken_if_silent(self, timeout_ms: int) -> AsyncIterator[None]:
         """Raise Broken if no byte comes for this long during the block."""
         loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
 
         def check() -> None:
             nonlocal timer

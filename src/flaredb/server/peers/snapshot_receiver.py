@@ -233,7 +233,7 @@ class SnapshotReceiver:
         index = head.envelope.message.snapshot.metadata.index if head.envelope.message.snapshot else 0
         rows_check = self._rows_check(head.envelope)
 
-        def check(chunk: bytes) -> None:
+        def check(chunk: bytes | memoryview) -> None:
             rows_check(chunk)
             mine.steps += 1
 

@@ -10,9 +10,11 @@ from flaredb.pd.schedule.checkers import joint_state, learner, merge, oversized,
 from flaredb.pd.schedule.checkers.finding import Checker, Finding
 from flaredb.pd.schedule.view import View
 
+FINISHERS: tuple[Checker, ...] = (joint_state.check, learner.check)
+"""These finish or undo what an operator has begun. So they also run while scheduling is halted or at its limit."""
+
 CHECKERS: tuple[Checker, ...] = (
-    joint_state.check,
-    learner.check,
+    *FINISHERS,
     oversized.check,
     replica.check,
     room.check,
@@ -20,11 +22,11 @@ CHECKERS: tuple[Checker, ...] = (
 )
 
 
-def check_region(view: View, record: RegionRecord) -> Finding | None:
+def check_region(view: View, record: RegionRecord, checkers: tuple[Checker, ...] = CHECKERS) -> Finding | None:
     """Return the first problem of a region, or None. Pre: no operator runs for it."""
     if record.leader is None or not record.is_reported:
         return Finding(None, "its leader has not reported since PD started")
-    for check in CHECKERS:
+    for check in checkers:
         finding = check(view, record)
         if finding is not None:
             return finding

@@ -1,7 +1,7 @@
 """Handles what an operator has left behind: goes on with its move, or else promotes its learner if the region lacks a
 voter, or removes it.
 
-Learners that people added are left alone.
+Learners that people added are left alone, unless their store is removed while they are being filled.
 """
 
 from __future__ import annotations
@@ -9,18 +9,22 @@ from __future__ import annotations
 from collections.abc import Container
 
 from flaredb.model.cluster import StoreState
-from flaredb.model.ids import StoreId
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers import oversized, replica
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.filters import LEADER_TARGET, leader_target_refusal, says_slow
+from flaredb.pd.schedule.merges import planned_merge
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
-from flaredb.pd.schedule.steps import RemovePeer, TransferLeader
+from flaredb.pd.schedule.steps import RemovePeer, TransferLeader, adjoin
 from flaredb.pd.schedule.view import View, roles
 from flaredb.wire.pd_states import MoveRecord
+
+REMOVE_DESC = "remove-extra-learner"
+"""This operator stops a copy, so it does not wait for store limits."""
 
 
 def check(view: View, record: RegionRecord) -> Finding | None:
@@ -30,13 +34,16 @@ def check(view: View, record: RegionRecord) -> Finding | None:
         return finding
     voters = sum(peer.role == PeerRole.VOTER for peer in record.region.peers)
     for peer in record.region.peers:
-        if peer.role != PeerRole.LEARNER or view.settings.is_kept_learner(peer.id) or view.is_down(peer.store_id):
+        if peer.role != PeerRole.LEARNER or view.is_down(peer.store_id):
+            continue
+        is_futile = record.is_pending(peer.id) and view.stores.get(peer.store_id).meta.state != StoreState.UP
+        if view.settings.is_kept_learner(peer.id) and not is_futile:
             continue
         wanted = roles(record)
         try:
-            if voters >= view.replication.max_replicas:
+            if is_futile or voters >= view.replication.max_replicas:
                 del wanted[peer.store_id]
-                operator = _operator(view, record, "remove-extra-learner", wanted)
+                operator = _operator(view, record, REMOVE_DESC, wanted)
                 return Finding(operator, f"the learner on store {peer.store_id} is not needed")
             if record.is_pending(peer.id):
                 continue
@@ -53,7 +60,8 @@ def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
     move = view.settings.moves.of(record.region.id)
     if move is None:
         return None
-    if record.is_reported and (not move.is_under_way(record.region) or _goal(view, record, move) == roles(record)):
+    is_placed = not move.is_under_way(record.region) or _goal(view, record, move) == roles(record)
+    if record.is_reported and is_placed and not _can_merge(view, record, move):
         return None
     targets = map(StoreId, move.added)
     is_lost = any(view.is_down(each) or view.stores.get(each).meta.state != StoreState.UP for each in targets)
@@ -63,7 +71,7 @@ def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
 def why_replan(view: View, operator: Operator, down: Container[StoreId], slow: Container[StoreId]) -> str:
     """Why the rest of a running move needs other steps, now that stores are down or slow; "" if it does not."""
     record, move = view.regions.by_id(operator.region_id), view.settings.moves.of(operator.region_id)
-    if record is None or move is None or move.desc != operator.desc:
+    if record is None or move is None or not operator.carries_out(move):
         return ""
     has_lost = any(peer.store_id in down for peer in record.region.peers)
     for step in operator.steps[operator.current :]:
@@ -79,7 +87,7 @@ def _goal(view: View, record: RegionRecord, move: MoveRecord) -> dict[StoreId, P
     peers = record.region.peers
     wanted = {peer.store_id: peer.role for peer in peers if peer.id not in move.removed}
     wanted |= dict.fromkeys(map(StoreId, move.added), PeerRole.VOTER)
-    for source in peers:
+    for source in peers if move.added else ():
         if source.id not in move.removed or view.is_down(source.store_id):
             continue
         voters = [store_id for store_id, role in wanted.items() if role == PeerRole.VOTER]
@@ -90,6 +98,12 @@ def _goal(view: View, record: RegionRecord, move: MoveRecord) -> dict[StoreId, P
             if len(voters) >= view.replication.max_replicas:
                 del wanted[lost[0]]
     return wanted
+
+
+def _can_merge(view: View, record: RegionRecord, move: MoveRecord) -> bool:
+    """True if a merge is to follow the move, and the neighbour is still where the move leads."""
+    target = view.regions.by_id(RegionId(move.merge_into))
+    return target is not None and adjoin(record.region, target.region) and roles(target) == _goal(view, record, move)
 
 
 def _leader(view: View, record: RegionRecord, move: MoveRecord) -> StoreId | None:
@@ -107,14 +121,18 @@ def _resume_move(view: View, record: RegionRecord) -> Finding | None:
     move = unfinished_move(view, record)
     if move is None:
         return None
-    reason = f"its move to store {', '.join(map(str, move.added))} was interrupted"
+    what = f"move to store {', '.join(map(str, move.added))}" if move.added else "last order"
+    reason = f"its {what} was interrupted"
     wanted, leader = _goal(view, record, move), _leader(view, record, move)
     kind = Kind(sum(kind.value for kind in Kind if kind.name in move.kinds))
     try:
+        if _can_merge(view, record, move):
+            merge = planned_merge(view, record, RegionId(move.merge_into), wanted, leader, Priority.ADMIN, kind)
+            return Finding(merge, reason)
         return Finding(planned(view, record, move.desc, wanted, Priority(move.priority), kind, leader), reason)
     except BuildError as error:
         has_lost = any(view.is_down(down.peer.store_id) for down in record.down_peers)
-        repair = replica.check(view, record) if has_lost else oversized.check(view, record)
+        repair = (replica.check if has_lost else oversized.check)(view, record) if view.may_repair() else None
         return repair or Finding(None, f"{reason}, and cannot go on yet: {error}")
 
 

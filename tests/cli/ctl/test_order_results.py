@@ -1,0 +1,110 @@
+"""``--wait`` says "done" only if the order was carried out for all keys, whatever happens to PD and the region."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from flaredb.cli.ctl.waiting import Clock, CtlFailed, order_and_wait
+from flaredb.model.orders import SplitPolicy
+from flaredb.pd.cluster.schedule_messages import AddOperator, CancelOperator, TransferPeerOp
+from flaredb.status.pd_http import Pd
+from tests.cli.ctl.test_with_core import serving
+from tests.pd.test_resumed_moves import COPY_MS, three_and_a_spare
+
+ORDERS = {
+    "transfer-peer": {"from_store_id": 1, "to_store_id": 4},
+    "add-peer": {"store_id": 4},
+    "add-learner": {"store_id": 4},
+    "remove-peer": {"store_id": 1},
+    "transfer-leader": {"to_store_id": 2},
+    "split-region": {"policy": "usekey", "keys": [b"p".hex()]},
+    "scatter-region": {},
+    "merge-region": {},
+}
+
+
+@pytest.fixture(autouse=True)
+def stores_know_merges(monkeypatch):
+    monkeypatch.setattr("flaredb.pd.schedule.merges._knows_merges", lambda _release: True)
+
+
+async def waited(name, event="", after_ms=0, timeout_s=300, halted=True):
+    """Returns what the command says, and the cluster. The event happens so long after the order."""
+    cluster, made = three_and_a_spare(halt_scheduling=halted)
+    body = {"name": name, "region_id": made.region.id, **ORDERS[name]}
+    if name == "merge-region":
+        cluster._split(made, SplitPolicy.USEKEY, (b"c",))
+        (target_id,) = cluster.regions.keys() - {made.region.id}
+        cluster.run(2_000)
+        cluster.ask(AddOperator(TransferPeerOp(target_id, 3, 4)))
+        cluster.run(COPY_MS + 5_000)
+        body = {"name": name, "source_region_id": made.region.id, "target_region_id": target_id}
+    began_ms = cluster.now_ms
+
+    def pause(_seconds):
+        if cluster.now_ms == began_ms:
+            if after_ms:
+                cluster.run(after_ms)
+            if "split" in event:
+                cluster._split(made, SplitPolicy.USEKEY, (b"g",))
+            if "restart" in event:
+                cluster.restart_pd()
+                rig.loop.core = cluster.core
+            if "cancel" in event:
+                cluster.ask(CancelOperator(made.region.id))
+        cluster.run(5_000)
+
+    async with serving(cluster) as rig:
+        clock = Clock(lambda: cluster.now_ms / 1000, pause)
+        try:
+            return await asyncio.to_thread(order_and_wait, Pd(f"127.0.0.1:{rig.port}"), body, timeout_s, clock), cluster
+        except CtlFailed as error:
+            return f"failed: {error}", cluster
+
+
+def has_result(name, cluster):
+    regions = list(cluster.regions.values())
+    members = {"".join(sorted(f"{peer.store_id}{peer.role.name[0]}" for peer in each.region.peers)) for each in regions}
+    return {
+        "transfer-peer": members == {"2V3V4V"},
+        "add-peer": members == {"1V2V3V4V"},
+        "add-learner": members == {"1V2V3V4L"} and not any(each.catches_up_at for each in regions),
+        "remove-peer": members == {"2V3V"},
+        "transfer-leader": all(each.leader.store_id == 2 for each in regions),
+        "split-region": any(each.region.start_key == b"p" for each in regions),
+        "merge-region": len(regions) == 1,
+    }[name]
+
+
+@pytest.mark.parametrize("event", ["", "restart", "split"])
+@pytest.mark.parametrize("name", sorted(ORDERS.keys() - {"scatter-region"}))
+async def test_the_report_is_true_if_the_first_step_is_disturbed(name, event):
+    said, cluster = await waited(name, event)
+    assert said.endswith("is done") == has_result(name, cluster) != said.startswith("failed"), said
+    assert said.endswith("is done") or (event and name not in ("transfer-peer", "add-peer")), said
+
+
+@pytest.mark.parametrize("event", ["restart", "split", "split, restart"])
+@pytest.mark.parametrize("name", ["transfer-peer", "add-peer", "add-learner", "merge-region"])
+async def test_an_order_that_copies_survives_while_scheduling_is_halted(name, event):
+    said, cluster = await waited(name, event, COPY_MS // 2)
+    is_possible = name != "merge-region" or event == "restart"
+    assert said.endswith("is done") == has_result(name, cluster) == is_possible, said
+
+
+@pytest.mark.parametrize("name", ["transfer-peer", "add-learner", "merge-region"])
+async def test_the_removal_of_its_learner_is_not_taken_for_an_orders_success(name):
+    said, _ = await waited(name, "cancel", COPY_MS // 2)
+    assert said.endswith(f"{name} ended as cancel: it was cancelled by request")
+
+
+async def test_an_order_is_done_even_if_pd_has_undone_it_since():
+    said, cluster = await waited("add-peer", after_ms=2 * COPY_MS, halted=False)
+    assert (said.endswith("is done"), has_result("add-peer", cluster)) == (True, False)
+
+
+async def test_other_results():
+    assert "still in progress after 5s; check it with operator check" in (await waited("add-peer", timeout_s=5))[0]
+    assert (await waited("scatter-region"))[0].endswith("there was nothing to do")
