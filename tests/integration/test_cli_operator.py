@@ -121,7 +121,8 @@ def test_status_of_a_whole_cluster(cluster: Cluster) -> None:
 def test_doctor_of_a_whole_cluster(cluster: Cluster) -> None:
     def is_well(_: int, answer: dict[str, Any]) -> bool:
         looked_at = [item for item in answer["findings"] if item["check"] in ("pd", "reach", "clock")]
-        return {item["severity"] for item in looked_at} == {"ok"}
+        has_round_trips = any(item["check"] == "network" for item in answer["findings"])
+        return {item["severity"] for item in looked_at} == {"ok"} and has_round_trips
 
     told_at_last(cluster, is_well, "doctor")
 

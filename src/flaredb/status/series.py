@@ -1,4 +1,4 @@
-"""Extracts the numbers that ``top`` shows from a store's Prometheus metrics, FlareDB's or TiKV's. Pure."""
+"""Extracts the numbers that ``top`` and ``doctor`` show from a store's metrics, FlareDB's or TiKV's. Pure."""
 
 from __future__ import annotations
 
@@ -35,6 +35,8 @@ class Sample:
     memory_bytes: float = 0.0
     syncs: float = 0.0
     sync_s: float = 0.0
+    round_trips_s: dict[int, float] = field(default_factory=dict)
+    """To other stores, by id."""
 
 
 def parse_sample(text: str, at_s: float) -> Sample:
@@ -80,6 +82,8 @@ def _take(sample: Sample, name: str, labels: dict[str, str], value: float) -> No
         sample.syncs += value
     elif name == "tikv_raftstore_append_log_duration_seconds_sum":
         sample.sync_s += value
+    elif name == "flaredb_peer_round_trip_seconds":
+        sample.round_trips_s[int(labels["store_id"])] = value
 
 
 def _is_a(kind: str, words: tuple[str, ...]) -> bool:

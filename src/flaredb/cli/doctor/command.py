@@ -24,8 +24,8 @@ def doctor(session: Session, config: Path | None, data_dir: Path | None) -> int:
     """Find what is wrong, and how to fix it.
 
     On this machine, it checks versions, file limits, the disk, its sync time and the clock. With --config, it also
-    checks the ports and addresses in that file. In the cluster, it checks that PD and every store can be reached, and
-    their versions.
+    checks the ports and addresses in that file. In the cluster, it checks that PD and every store can be reached,
+    their versions, and the round trips between stores.
 
     Each finding says what to do about it. The exit status is 0 if all is well, 1 with warnings, 2 with problems.
     """

@@ -13,6 +13,7 @@ from flaredb.cli.doctor import judge_machine as machine
 from flaredb.cli.doctor import observe
 from flaredb.cli.doctor.findings import Finding, ok, problem, warning
 from flaredb.cli.doctor.judge_addresses import Advertised, Dialled, Port
+from flaredb.cli.doctor.round_trips import judge_round_trips
 from flaredb.cli.doctor.subject import Subject, load_subject
 from flaredb.cli.grammar import DEFAULT_PD
 from flaredb.engine.ballast import file_system_type
@@ -30,7 +31,7 @@ from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, restart_pd
 from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members
 from flaredb.status.stalls import CHECK_SILENT
-from flaredb.status.store_pages import ask_store, is_loopback, is_own_host
+from flaredb.status.store_pages import ask_store, ask_stores, is_loopback, is_own_host
 from flaredb.status.verdict import Level, Verdict, advice, judge
 from flaredb.status.words import count
 
@@ -90,6 +91,8 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         yield from _clock(pd)
         silent = verdict.gone & {store.id for store in facts.stores if store.reach == Reach.UNKNOWN}
         yield from _members(stores, pd, verdict.counts.without_majority > 0, silent)
+        pages = ask_stores({at.id: at.status_address for at in stores if at.id not in verdict.gone}, "/metrics", pd.tls)
+        yield from judge_round_trips({store_id: page.text for store_id, page in pages.items()}, facts)
 
 
 def _certificates(subject: Subject | None, stores: list[Store], pd: Pd) -> Iterator[Finding]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from flaredb.model.ids import StoreId
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.observe.counters import Counters, rise
 from flaredb.server.observe.prometheus import (
@@ -210,6 +211,12 @@ def _traffic(counters: Counters) -> list[Metric]:
             {"made": peers.connects, "made_again": peers.reconnects, "refused": peers.refused_inbound},
         ),
     ]
+
+
+def round_trip_metric(round_trips_ms: Mapping[StoreId, float]) -> Metric:
+    """What the links to other stores have measured."""
+    seconds = {str(store_id): each_ms / 1000 for store_id, each_ms in round_trips_ms.items()}
+    return gauge("flaredb_peer_round_trip_seconds", "Shortest recent round trip to another store", seconds, "store_id")
 
 
 def _snapshots(counters: Counters) -> list[Metric]:

@@ -63,7 +63,7 @@ from flaredb.server.store.cpu_meter import CpuMeter
 from flaredb.server.store.damaged import LostWrites, mark_damaged, needed_by, set_aside
 from flaredb.server.store.identity import find_pd
 from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
-from flaredb.server.store.metrics import store_metrics
+from flaredb.server.store.metrics import round_trip_metric, store_metrics
 from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.server.store.pd_members import remember_members
 from flaredb.server.store.policies import StorePolicies
@@ -528,7 +528,8 @@ class StoreNode:
     def measure(self) -> list[Metric]:
         """status_port.Sources: what is measured at a scrape only."""
         assert self._engine is not None
-        return store_metrics(self.loop, self.counters, self._stats(), self._engine.stats(), self._pd_client.heartbeats)
+        own = store_metrics(self.loop, self.counters, self._stats(), self._engine.stats(), self._pd_client.heartbeats)
+        return [*own, round_trip_metric(self.links.round_trips_ms())]
 
     def region_status(self, region_id: int) -> dict[str, Any] | None:
         """status_port.Sources: state of one region."""
